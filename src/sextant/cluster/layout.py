@@ -7,13 +7,15 @@ from pathlib import Path
 
 import click
 
+SYSTEM_DATA_DIR = Path("/var/lib/sextant")
+
 
 def default_data_dir() -> Path:
     """``SEXTANT_DATA_DIR``, else /var/lib/sextant for root, else the user's state directory."""
     if chosen := os.environ.get("SEXTANT_DATA_DIR"):
         return Path(chosen)
     if os.geteuid() == 0:
-        return Path("/var/lib/sextant")
+        return SYSTEM_DATA_DIR
     state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
     return Path(state) / "sextant"
 

@@ -23,6 +23,8 @@ from sextant.node.cleanup.sweep import Sweeper, orphan_pods
 from sextant.node.config import NodeConfig
 from sextant.node.cri import POD_UID, CRIClient, CRIError, channel_to
 from sextant.node.dns.resolvconf import read_resolv_conf
+from sextant.node.eviction.manager import EvictionManager
+from sextant.node.eviction.ranking import pressure_rejection
 from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
@@ -30,6 +32,7 @@ from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.status_manager import StatusWriter
 from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
+from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.machine.heartbeat import NodeHeartbeat
 from sextant.node.machine.registration import NodeFacts, NodeRegistration
 from sextant.node.net.localports import LocalPortPublisher
@@ -71,6 +74,9 @@ class NodeAgent:
             config.address,
             config.tunnel_address,
         )
+        tree = CgroupTree(config.cgroup_root) if config.cgroup_root is not None else None
+        self._tree = tree if tree is not None and tree.version else None
+        self._capacity = NodeCapacity(config.kubelet, config.data_dir, self._tree)
         self._channel = channel_to(config.cri_socket)
         self._counts = OperationCounts(client.clock)
         self._cri = CRIClient(self._channel, self._counts)
@@ -78,7 +84,7 @@ class NodeAgent:
         self._workers: dict[str, PodWorker] = {}
         self._informers = InformerFactory(client)
         self._mine = Selection(fields=f"spec.nodeName={config.name}")
-        self._devices = DeviceManager(config.data_dir / "device-plugins", self._is_active, self._devices_changed)
+        self._devices = DeviceManager(config.data_dir / "device-plugins", self._is_active, self._status_changed)
         self._drivers = CSIDrivers(client, config.name)
         self._policies = PolicyEnforcer(client, config.name, config.network.bridge)
         self._local_ports = LocalPortPublisher(client, config.name, config.reserved_ports)
@@ -102,13 +108,22 @@ class NodeAgent:
         self._services = self._pod_services(host, services_informer, str(runtime.get("runtimeName") or "unknown"))
         pods = self._pod_informer()
         self._network = NodeNetwork(self._config.network, services_informer, slices, self._config.name)
+        storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
+        sweeper = Sweeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
+        self._evictions = EvictionManager(
+            self._services, self._capacity, sweeper.images, self._workers.values, self._status_changed
+        )
         self._heartbeat = NodeHeartbeat(
             self._cri,
             self._registration,
             host.clock,
             lambda: self._network.problem if self._network else None,
             self._devices.resources,
+            resources=self._capacity,
+            pressures=lambda: self._evictions.conditions,
+            stuck_pods=self._stuck_pods,
         )
+        await self._evictions.observe()
         await self._heartbeat.register(runtime)
         self._guard(self._registration.keep_lease, "lease")
         host.spawn(self._services.events.run(), name="events")
@@ -129,8 +144,8 @@ class NodeAgent:
             await self._local_ports.start(host)
         self._guard(self._follow_runtime, "pleg")
         self._guard(self._heartbeat.run, "status")
-        storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
-        sweeper = Sweeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
+        self._guard(self._evictions.enforce_allocatable, "allocatable")
+        self._guard(self._evictions.run, "eviction")
         self._guard(lambda: sweeper.run(self._adopt_orphans), "housekeeping")
         own = persistent_directory(self._config.data_dir)
         self._guard(VolumeReclaimer(self._client, self._config.name, own).run, "volumes")
@@ -180,7 +195,6 @@ class NodeAgent:
 
     def _pod_services(self, host: Host, services: SharedInformer, runtime_name: str) -> PodServices:
         config = self._config
-        tree = CgroupTree(config.cgroup_root) if config.cgroup_root is not None else None
         return PodServices(
             client=self._client,
             cri=self._cri,
@@ -190,11 +204,11 @@ class NodeAgent:
             images=ImageManager(self._cri, host.clock),
             objects=ObjectStore(self._client, host.clock),
             statuses=StatusWriter(self._client, host.clock),
-            cgroups=PodCgroups(tree if tree is not None and tree.version else None),
+            cgroups=PodCgroups(self._tree, config.kubelet.pods_cgroup, config.kubelet.pod_pids_limit),
             dns_settings=self._dns_settings,
             log_root=config.log_root,
             host_ip=config.internal_ip,
-            memory_capacity=self._facts.memory_bytes,
+            memory_capacity=self._capacity.capacity()["memory"],
             node=lambda: self._registration.node,
             services=services.lister.list,
             admit=self._admit,
@@ -204,6 +218,7 @@ class NodeAgent:
             users=UserNamespaces(config.data_dir / "pods"),
             seccomp_root=config.data_dir / "seccomp",
             runtime_name=runtime_name,
+            kubelet=config.kubelet,
         )
 
     def _dns_settings(self) -> DNSSettings:
@@ -232,6 +247,8 @@ class NodeAgent:
         """Whether the node takes the pod; a refusal is checked against the Node as the API has it now."""
         if rejection := forbidden_sysctl(pod, self._config.allowed_unsafe_sysctls):
             return rejection
+        if rejection := pressure_rejection(pod, self._evictions.conditions):
+            return rejection
         if admit(pod, self._neighbours(pod), self._registration.node) is None:
             return None
         await self._registration.refresh()
@@ -249,8 +266,13 @@ class NodeAgent:
             return uid in self._known_uids()
         return worker.is_counted or worker.is_removed
 
-    def _devices_changed(self) -> None:
+    def _status_changed(self) -> None:
         self._heartbeat.wake()
+
+    def _stuck_pods(self) -> str:
+        stuck = [worker for worker in self._workers.values() if worker.faults.problem]
+        more = f" (and {len(stuck) - 1} more)" if len(stuck) > 1 else ""
+        return f"pod {stuck[0].label}{more}: {stuck[0].faults.problem}" if stuck else ""
 
     def _pod_added(self, pod: JSONObject, _initial: bool) -> None:
         worker = self._workers.get(pod["metadata"]["uid"])

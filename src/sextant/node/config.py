@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.foundation.config import ConfigError, read_mapping
+from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
 from sextant.node.net.network import NodeNetworkConfig
 
 
@@ -42,6 +42,7 @@ class NodeConfig:
     publishes_local_ports: bool = False
     """Whether the ports of LoadBalancer Services are published on 127.0.0.1, except for ``reserved_ports``."""
     reserved_ports: frozenset[int] = frozenset()
+    kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
 
     @property
     def internal_ip(self) -> str:
@@ -50,11 +51,5 @@ class NodeConfig:
 
 
 def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
-    """``allowedUnsafeSysctls`` of a KubeletConfiguration, if there is that file. No other setting is taken."""
-    document = read_mapping(file) if file.exists() else {}
-    allowed = document.pop("allowedUnsafeSysctls", None) or []
-    if others := [str(key) for key in document if key not in ("apiVersion", "kind")]:
-        raise ConfigError(f"{file}: not supported: {', '.join(others)} (valid values: allowedUnsafeSysctls)")
-    if not isinstance(allowed, list) or not all(isinstance(pattern, str) for pattern in allowed):
-        raise ConfigError(f"{file}: allowedUnsafeSysctls: {allowed!r} is not a list of names")
-    return tuple(allowed)
+    """Return ``allowedUnsafeSysctls`` of a KubeletConfiguration, if there is that file."""
+    return read_kubelet_configuration(file).allowed_unsafe_sysctls

@@ -70,6 +70,8 @@ class FakeRuntime:
 
     socket: Path
     clock: Clock = field(default_factory=SystemClock)
+    stats: dict[str, JSONObject] = field(default_factory=dict, kw_only=True)
+    """ContainerStats by container name, and LinuxPodSandboxStats by pod name."""
     outcomes: dict[str, list[int]] = field(default_factory=dict)
     failures: dict[str, list[CallError]] = field(default_factory=dict)
     hang: set[str] = field(default_factory=set)
@@ -174,6 +176,8 @@ class FakeRuntime:
             "RemoveImage": self._remove_image,
             "ImageFsInfo": self._image_file_system,
             "ReopenContainerLog": self._reopen_log,
+            "ContainerStats": self._container_stats,
+            "ListPodSandboxStats": self._pod_stats,
         }
         if method not in handlers:
             raise CallError("UNIMPLEMENTED", f"unknown method {method}")
@@ -264,6 +268,18 @@ class FakeRuntime:
     async def _list_containers(self, body: JSONObject) -> JSONObject:
         chosen = (container for container in self.containers.values() if _selected(body, container.config))
         return {"containers": [_container_item(container) for container in chosen]}
+
+    async def _container_stats(self, body: JSONObject) -> JSONObject:
+        return {"stats": self.stats.get(self._find(body).name, {})}
+
+    async def _pod_stats(self, _body: JSONObject) -> JSONObject:
+        return {
+            "stats": [
+                {"attributes": {"labels": box.config["labels"]}, "linux": self.stats.get(name, {})}
+                for box in self.sandboxes.values()
+                for name in [box.config["metadata"]["name"]]
+            ]
+        }
 
     async def _exec_sync(self, body: JSONObject) -> JSONObject:
         container = self._find(body)

@@ -20,6 +20,7 @@ from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.agent import NodeAgent, NodeConfig
+from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.local import local_engine
@@ -117,7 +118,7 @@ class World:
         assert self._transport is not None
         self._transport.is_away = False
 
-    async def start(self) -> None:
+    async def start(self, kubelet: KubeletConfiguration | None = None) -> None:
         """Start an agent, as after its own or the machine's restart."""
         assert isinstance(self.clock, VirtualClock)
         stack = AsyncExitStack()
@@ -129,6 +130,7 @@ class World:
             cri_socket=self.runtime.socket,
             network=NodeNetworkConfig(is_enabled=False),
             log_root=self.directory / "logs",
+            kubelet=kubelet or KubeletConfiguration(),
         )
         host = await stack.enter_async_context(StandaloneHost("node", self.clock))
         self.agent = NodeAgent(RestClient(transport, clock=self.clock), config)

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.node.cleanup.sweep import Sweeper
 from sextant.node.cri import POD_UID, CRIError
+from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.logs.reader import Follower, LogOptions, rotated_files, stream_log, tail_text
 from sextant.node.logs.rotation import MAX_BYTES, LogRotator
 
@@ -192,7 +193,9 @@ async def test_a_failed_rotation_holds_up_no_other(tmp_path: Path) -> None:
         for name in logs
     ]
     cri.reopen_log.side_effect = [CRIError("Internal", "no space left"), None]
-    await Sweeper(Mock(log_root=tmp_path), lambda: [pod], set, cri, VirtualClock()).rotate_logs()
+    await Sweeper(
+        Mock(log_root=tmp_path, kubelet=KubeletConfiguration()), lambda: [pod], set, cri, VirtualClock()
+    ).rotate_logs()
     assert [len(rotated_files(path)) for path in logs.values()] == [0, 1]
 
 

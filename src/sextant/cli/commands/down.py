@@ -60,7 +60,7 @@ def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
     from sextant.cluster.installed import installed
     from sextant.cluster.serve import run_loop
-    from sextant.cluster.wiring.nodeconfig import runtime_config
+    from sextant.cluster.wiring.nodeconfig import kubelet_configuration, runtime_config
     from sextant.foundation import logs
     from sextant.foundation.cgroups import CgroupTree
     from sextant.foundation.clock import SystemClock
@@ -88,7 +88,9 @@ def stop_containers(layout: Layout) -> None:
                 await transport.close()
                 await server.stop()
         await remove_rules(POD_BRIDGE)
-        await asyncio.to_thread(release_pods, layout.node / "pods", CgroupTree())
+        await asyncio.to_thread(
+            release_pods, layout.node / "pods", CgroupTree(), kubelet_configuration(layout).pods_cgroup
+        )
         return exit_codes.OK
 
     try:

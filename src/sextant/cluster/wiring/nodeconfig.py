@@ -1,15 +1,18 @@
 """The settings of this machine's node and runtime, derived from the cluster's."""
 
+import os
+import zlib
 from dataclasses import replace
 
 from sextant.addons.imagepolicy.mirror import MirrorConfig
-from sextant.cluster.layout import Layout
+from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
 from sextant.cluster.systems import reserved_ports
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.policy.pull import CLUSTER_FILE
-from sextant.node.config import KubeletTLS, NodeConfig, read_unsafe_sysctls
+from sextant.node.config import KubeletTLS, NodeConfig
+from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
@@ -33,8 +36,20 @@ def policy_mirror_config(layout: Layout) -> MirrorConfig:
     return MirrorConfig(str(layout.root / CLUSTER_FILE))
 
 
+def kubelet_configuration(layout: Layout) -> KubeletConfiguration:
+    """Read ``kubelet.yaml``. All clusters of a machine share ``/kubepods`` and its default limits.
+
+    A cluster beside the machine's own that sets other limits gets a ``cgroupRoot`` to itself, so they hit only its pods.
+    """
+    config = read_kubelet_configuration(layout.root / "kubelet.yaml")
+    has_own_limits = config.kube_reserved is not None or config.system_reserved or not config.enforces_allocatable
+    if has_own_limits and config.cgroup_root == "/" and layout.root != SYSTEM_DATA_DIR:
+        return replace(config, cgroup_root=f"/sextant-{zlib.crc32(os.fsencode(layout.root)):08x}")
+    return config
+
+
 def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
-    name = settings.effective_node_name
+    name, kubelet = settings.effective_node_name, kubelet_configuration(layout)
     tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
     return NodeConfig(
         name=name,
@@ -51,7 +66,8 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         cgroup_root=DEFAULT_ROOT,
         node_ip=settings.node_ip or settings.gateway,
         tunnel_address=settings.advertise_address,
-        allowed_unsafe_sysctls=read_unsafe_sysctls(layout.root / "kubelet.yaml"),
         publishes_local_ports=not is_in_user_namespace(),  # a rootless node's outer process does that
         reserved_ports=reserved_ports(settings),
+        allowed_unsafe_sysctls=kubelet.allowed_unsafe_sysctls,
+        kubelet=kubelet,
     )

@@ -7,13 +7,15 @@ Upstream counterpart: kubelet's ``images`` image GC manager.
 import asyncio
 import logging
 import shutil
-from collections.abc import Collection, Iterable
+import sys
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
+from sextant.node.pod.spec import every_container
 
 HIGH_SHARE = 0.85
 LOW_SHARE = 0.80
@@ -56,20 +58,15 @@ def to_remove(
 class ImageCollector:
     """Remembers when images were used, and frees space when it is short."""
 
-    def __init__(self, cri: CRIClient, clock: Clock) -> None:
+    def __init__(self, cri: CRIClient, clock: Clock, pods: Callable[[], list[JSONObject]] = list) -> None:
         self._cri = cri
+        self._pods = pods
         self._clock = clock
         self._seen: dict[str, Seen] = {}
 
     async def collect(self) -> None:
         """Look at the disk; remove images if it is too full."""
-        now = self._clock.monotonic()
-        images = await self._cri.images()
-        in_use = {
-            str(container.get("imageId") or container.get("imageRef") or "")
-            for container in await self._cri.containers()
-        }
-        self._note(images, in_use, now)
+        images, in_use, now = await self._look()
         place = ((await self._cri.image_file_system()).get("fsId") or {}).get("mountpoint")
         if not place or not await asyncio.to_thread(Path(place).is_dir):
             return
@@ -87,6 +84,41 @@ class ImageCollector:
                 await self._cri.remove_image(image["id"])
             except CRIError as error:
                 logger.warning("image %s was not removed: %s", names[0], error)
+
+    async def remove_unused(self, is_enough: Callable[[], Awaitable[bool]]) -> None:
+        """Under disk pressure, remove unused images, the least recently used first, until ``is_enough``."""
+        images, in_use, now = await self._look()
+        for image in to_remove(images, self._seen, in_use, sys.maxsize, now):
+            if await is_enough():
+                return
+            logger.warning(
+                "image %s is removed: the disk is under pressure", (image.get("repoTags") or [image["id"]])[0]
+            )
+            try:
+                await self._cri.remove_image(image["id"])
+            except CRIError as error:
+                logger.warning("image %s was not removed: %s", image["id"], error)
+
+    async def _look(self) -> tuple[list[JSONObject], set[str], float]:
+        """Return the images, the ids of those in use, and the time."""
+        images, containers = await self._cri.images(), await self._cri.containers()
+        in_use = {str(container.get("imageId") or container.get("imageRef") or "") for container in containers}
+        in_use |= await self._wanted()
+        now = self._clock.monotonic()
+        self._note(images, in_use, now)
+        return images, in_use, now
+
+    async def _wanted(self) -> set[str]:
+        """An image that was loaded cannot be pulled again, so it stays while any pod of the node names it."""
+        names = {container.get("image") or "" for pod in self._pods() for container in every_container(pod)}
+        found: set[str] = set()
+        for name in names:
+            try:
+                found.add((await self._cri.image(name) or {}).get("id", ""))
+            except CRIError as error:
+                if error.code != "INVALID_ARGUMENT":
+                    raise
+        return found
 
     def _note(self, images: list[JSONObject], in_use: Collection[str], now: float) -> None:
         present = {image["id"] for image in images}

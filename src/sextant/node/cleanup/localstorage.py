@@ -13,13 +13,13 @@ from sextant.api.podresources import pod_resources
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
+from sextant.node.eviction.ranking import CRITICAL_PRIORITY
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.spec import app_containers, sidecars
 from sextant.node.volumes.manager import VolumeManager
 
 STORAGE = "ephemeral-storage"
-CRITICAL_PRIORITY = 2_000_000_000
 
 
 class LocalStorageWatch:
@@ -112,20 +112,27 @@ def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int
 
 
 def disk_usage(place: Path) -> int:
-    """The bytes that a tree takes on its own file system; a file with several names counts once."""
+    """Return the bytes that a tree takes on its own file system."""
+    return tree_usage(place)[0]
+
+
+def tree_usage(place: Path) -> tuple[int, int]:
+    """Return the bytes and inodes of a tree, without mounts below it; a file with several names counts once."""
     seen: set[int] = set()
     total = 0
     try:
         device = place.lstat().st_dev
     except FileNotFoundError:
-        return 0
+        return 0, 0
     for current, directories, files in os.walk(place):
         for name in (*directories, *files):
             try:
                 status = os.lstat(os.path.join(current, name))  # noqa: PTH118 - many files
             except OSError:
                 continue  # deleted meanwhile
-            if status.st_dev == device and status.st_ino not in seen:
+            if status.st_dev != device and name in directories:
+                directories.remove(name)
+            elif status.st_dev == device and status.st_ino not in seen:
                 seen.add(status.st_ino)
                 total += status.st_blocks * 512
-    return total
+    return total, len(seen)

@@ -19,7 +19,7 @@ from sextant.node.cri import POD_NAME, POD_NAMESPACE, POD_UID, CRIClient, CRIErr
 from sextant.node.lifecycle.cgroup import remove_groups
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.logs.rotation import LogRotator
-from sextant.node.pod.criconfig import log_directory
+from sextant.node.pod.criconfig import PODS_CGROUP, log_directory
 from sextant.node.volumes.manager import VolumeManager, unmount_below
 
 PERIOD_SECONDS = 10.0
@@ -47,14 +47,14 @@ def _skeleton(uid: str, namespace: str, name: str) -> JSONObject:
     return {"metadata": metadata, "spec": {"containers": []}}
 
 
-def release_pods(root: Path, cgroups: CgroupTree) -> None:
+def release_pods(root: Path, cgroups: CgroupTree, pods_cgroup: str = PODS_CGROUP) -> None:
     """After all containers have been stopped: no mount and no control group of this node's pods stays in the kernel.
 
     The pods' directories stay: pods that the API still has go on with them at the next start.
     """
     unmount_below(root)
     if cgroups.version:
-        remove_groups(cgroups, VolumeManager(root).known_uids())
+        remove_groups(cgroups, VolumeManager(root).known_uids(), pods_cgroup)
 
 
 class Sweeper:
@@ -75,8 +75,10 @@ class Sweeper:
         self._cri = cri
         self._clock = clock
         self._storage = storage
-        self._rotator = LogRotator(clock)
-        self._images = ImageCollector(cri, clock)
+        self._rotator = LogRotator(
+            clock, services.kubelet.container_log_max_bytes, services.kubelet.container_log_max_files
+        )
+        self.images = ImageCollector(cri, clock, pods)
 
     async def run(self, adopt_orphans: Callable[[], Awaitable[None]]) -> None:
         turn = 0
@@ -90,7 +92,7 @@ class Sweeper:
                 if turn % ROUNDS_PER_CLEANUP == 0:
                     await adopt_orphans()
                     await asyncio.to_thread(remove_strange_logs, self._services.log_root, set(self._known()))
-                    await self._images.collect()
+                    await self.images.collect()
             except (CRIError, OSError) as error:
                 logger.warning("housekeeping was cut short: %s", error)
 

@@ -2,10 +2,11 @@
 
 import logging
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
-from sextant.node.pod.criconfig import CPU_PERIOD, cgroup_parent, quality_of_service
+from sextant.node.pod.criconfig import CPU_PERIOD, PODS_CGROUP, cgroup_parent, quality_of_service
 from sextant.node.pod.resources import pod_amounts
 
 MINIMUM_QUOTA = 1000
@@ -29,22 +30,26 @@ def pod_limits(pod: Mapping[str, Any]) -> Limits:
     )
 
 
-def remove_groups(tree: CgroupTree, uids: Iterable[str]) -> None:
+def remove_groups(tree: CgroupTree, uids: Iterable[str], pods_cgroup: str = PODS_CGROUP) -> None:
     """Take away the groups of pods whose containers have been stopped, whatever their class was."""
     for uid in uids:
-        for path in _possible_paths(uid):
+        for path in _possible_paths(uid, pods_cgroup):
             tree.remove(path)
 
 
-def _possible_paths(uid: str) -> list[str]:
-    return [f"/kubepods{parent}/pod{uid}" for parent in ("", "/burstable", "/besteffort")]
+def _possible_paths(uid: str, pods_cgroup: str) -> list[str]:
+    """The pod may have been started before ``cgroupRoot`` was set."""
+    roots = dict.fromkeys((pods_cgroup, PODS_CGROUP))
+    return [f"{root}{parent}/pod{uid}" for root in roots for parent in ("", "/burstable", "/besteffort")]
 
 
 class PodCgroups:
     """Makes and removes the groups; None as the tree (no root, no cgroups) makes every call do nothing."""
 
-    def __init__(self, tree: CgroupTree | None) -> None:
+    def __init__(self, tree: CgroupTree | None, pods_cgroup: str = PODS_CGROUP, pids_limit: int = UNLIMITED) -> None:
         self._tree = tree
+        self._pods_cgroup = pods_cgroup
+        self._pids_limit = pids_limit if pids_limit > 0 else None
 
     @property
     def is_unified(self) -> bool:
@@ -53,7 +58,7 @@ class PodCgroups:
 
     def make(self, pod: Mapping[str, Any]) -> None:
         """Make the pod's group with its limits. What the kernel refuses is told: the containers have limits of their own."""
-        self._limit(cgroup_parent(pod), pod_limits(pod))
+        self._limit(cgroup_parent(pod, self._pods_cgroup), replace(pod_limits(pod), pids=self._pids_limit))
 
     def widen(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
         """Leave room for both sizes of the pod."""
@@ -63,7 +68,7 @@ class PodCgroups:
 
         before, after = pod_limits(old), pod_limits(new)
         quota, memory = wider(before.cpu_quota_us, after.cpu_quota_us), wider(before.memory_bytes, after.memory_bytes)
-        self._limit(cgroup_parent(new), Limits(cpu_quota_us=quota, memory_bytes=memory))
+        self._limit(cgroup_parent(new, self._pods_cgroup), Limits(cpu_quota_us=quota, memory_bytes=memory))
 
     def _limit(self, path: str, limits: Limits) -> None:
         if self._tree is None:
@@ -83,7 +88,7 @@ class PodCgroups:
         """
         if self._tree is None:
             return
-        for path in _possible_paths(pod["metadata"]["uid"]):
+        for path in _possible_paths(pod["metadata"]["uid"], self._pods_cgroup):
             if not self._tree.remove(path):
                 self._tree.kill(path)
                 if not self._tree.remove(path):

@@ -3,7 +3,7 @@
 import asyncio
 import shutil
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
@@ -15,6 +15,7 @@ from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
+from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
 from sextant.node.lifecycle.status_manager import StatusWriter
@@ -61,6 +62,7 @@ class PodServices:
     users: UserNamespaces
     seccomp_root: Path
     runtime_name: str = "containerd"
+    kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
 
     @property
     def dns(self) -> DNSSettings:
@@ -89,7 +91,7 @@ class PodServices:
         self.events.event(reference, kind, reason, message)
 
     def sandbox_config(self, pod: JSONObject, attempt: int) -> JSONObject:
-        return self.users.applied(pod, sandbox_config(pod, attempt, self.dns, self.log_root))
+        return self.users.applied(pod, sandbox_config(pod, attempt, self.dns, self.log_root, self.kubelet.pods_cgroup))
 
     async def runtime_handler(self, pod: JSONObject) -> str:
         """The handler of the pod's RuntimeClass, "" for the default one; it has been seen to have what the pod needs."""

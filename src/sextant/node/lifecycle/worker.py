@@ -12,14 +12,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from sextant.apimachinery.meta import parse_rfc3339
+from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.foundation import tracing
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
+from sextant.node.lifecycle.faults import FaultStreak
 from sextant.node.lifecycle.hooks import PostStartHooks
 from sextant.node.lifecycle.images import ImagePending
 from sextant.node.lifecycle.metrics import PodTimer
@@ -33,9 +35,10 @@ from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, co
 from sextant.node.pod.containerstatus import Trouble, View
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
+from sextant.node.pod.ignored import ignored_fields
 from sextant.node.pod.restart_all import with_rounds
 from sextant.node.pod.spec import find_container, grace_seconds
-from sextant.node.pod.status import failed_status, pod_status
+from sextant.node.pod.status import failed_status, merge_conditions, pod_status
 from sextant.node.runtime_status import Container, Observed
 from sextant.node.volumes.sources import NotYetError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
@@ -59,6 +62,11 @@ class PodWorker:
         self.pod = pod
         self.is_removed = False
         self.done = asyncio.Event()
+        self.released = asyncio.Event()
+        """Set once the pod holds no memory or disk space any more."""
+        self.faults = FaultStreak(services.clock)
+        self._start_fault: BaseException | None = None
+        self._syncing = asyncio.Lock()
         self._predecessor = predecessor
         self._services = services
         self._wake = asyncio.Event()
@@ -67,16 +75,20 @@ class PodWorker:
         self._troubles: dict[str, Trouble] = {}
         self._held: set[str] = set()
         self._unhealthy: dict[str, str] = {}  # by container, the last run that was stopped for a probe
-        self._outdated: dict[str, str] = {}  # and for a changed spec
         self._reported_probes = Probes()
         self._is_stuck = False
         self._is_finished = False
         self._eviction = ""
+        self._eviction_grace = EVICTION_GRACE_SECONDS
+        self._is_disruption = False
         self._told_backoffs: set[str] = set()
         self._retry = REFRESH_SECONDS
         self._claim_pause = CLAIM_SECONDS
         self._refreshed = -REFRESH_SECONDS
         pod_dir = services.volumes.pod_dir(self.uid)
+        # By container, the last run that was stopped for a changed spec. On disk, as its exit status does not tell.
+        self._outdated_dir = pod_dir / "outdated"
+        self._outdated = {path.name: path.read_text() for path in self._outdated_dir.glob("[!.]*")}
         self._messages = TerminationMessages(pod_dir, log_directory(pod, services.log_root))
         self._probes = ProbeManager(services.cri, services.clock, self.wake, self._warn)
         self._hooks = PostStartHooks(services.cri, services.clock, pod_dir, self.wake, self._warn)
@@ -101,6 +113,10 @@ class PodWorker:
         return bool(self.is_admitted or status.get("startTime")) and status.get("phase") not in FINAL_PHASES
 
     @property
+    def is_evictable(self) -> bool:
+        return (self.is_counted or self._ending.is_set()) and not self._eviction and not self.released.is_set()
+
+    @property
     def reserved(self) -> JSONObject:
         """The pod with the sizes that the node has agreed to."""
         return self._resizer.reserved(self.pod)
@@ -117,17 +133,36 @@ class PodWorker:
             self._refreshed = -REFRESH_SECONDS  # downward API volumes show labels and annotations
         self.pod = pod
         self._ender.update(pod)
+        if self._eviction:
+            self._ender.hurry(self._eviction_grace)
         if "deletionTimestamp" in pod["metadata"]:
             self._ending.set()
         self.wake()
 
-    def evict(self, reason: str) -> None:
+    def evict(self, reason: str, grace: int = EVICTION_GRACE_SECONDS, *, is_disruption: bool = False) -> None:
         """End the pod for good, at once: it takes more of the node than it may."""
-        if not self._eviction and not self._ending.is_set():
-            self._eviction = reason
-            self._ender.hurry(EVICTION_GRACE_SECONDS)
+        if not self._eviction:
+            self._eviction, self._eviction_grace, self._is_disruption = reason, grace, is_disruption
+            self._ender.hurry(grace)
             self._warn("Evicted", reason)
             self.wake()
+
+    async def reclaim(self, *, only_memory: bool = False) -> None:
+        """Free what a finished pod holds, or the dead containers that a running one keeps for ``logs --previous``."""
+        volumes = self.pod["spec"].get("volumes") or ()
+        holds_memory = any((volume.get("emptyDir") or {}).get("medium") == "Memory" for volume in volumes)
+        if self._syncing.locked() or self._ending.is_set() or self.released.is_set():
+            return
+        async with self._syncing:
+            if self._is_over and (holds_memory or not only_memory):
+                await self._release(await self._observe())
+            elif not only_memory:
+                for runs in (await self._observe()).containers.values():
+                    await self._remove_runs([run for run in runs[1:] if run.is_over])
+
+    @property
+    def _is_over(self) -> bool:
+        return self._is_finished and (self._current().get("status") or {}).get("phase") in FINAL_PHASES
 
     def remove(self, last: JSONObject) -> None:
         """The API object is gone: end what runs here, there is nobody to report to."""
@@ -163,19 +198,37 @@ class PodWorker:
     # ---------------------------------------------------------------------------------------------------------- syncing
     async def _sync_safely(self) -> None:
         try:
-            with self._timer.sync():
-                await self._sync()
+            async with self._syncing:
+                self._start_fault = None
+                with self._timer.sync():
+                    await self._sync()
+                if self._eviction and self._is_over and not self.released.is_set():
+                    await self._release(await self._observe())
         except (CRIError, StatusError, TransportError, OSError) as error:
             logger.warning("pod %s: %s", self.label, one_sentence(error))
             self._retry = RETRY_SECONDS
+            self.faults.note(error)
+        else:
+            self.faults.note(self._start_fault)
+        if self.faults.problem:
+            self._warn("FailedSync", self.faults.problem)
 
     async def _sync(self) -> None:
+        if self.released.is_set():
+            self._retry = REFRESH_SECONDS
+            return
         observed = await self._observe()
         if not self.is_admitted and not await self._admit(observed):
             return
         status = self._current().get("status") or {}
-        if observed.is_empty and status.get("phase") == "Failed" and not status.get("containerStatuses"):
-            return  # rejected: states of containers would hide the reason in ``kubectl get``
+        states = [container["state"] for container in status.get("containerStatuses") or ()]
+        if (
+            observed.is_empty
+            and status.get("phase") in FINAL_PHASES
+            and not any("running" in state for state in states)
+        ):
+            self._is_finished, self._retry = True, REFRESH_SECONDS
+            return  # rejected, or its containers were reclaimed: the status stays as it is
         if await self._resizer.sync(self.pod, observed):
             self._refreshed = -REFRESH_SECONDS  # downward API volumes show sizes
         probes = self._ask_probes(observed)
@@ -247,6 +300,8 @@ class PodWorker:
         rejection = await self._services.admit(self.pod) if is_new else None
         self.is_admitted = True
         if rejection is None:
+            if is_new and (ignored := ", ".join(ignored_fields(self.pod))):
+                self._warn("UnsupportedField", f"This node ignores {ignored}")
             return True
         self._warn(rejection.reason, rejection.message)
         failed = failed_status(self._current(), rejection.reason, rejection.message, self._services.clock.now())
@@ -309,6 +364,8 @@ class PodWorker:
         except ImagePending:
             self._held.add(start.name)
         except StartError as error:
+            if error.reason == "CreateContainerError":
+                self._start_fault = error.__cause__
             self._held.add(start.name)
             self._troubles[start.name] = Trouble(error.reason, str(error))
             self._retry = min(self._retry, error.retry_seconds)
@@ -322,6 +379,8 @@ class PodWorker:
             self._unhealthy[kill.name] = kill.id
         if kill.is_outdated:
             self._outdated[kill.name] = kill.id
+            await asyncio.to_thread(self._outdated_dir.mkdir, parents=True, exist_ok=True, mode=0o750)
+            await asyncio.to_thread(write_atomic, self._outdated_dir / kill.name, kill.id)
         stated = (container.get(kill.cause) or {}).get("terminationGracePeriodSeconds")
         run = observed.latest(kill.name)
         if run is not None:
@@ -340,13 +399,20 @@ class PodWorker:
             logger.info("pod %s: volumes were not refreshed: %s", self.label, error)
 
     async def _collect_garbage(self, observed: Observed) -> None:
+        """A failure is logged and tried again at the next sync: it must not hold up the pod's status."""
         runs, sandboxes = garbage(observed)
+        try:
+            await self._remove_runs(runs)
+            for sandbox in sandboxes:
+                await self._services.cri.stop_sandbox(sandbox)
+                await self._services.cri.remove_sandbox(sandbox)
+        except (CRIError, OSError) as error:
+            logger.warning("pod %s: its dead containers were not removed: %s", self.label, one_sentence(error))
+
+    async def _remove_runs(self, runs: list[Container]) -> None:
         for run in runs:
             await self._services.cri.remove_container(run.id)
             await asyncio.to_thread(self._remove_logs, run)
-        for sandbox in sandboxes:
-            await self._services.cri.stop_sandbox(sandbox)
-            await self._services.cri.remove_sandbox(sandbox)
 
     def _remove_logs(self, run: Container) -> None:
         directory = log_directory(self.pod, self._services.log_root) / run.name
@@ -373,6 +439,10 @@ class PodWorker:
             () if is_ending or plan.finish else self._resizer.conditions(self.pod),
         )
         status = pod_status(pod, view, services.clock.now())
+        if self._is_disruption:
+            why = {"reason": "TerminationByKubelet", "message": self._eviction}
+            target = {"type": "DisruptionTarget", "status": "True", **why}
+            status["conditions"] = merge_conditions(status["conditions"], [target], rfc3339(services.clock.now()))
         self._reported_probes = probes
         self._timer.reported(status["phase"])
         services.statuses.set(self.pod, status)
@@ -419,8 +489,10 @@ class PodWorker:
                 await self._terminate()
             except (CRIError, StatusError, TransportError, OSError) as error:
                 logger.warning("pod %s cannot be ended yet: %s", self.label, one_sentence(error))
+                self.faults.note(error)
                 await self._services.clock.sleep(RETRY_SECONDS)
             else:
+                self.faults.note(None)
                 return
 
     async def _terminate(self) -> None:
@@ -438,14 +510,23 @@ class PodWorker:
             is_over = (self._current().get("status") or {}).get("phase") in FINAL_PHASES
             if not (is_over and observed.is_empty):
                 self._report(observed, Plan(), Probes(), is_ending=True)
-            await services.statuses.flush(self.uid)
+        try:
+            if not self.is_removed:
+                await services.statuses.flush(self.uid)
+        finally:  # on a full disk the API server takes the status only after this has freed space
+            await self._release(observed)
+        if not self.is_removed:
+            await services.delete_pod(self.pod)
+
+    async def _release(self, observed: Observed) -> None:
+        """Remove the containers, cgroup, volumes and logs of a pod in which nothing runs any more."""
+        services = self._services
         for sandbox in observed.sandboxes:
             await services.cri.remove_sandbox(sandbox.id)
         await asyncio.to_thread(services.cgroups.remove, self._current())
         await services.volumes.remove(self.uid)
         await services.remove_logs(log_directory(self.pod, services.log_root))
-        if not self.is_removed:
-            await services.delete_pod(self.pod)
+        self.released.set()
 
 
 def _is_swap(done: Plan, after: Plan) -> bool:

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 
 import orjson
 
@@ -15,6 +16,7 @@ from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
+from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.machine.registration import Health, NodeRegistration, node_status, signature
 from sextant.wire.http.messages import TransportError
 
@@ -34,7 +36,14 @@ class NodeHeartbeat:
         clock: Clock,
         network_problem: Callable[[], str | None],
         devices: Callable[[], dict[str, tuple[int, int]]] = dict,
+        *,
+        resources: NodeCapacity | None = None,
+        pressures: Callable[[], frozenset[str]] = frozenset,
+        stuck_pods: Callable[[], str] = str,
     ) -> None:
+        self._resources = resources
+        self._pressures = pressures
+        self._stuck_pods = stuck_pods
         self._cri = cri
         self._registration = registration
         self._clock = clock
@@ -112,7 +121,9 @@ class NodeHeartbeat:
                 images = await self._cri.images()
             except CRIError as error:
                 logger.info("images were not listed: %s", error)
-        status = await asyncio.to_thread(node_status, self._registration.facts, self._version, images, health)
+        health = replace(health, pressures=self._pressures(), stuck_pods=self._stuck_pods())
+        facts = self._registration.facts
+        status = await asyncio.to_thread(node_status, facts, self._version, images, health, self._resources)
         for name, counts in self._devices().items():
             status["capacity"][name], status["allocatable"][name] = map(str, counts)
         return status

@@ -7,7 +7,7 @@ five minutes. Upstream counterpart: kubelet's ``nodestatus`` and node lease cont
 import logging
 import os
 import platform
-import shutil
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +15,7 @@ import orjson
 
 from sextant import __version__
 from sextant.apimachinery.meta import rfc3339, rfc3339_micro
+from sextant.apimachinery.quantity import Quantity
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import LEASES, NODES
 from sextant.client.response_status import is_already_exists, is_not_found
@@ -22,6 +23,8 @@ from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
+from sextant.node.kubeletconfig import KubeletConfiguration
+from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
 from sextant.node.volumes.claims import persistent_directory
@@ -32,6 +35,18 @@ LEASE_SECONDS = 40
 RENEW_SECONDS = 10.0
 MAX_PODS = 110
 KUBELET_VERSION = "v1.37.0"
+_PRESSURES = {
+    "MemoryPressure": (
+        ("KubeletHasSufficientMemory", "sufficient memory available"),
+        ("KubeletHasInsufficientMemory", "insufficient memory available"),
+    ),
+    "DiskPressure": (("KubeletHasNoDiskPressure", "no disk pressure"), ("KubeletHasDiskPressure", "disk pressure")),
+    "PIDPressure": (
+        ("KubeletHasSufficientPID", "sufficient PID available"),
+        ("KubeletHasInsufficientPID", "insufficient PID available"),
+    ),
+}
+"""The reason and message of each condition when it is false, and when it is true."""
 
 logger = logging.getLogger("sextant.node.registration")
 
@@ -66,6 +81,9 @@ class Health:
     clamped: tuple[str, ...] = ()
     handlers: tuple[JSONObject, ...] = ()
     has_group_policy: bool = False
+    pressures: frozenset[str] = frozenset()
+    stuck_pods: str = ""
+    """Why pods cannot be started or stopped through no fault of theirs."""
 
 
 def signature(status: JSONObject) -> str:
@@ -97,19 +115,18 @@ def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
     return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
 
 
-def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject], health: Health) -> JSONObject:
+def node_status(
+    facts: NodeFacts,
+    runtime: JSONObject,
+    images: list[JSONObject],
+    health: Health,
+    resources: NodeCapacity | None = None,
+) -> JSONObject:
     """The whole status but the times of its conditions. ``runtime`` is the runtime's Version reply."""
-    cpus = len(os.sched_getaffinity(0))
-    disk = shutil.disk_usage(facts.data_dir)
-    capacity = {
-        "cpu": str(cpus),
-        "memory": f"{facts.memory_bytes // 1024}Ki",
-        "ephemeral-storage": f"{disk.total // 1024}Ki",
-        "pods": str(MAX_PODS),
-    }
+    resources = resources or NodeCapacity(KubeletConfiguration(), facts.data_dir, None)
     return {
-        "capacity": capacity,
-        "allocatable": dict(capacity),
+        "capacity": _quantities(resources.capacity()),
+        "allocatable": _quantities(resources.allocatable()),
         "addresses": [
             {"type": "InternalIP", "address": facts.address},
             *([{"type": "ExternalIP", "address": facts.tunnel_address}] if facts.tunnel_address else []),
@@ -126,11 +143,16 @@ def node_status(facts: NodeFacts, runtime: JSONObject, images: list[JSONObject],
         "nodeInfo": _node_info(runtime),
         "images": [_image(image) for image in images[:50]],
         "conditions": [
-            *_pressures(is_full=is_disk_full(disk.free, disk.total)),
+            *_pressures(health.pressures),
             *_own_conditions(health),
             _ready(health.problem),
         ],
     }
+
+
+def _quantities(amounts: Mapping[str, int]) -> dict[str, str]:
+    sizes = {name: f"{amounts[name] // 1024}Ki" for name in ("memory", "ephemeral-storage")}
+    return {"cpu": str(Quantity.of_milli(amounts["cpu"])), **sizes, "pods": str(MAX_PODS)}
 
 
 def _node_info(runtime: JSONObject) -> JSONObject:
@@ -173,18 +195,11 @@ def is_disk_full(free: int, total: int) -> bool:
     return free < min(total / 10, 5 << 30)
 
 
-def _pressures(*, is_full: bool) -> list[JSONObject]:
-    def one(kind: str, good: str, bad: str, text: str, *, is_bad: bool) -> JSONObject:
-        state = "has" if is_bad else "has no"
-        reason = bad if is_bad else good
-        return {"type": kind, "status": str(is_bad), "reason": reason, "message": f"kubelet {state} {text}"}
-
+def _pressures(pressures: Collection[str]) -> list[JSONObject]:
     return [
-        one("MemoryPressure", "KubeletHasSufficientMemory", "", "sufficient memory available", is_bad=False)
-        | {"message": "kubelet has sufficient memory available"},
-        one("DiskPressure", "KubeletHasNoDiskPressure", "KubeletHasDiskPressure", "disk pressure", is_bad=is_full),
-        one("PIDPressure", "KubeletHasSufficientPID", "", "sufficient PID available", is_bad=False)
-        | {"message": "kubelet has sufficient PID available"},
+        {"type": kind, "status": str(kind in pressures), "reason": reason, "message": f"kubelet has {text}"}
+        for kind, outcomes in _PRESSURES.items()
+        for reason, text in [outcomes[kind in pressures]]
     ]
 
 
@@ -203,7 +218,13 @@ def _own_conditions(health: Health) -> list[JSONObject]:
         "reason": "MachineLacksFeatures" if clamped else "AllFeaturesPresent",
         "message": clamped or "the machine has all that containers can ask for",
     }
-    return [features] if health.network_problem is None else [network, features]
+    stuck = {
+        "type": "PodsStuck",
+        "status": str(bool(health.stuck_pods)),
+        "reason": "PodSyncFailing" if health.stuck_pods else "PodsAreSynced",
+        "message": health.stuck_pods or "pods can be started and stopped",
+    }
+    return [features, stuck] if health.network_problem is None else [network, features, stuck]
 
 
 def _ready(problem: str) -> JSONObject:

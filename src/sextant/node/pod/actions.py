@@ -311,7 +311,8 @@ class _Planner:
 
     def _restart_later(self, run: Container) -> None:
         wait = run.finished_at + backoff_seconds(run) - self.now
-        if wait > 0 and backoff_seconds(run):  # by rounding or a clock set back, an end may lie in the future
+        # An end in the future means that the clock was set back: how long ago it really was is unknown.
+        if 0 < wait <= backoff_seconds(run) + 1 and backoff_seconds(run):
             self.plan.waiting[run.name] = wait
         else:
             self.plan.start.append(Start(run.name, *next_run(run)))

@@ -35,6 +35,7 @@ MASKED_PATHS = [
 ]
 READONLY_PATHS = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"]
 CPU_PERIOD = 100_000
+PODS_CGROUP = "/kubepods"
 MAX_HOSTNAME = 64
 # A container that runs out of memory ends as a whole, not with one process missing.
 _WHOLE_OOM = {"unified": {"memory.oom.group": "1"}}
@@ -52,7 +53,9 @@ def pod_labels(pod: Mapping[str, Any]) -> dict[str, str]:
     return {**(meta.get("labels") or {}), **own}
 
 
-def sandbox_config(pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs: Path) -> JSONObject:
+def sandbox_config(
+    pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs: Path, pods_cgroup: str = PODS_CGROUP
+) -> JSONObject:
     """A PodSandboxConfig.
 
     Raises:
@@ -69,7 +72,7 @@ def sandbox_config(pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs:
         "labels": pod_labels(pod),
         "annotations": dict(meta.get("annotations") or {}),
         "linux": {
-            "cgroupParent": cgroup_parent(pod),
+            "cgroupParent": cgroup_parent(pod, pods_cgroup),
             "securityContext": _sandbox_security(spec),
             "sysctls": {
                 dotted(sysctl["name"]): sysctl["value"]
@@ -112,11 +115,11 @@ def quality_of_service(pod: Mapping[str, Any]) -> str:
     return str((pod.get("status") or {}).get("qosClass") or "BestEffort")
 
 
-def cgroup_parent(pod: Mapping[str, Any]) -> str:
+def cgroup_parent(pod: Mapping[str, Any], pods_cgroup: str = PODS_CGROUP) -> str:
     """Guaranteed pods sit directly under kubepods, others under their class."""
     quality = quality_of_service(pod).lower()
     middle = "" if quality == "guaranteed" else f"/{quality}"
-    return f"/kubepods{middle}/pod{pod['metadata']['uid']}"
+    return f"{pods_cgroup}{middle}/pod{pod['metadata']['uid']}"
 
 
 def container_config(

@@ -10,7 +10,7 @@ from typing import Any
 
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.jsonio import JSONMapping
-from sextant.node.pod.criconfig import cgroup_parent, linux_resources
+from sextant.node.pod.criconfig import PODS_CGROUP, cgroup_parent, linux_resources
 from sextant.node.pod.spec import every_container
 from sextant.node.usage import counters
 from sextant.node.usage.stats import NANO, NodeUsage, Samples
@@ -50,7 +50,12 @@ def read_throttling(tree: CgroupTree | None, path: str) -> Throttling | None:
 
 
 def container_metrics(
-    usage: NodeUsage, cpus: int, pods: Iterable[JSONMapping], stats: Iterable[JSONMapping], tree: CgroupTree | None
+    usage: NodeUsage,
+    cpus: int,
+    pods: Iterable[JSONMapping],
+    stats: Iterable[JSONMapping],
+    tree: CgroupTree | None,
+    pods_cgroup: str = PODS_CGROUP,
 ) -> str:
     """The text of ``/metrics/cadvisor``. ``pods`` are API objects, ``stats`` the runtime's PodSandboxStats."""
     samples = Samples()
@@ -71,12 +76,14 @@ def container_metrics(
     for stat in stats:
         pod = by_uid.get(((stat.get("attributes") or {}).get("metadata") or {}).get("uid") or "")
         if pod is not None:
-            _add_pod(samples, pod, stat.get("linux") or {}, usage.memory_total, tree)
+            _add_pod(samples, pod, stat.get("linux") or {}, usage.memory_total, tree, cgroup_parent(pod, pods_cgroup))
     return samples.text()
 
 
-def _add_pod(samples: Samples, pod: JSONMapping, linux: JSONMapping, memory: int, tree: CgroupTree | None) -> None:
-    meta, group = pod["metadata"], cgroup_parent(pod)
+def _add_pod(
+    samples: Samples, pod: JSONMapping, linux: JSONMapping, memory: int, tree: CgroupTree | None, group: str
+) -> None:
+    meta = pod["metadata"]
     own = {"namespace": meta["namespace"], "pod": meta["name"]}
     labels = {"container": "", "id": group, "image": "", "name": "", **own}
     _add_usage(samples, labels, linux)

@@ -56,7 +56,9 @@ class NodeMeasures:
         if which == "cadvisor":
             usage = await asyncio.to_thread(read_node_usage, self._config.data_dir)
             cpus, stats = len(os.sched_getaffinity(0)), await self._cri.pod_stats()
-            text = await asyncio.to_thread(container_metrics, usage, cpus, self._pods(), stats, self._tree)
+            text = await asyncio.to_thread(
+                container_metrics, usage, cpus, self._pods(), stats, self._tree, self._config.kubelet.pods_cgroup
+            )
             return text.encode()
         claims = sorted(self._claims())
         return kubelet_metrics(self._config.name, self._pods(), self._counts, claims).encode()

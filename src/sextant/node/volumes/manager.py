@@ -17,6 +17,7 @@ from sextant.node.logs.termination import message_file
 from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
+from sextant.node.pod.resources import pod_amounts
 from sextant.node.volumes.atomic_writer import DATA_LINK, PayloadPathError, write_payload
 from sextant.node.volumes.claims import (
     ClaimError,
@@ -92,7 +93,7 @@ class VolumeManager:
             await asyncio.to_thread(write_payload, place, files, group)
             return place
         if "emptyDir" in volume or len(volume) == 1:
-            await asyncio.to_thread(_empty_dir, place, volume.get("emptyDir") or {}, group)
+            await asyncio.to_thread(_empty_dir, place, volume.get("emptyDir") or {}, group, _memory_bound(context))
             return place
         kind = next(key for key in volume if key != "name")
         raise VolumeSourceError(f"volume {volume['name']!r}: type {kind!r} is not supported by this node")
@@ -220,15 +221,22 @@ def _host_path(source: Mapping[str, Any]) -> Path:
     return path
 
 
-def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None) -> None:
+def _memory_bound(context: Context) -> int:
+    """Return the most that a memory-backed volume may hold: the pod's limit, else what is allocatable; 0 if unknown."""
+    allocatable = ((context.node.get("status") or {}).get("allocatable") or {}).get("memory", 0)
+    limit = pod_amounts({"containers": [], **context.pod["spec"]}, "limits").get("memory")
+    return limit or Quantity.parse(allocatable).value()
+
+
+def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None, memory_bound: int = 0) -> None:
     """A directory open to every user of the pod; in memory as a tmpfs."""
     is_memory = source.get("medium") == "Memory"
     if place.is_dir() and (not is_memory or place.is_mount()):
         return
     place.mkdir(parents=True, exist_ok=True, mode=0o777)
     if is_memory:
-        size = source.get("sizeLimit")
-        options = "mode=0777" + (f",size={Quantity.parse(size).value()}" if size else "")
+        sizes = [size for size in (Quantity.parse(source.get("sizeLimit") or 0).value(), memory_bound) if size]
+        options = "mode=0777" + (f",size={min(sizes)}" if sizes else "")
         command = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(place)]
         result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)  # noqa: S603 - fixed words
         if result.returncode:

@@ -1,0 +1,165 @@
+"""The eviction manager: watches the signals, reclaims what no pod needs, then evicts one pod at a time.
+
+It needs neither the API server nor free disk space, since it must work when the shortage has taken those away.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Collection
+from pathlib import Path
+
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import one_sentence
+from sextant.node.cleanup.imagegc import ImageCollector
+from sextant.node.cri import CRIError
+from sextant.node.eviction.ranking import PodUsage, eviction_message, rank
+from sextant.node.eviction.thresholds import (
+    MEMORY,
+    PIDS,
+    Observation,
+    PressureTracker,
+    Threshold,
+    with_allocatable,
+)
+from sextant.node.eviction.usage import pod_usage
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.worker import EVICTION_GRACE_SECONDS, PodWorker
+from sextant.node.machine.capacity import NodeCapacity
+from sextant.node.pod.spec import grace_seconds
+
+MONITOR_SECONDS = 2.0
+"""The kubelet looks every 10 s; reading the signals here costs a few small files."""
+CLEANUP_SECONDS = 30.0
+ENFORCE_SECONDS = 60.0
+
+logger = logging.getLogger("sextant.node.eviction")
+
+
+class EvictionManager:
+    """``workers`` lists the node's pods; ``on_change`` is called when ``conditions`` has changed."""
+
+    def __init__(
+        self,
+        services: PodServices,
+        capacity: NodeCapacity,
+        images: ImageCollector,
+        workers: Callable[[], Collection[PodWorker]],
+        on_change: Callable[[], None],
+    ) -> None:
+        config = services.kubelet
+        thresholds = with_allocatable(config.thresholds) if config.enforces_allocatable else config.thresholds
+        self._tracker = PressureTracker(thresholds, config.pressure_transition_seconds)
+        self._services = services
+        self._capacity = capacity
+        self._images = images
+        self._workers = workers
+        self._on_change = on_change
+        self._image_dir: Path | None = None
+        self._has_image_disk = False
+
+    @property
+    def conditions(self) -> frozenset[str]:
+        """The pressure conditions that are true."""
+        return self._tracker.conditions
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self.synchronize()
+            except (CRIError, OSError) as error:
+                logger.warning("eviction thresholds were not acted on: %s", one_sentence(error))
+            # Also after an eviction: the kernel frees memory and disk blocks with a delay.
+            await self._services.clock.sleep(MONITOR_SECONDS)
+
+    async def enforce_allocatable(self) -> None:
+        """Limit the pods' cgroup, trying until the kernel accepts it."""
+        while True:
+            try:
+                await asyncio.to_thread(self._capacity.enforce)
+            except OSError as error:
+                text = f'Failed to update Node Allocatable Limits "{self._services.kubelet.pods_cgroup}": {error}'
+                logger.warning("%s", text)
+                self._warn("FailedNodeAllocatableEnforcement", text)
+                await self._services.clock.sleep(ENFORCE_SECONDS)
+            else:
+                return
+
+    async def observe(self) -> tuple[list[Threshold], dict[str, Observation]]:
+        """Read the signals and update ``conditions``; return the thresholds to act on, and the readings."""
+        observations = await asyncio.to_thread(self._capacity.observe, self._image_dir)
+        before = self.conditions
+        due = self._tracker.update(observations, self._services.clock.monotonic())
+        if self.conditions != before:
+            logger.warning("node pressure: %s", ", ".join(sorted(self.conditions)) or "none any more")
+            self._on_change()
+        return due, observations
+
+    async def synchronize(self) -> None:
+        """Act on the most urgent threshold that is met."""
+        if self._image_dir is None:
+            await self._find_images()
+        due, _ = await self.observe()
+        if not due:
+            return
+        threshold = due[0]
+        self._warn("EvictionThresholdMet", f"Attempting to reclaim {threshold.resource}")
+        await self._reclaim(threshold)
+        due, observations = await self.observe()
+        if threshold in due:
+            await self._evict_one(threshold, observations[threshold.signal])
+
+    async def _find_images(self) -> None:
+        mountpoint = ((await self._services.cri.image_file_system()).get("fsId") or {}).get("mountpoint")
+        node_dir = self._capacity.data_dir
+        self._image_dir = (
+            Path(mountpoint) if mountpoint and await asyncio.to_thread(Path(mountpoint).is_dir) else node_dir
+        )
+        self._has_image_disk = self._image_dir.stat().st_dev != node_dir.stat().st_dev
+
+    async def _reclaim(self, threshold: Threshold) -> None:
+        """Free what finished pods and dead containers hold, and then unused images."""
+        if threshold.resource == PIDS:
+            return
+        for worker in list(self._workers()):
+            try:
+                await worker.reclaim(only_memory=threshold.resource == MEMORY)
+            except (CRIError, OSError) as error:
+                logger.warning("pod %s: its dead containers were not removed: %s", worker.label, one_sentence(error))
+        if threshold.resource == MEMORY or (self._has_image_disk and threshold.signal.startswith("nodefs")):
+            return
+
+        async def is_enough() -> bool:
+            return threshold not in (await self.observe())[0]
+
+        await self._images.remove_unused(is_enough)
+
+    async def _evict_one(self, threshold: Threshold, seen: Observation) -> None:
+        active = {worker.uid: worker for worker in self._workers() if worker.is_evictable}
+        pods = [worker.pod for worker in active.values()]
+        is_imagefs = threshold.signal.startswith("imagefs")
+        usage = await pod_usage(
+            self._services,
+            pods,
+            threshold.resource,
+            layers=is_imagefs or not self._has_image_disk,
+            files=not (is_imagefs and self._has_image_disk),
+        )
+        if not (ranked := rank(pods, threshold.resource, usage)):
+            return
+        pod = ranked[0]
+        worker = active[pod["metadata"]["uid"]]
+        soft_grace = min(self._services.kubelet.max_pod_grace_seconds, grace_seconds(pod))
+        grace = max(soft_grace if threshold.grace_seconds else 0, EVICTION_GRACE_SECONDS)
+        message = eviction_message(pod, threshold, seen, usage.get(worker.uid, PodUsage()))
+        logger.warning("pod %s is evicted: %s", worker.label, message)
+        worker.evict(message, grace, is_disruption=True)
+        with contextlib.suppress(TimeoutError):  # the next reading should show what this pod has freed
+            async with timeout(self._services.clock, grace + CLEANUP_SECONDS):
+                await worker.released.wait()
+
+    def _warn(self, reason: str, message: str) -> None:
+        name = self._services.node()["metadata"]["name"]
+        self._services.events.event(
+            {"apiVersion": "v1", "kind": "Node", "name": name, "uid": name}, "Warning", reason, message
+        )

@@ -1,0 +1,84 @@
+"""The order in which pods are evicted, the message they get, and which new pods a node under pressure admits. Pure."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from sextant.apimachinery.quantity import BINARY_SI, Quantity
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.node.eviction.thresholds import INODES, MEMORY, MEMORY_PRESSURE, PIDS, STORAGE, Observation, Threshold
+from sextant.node.pod.admission import Rejection
+from sextant.node.pod.criconfig import quality_of_service
+from sextant.node.pod.resources import amount, pod_amounts
+from sextant.node.pod.spec import app_containers, init_containers
+
+CRITICAL_PRIORITY = 2_000_000_000
+_MEMORY_TAINT = "node.kubernetes.io/memory-pressure"
+
+
+@dataclass(slots=True)
+class PodUsage:
+    """How much of one resource a pod uses, in all and by container name."""
+
+    total: int = 0
+    containers: dict[str, int] = field(default_factory=dict)
+
+
+def is_critical(pod: JSONMapping) -> bool:
+    return _priority(pod) >= CRITICAL_PRIORITY
+
+
+def _priority(pod: JSONMapping) -> int:
+    return int(pod["spec"].get("priority") or 0)
+
+
+def rank(pods: Iterable[JSONObject], resource: str, usage: Mapping[str, PodUsage]) -> list[JSONObject]:
+    """Sort for eviction: pods above their request first, then by priority, then by usage above the request.
+
+    Process ids have no requests and go by priority, then usage. Critical pods are left out. Unlike in the kubelet, a
+    pod without statistics comes last: it has not started, so evicting it would free nothing.
+    """
+
+    def key(pod: JSONObject) -> tuple[bool, bool, int, int]:
+        used = usage.get(pod["metadata"]["uid"])
+        request = 0 if resource in (INODES, PIDS) else pod_amounts(pod["spec"], "requests").get(resource, 0)
+        excess = (used.total if used else 0) - request
+        return used is None, resource != PIDS and excess <= 0, _priority(pod), -excess
+
+    return sorted((pod for pod in pods if not is_critical(pod)), key=key)
+
+
+def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, usage: PodUsage) -> str:
+    """Return the kubelet's message for the pod's status and event."""
+    resource = threshold.resource
+
+    def shown(value: int) -> Quantity:
+        return Quantity.of(value, BINARY_SI) if resource in (MEMORY, STORAGE) else Quantity.of(value)
+
+    text = f"The node was low on resource: {resource}. "
+    text += f"Threshold quantity: {shown(threshold.value.of(seen.capacity))}, available: {shown(seen.available)}. "
+    for container in (*app_containers(pod), *init_containers(pod)) if resource in (MEMORY, STORAGE) else ():
+        request = ((container.get("resources") or {}).get("requests") or {}).get(resource, "0")
+        if (used := usage.containers.get(container["name"], 0)) > amount(resource, request):
+            text += f"Container {container['name']} was using {shown(used)}, request is {request}, "
+            text += f"has larger consumption of {resource}. "
+    return text
+
+
+def pressure_rejection(pod: JSONMapping, conditions: Collection[str]) -> Rejection | None:
+    """Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected; else all but critical ones."""
+    if not conditions or is_critical(pod):
+        return None
+    is_tolerant = quality_of_service(pod) != "BestEffort" or any(
+        map(_tolerates_memory_pressure, pod["spec"].get("tolerations") or ())
+    )
+    if set(conditions) == {MEMORY_PRESSURE} and is_tolerant:
+        return None
+    return Rejection("Evicted", f"Pod was rejected: The node had condition: [{' '.join(sorted(conditions))}]. ")
+
+
+def _tolerates_memory_pressure(toleration: JSONMapping) -> bool:
+    return (
+        toleration.get("effect") in (None, "", "NoSchedule")
+        and toleration.get("key") in (None, "", _MEMORY_TAINT)
+        and (toleration.get("operator") == "Exists" or not toleration.get("value"))
+    )

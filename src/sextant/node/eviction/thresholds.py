@@ -1,0 +1,161 @@
+"""Eviction signals and thresholds, and the node conditions that follow from them. Pure."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.go.durations import parse_seconds
+
+MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
+MEMORY, STORAGE, INODES, PIDS = "memory", "ephemeral-storage", "inodes", "pids"
+SIGNALS = {
+    "memory.available": MEMORY,
+    "allocatableMemory.available": MEMORY,
+    "nodefs.available": STORAGE,
+    "nodefs.inodesFree": INODES,
+    "imagefs.available": STORAGE,
+    "imagefs.inodesFree": INODES,
+    "pid.available": PIDS,
+}
+"""The resource that each signal measures."""
+CONDITIONS = {MEMORY: MEMORY_PRESSURE, STORAGE: DISK_PRESSURE, INODES: DISK_PRESSURE, PIDS: PID_PRESSURE}
+DEFAULT_DISK_CEILING = 5 << 30
+"""The kubelet's default percentages are capped at this: a tenth of a large disk is plenty of room."""
+
+
+class Observation(NamedTuple):
+    """One reading of a signal."""
+
+    available: int
+    capacity: int
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    """An absolute quantity, or a fraction of the capacity that is at most ``ceiling`` if that is set."""
+
+    quantity: int = 0
+    fraction: float = 0.0
+    ceiling: int = 0
+
+    @classmethod
+    def parse(cls, text: str) -> "Amount":
+        """Read ``500Mi`` or ``10%``.
+
+        Raises:
+            ValueError: it is neither, or out of range.
+
+        """
+        if not text.endswith("%"):
+            if (quantity := Quantity.parse(text).value()) < 0:
+                raise ValueError(f"{text} is negative")
+            return cls(quantity)
+        if not 0 <= (percent := float(text[:-1])) <= 100:
+            raise ValueError(f"{text} is not between 0% and 100%")
+        return cls(fraction=percent / 100)
+
+    def of(self, capacity: int) -> int:
+        amount = self.quantity or int(self.fraction * capacity)
+        return min(amount, self.ceiling or amount)
+
+
+@dataclass(frozen=True, slots=True)
+class Threshold:
+    """Met while less than ``value`` is available. Without a grace period it is a hard threshold."""
+
+    signal: str
+    value: Amount
+    grace_seconds: float = 0.0
+    minimum_reclaim: Amount = Amount()
+
+    @property
+    def resource(self) -> str:
+        return SIGNALS[self.signal]
+
+    def is_met(self, observations: Mapping[str, Observation], *, with_reclaim: bool = False) -> bool:
+        if (seen := observations.get(self.signal)) is None:
+            return False
+        reclaim = self.minimum_reclaim.of(seen.capacity) if with_reclaim else 0
+        return seen.available < self.value.of(seen.capacity) + reclaim
+
+
+DEFAULT_HARD = (
+    Threshold("memory.available", Amount(100 << 20)),
+    Threshold("nodefs.available", Amount(fraction=0.10, ceiling=DEFAULT_DISK_CEILING)),
+    Threshold("nodefs.inodesFree", Amount(fraction=0.05)),
+    Threshold("imagefs.available", Amount(fraction=0.15, ceiling=DEFAULT_DISK_CEILING)),
+    Threshold("imagefs.inodesFree", Amount(fraction=0.05)),
+)
+
+
+def parse_thresholds(
+    hard: Mapping[str, str] | None,
+    soft: Mapping[str, str],
+    grace_periods: Mapping[str, str],
+    minimum_reclaims: Mapping[str, str],
+    *,
+    merges_defaults: bool = False,
+) -> tuple[Threshold, ...]:
+    """Read the kubelet's four eviction maps. ``hard`` replaces all the defaults unless ``merges_defaults``.
+
+    Raises:
+        ValueError: a signal is unknown or a value invalid.
+
+    """
+    for signal in (*(hard or ()), *soft, *grace_periods, *minimum_reclaims):
+        if signal not in SIGNALS:
+            raise ValueError(f"unsupported eviction signal {signal} (valid values: {', '.join(SIGNALS)})")
+    found = [default for default in DEFAULT_HARD if hard is None or (merges_defaults and default.signal not in hard)]
+    found += _statements(hard or {})
+    for threshold in _statements(soft):
+        if threshold.signal not in grace_periods:
+            raise ValueError(f"grace period must be specified for the soft eviction threshold {threshold.signal}")
+        if (seconds := parse_seconds(grace_periods[threshold.signal])) < 0:
+            raise ValueError(f"the eviction grace period of {threshold.signal} is negative")
+        found.append(replace(threshold, grace_seconds=seconds))
+    reclaims = {signal: Amount.parse(text) for signal, text in minimum_reclaims.items()}
+    return tuple(replace(threshold, minimum_reclaim=reclaims.get(threshold.signal, Amount())) for threshold in found)
+
+
+def _statements(values: Mapping[str, str]) -> list[Threshold]:
+    """``0%`` and ``100%`` switch a signal off."""
+    found = [Threshold(signal, Amount.parse(text)) for signal, text in values.items() if text not in ("0%", "100%")]
+    for threshold in found:
+        if threshold.value == Amount():
+            raise ValueError(f"eviction threshold {threshold.signal} must be positive")
+    return found
+
+
+def with_allocatable(thresholds: Iterable[Threshold]) -> tuple[Threshold, ...]:
+    """Apply the hard memory threshold to the pods' cgroup as well, so that eviction precedes the OOM killer there."""
+    given = tuple(thresholds)
+    hard = [threshold for threshold in given if threshold.signal == "memory.available" and not threshold.grace_seconds]
+    return (*given, *(replace(threshold, signal="allocatableMemory.available") for threshold in hard))
+
+
+class PressureTracker:
+    """Follows thresholds over time: grace periods, minimum reclaim and the conditions' transition period."""
+
+    def __init__(self, thresholds: Iterable[Threshold], transition_seconds: float) -> None:
+        self.thresholds = tuple(thresholds)
+        self.conditions: frozenset[str] = frozenset()
+        self._transition_seconds = transition_seconds
+        self._first_met: dict[Threshold, float] = {}
+        self._last_pressure: dict[str, float] = {}
+        self._due: list[Threshold] = []
+
+    def update(self, observations: Mapping[str, Observation], now: float) -> list[Threshold]:
+        """Return the thresholds to act on, those of memory first, and set ``conditions``."""
+        met = [
+            threshold
+            for threshold in self.thresholds
+            if threshold.is_met(observations, with_reclaim=threshold in self._due)
+        ]
+        self._first_met = {threshold: self._first_met.get(threshold, now) for threshold in met}
+        current = {CONDITIONS[threshold.resource] for threshold in met}
+        self._last_pressure |= dict.fromkeys(current, now)
+        recent = {kind for kind, at in self._last_pressure.items() if now - at < self._transition_seconds}
+        self.conditions = frozenset(current | recent)
+        self._due = [threshold for threshold in met if now - self._first_met[threshold] >= threshold.grace_seconds]
+        return sorted(self._due, key=lambda threshold: threshold.resource != MEMORY)

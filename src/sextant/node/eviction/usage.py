@@ -1,0 +1,69 @@
+"""What each pod uses of a scarce resource. Measured only under pressure, since it walks directories."""
+
+import asyncio
+from collections.abc import Iterable
+from typing import Any
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.cleanup.localstorage import tree_usage
+from sextant.node.cri import CONTAINER_NAME, POD_UID, RUNTIME, CRIClient, CRIError
+from sextant.node.eviction.ranking import PodUsage
+from sextant.node.eviction.thresholds import INODES, MEMORY, PIDS
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.pod.criconfig import log_directory
+
+
+async def pod_usage(
+    services: PodServices, pods: Iterable[JSONObject], resource: str, *, layers: bool = True, files: bool = True
+) -> dict[str, PodUsage]:
+    """Return usage by pod UID. Of the disk, ``layers`` counts writable layers and ``files`` logs and local volumes."""
+    if resource in (MEMORY, PIDS):
+        return await _cgroup_usage(services.cri, resource)
+    found = await _layer_usage(services.cri, resource) if layers else {}
+    for pod in pods if files else ():
+        uid = pod["metadata"]["uid"]
+        for directory in (services.volumes.pod_dir(uid) / "volumes", log_directory(pod, services.log_root)):
+            size, inodes = await asyncio.to_thread(tree_usage, directory)
+            if inodes:
+                found.setdefault(uid, PodUsage()).total += inodes if resource == INODES else size
+    return found
+
+
+async def _cgroup_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
+    """A pod's cgroup also holds the pages of its memory-backed volumes, which outlive its containers."""
+    path = ("memory", "workingSetBytes") if resource == MEMORY else ("process", "processCount")
+    found: dict[str, PodUsage] = {}
+    for stats in await cri.pod_stats():
+        linux = stats.get("linux") or {}
+        usage = found.setdefault(_label(stats, POD_UID), PodUsage())
+        usage.containers |= {
+            _label(part, CONTAINER_NAME): _value(part, *path) for part in linux.get("containers") or ()
+        }
+        usage.total = max(usage.total, _value(linux, *path), sum(usage.containers.values()))
+    return found
+
+
+async def _layer_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
+    """Exited containers count too: one that fills the disk usually crashes."""
+    found: dict[str, PodUsage] = {}
+    for container in await cri.containers():
+        try:
+            stats = (await cri.call(RUNTIME, "ContainerStats", {"containerId": container["id"]})).get("stats") or {}
+        except CRIError as error:
+            if error.code != "NOT_FOUND":
+                raise
+            continue
+        used = _value(stats, "writableLayer", "inodesUsed" if resource == INODES else "usedBytes")
+        labels = container.get("labels") or {}
+        usage, name = found.setdefault(labels.get(POD_UID, ""), PodUsage()), labels.get(CONTAINER_NAME, "")
+        usage.total += used
+        usage.containers[name] = usage.containers.get(name, 0) + used
+    return found
+
+
+def _label(stats: JSONObject, name: str) -> str:
+    return str(((stats.get("attributes") or {}).get("labels") or {}).get(name, ""))
+
+
+def _value(stats: Any, section: str, name: str) -> int:
+    return int(((stats.get(section) or {}).get(name) or {}).get("value") or 0)

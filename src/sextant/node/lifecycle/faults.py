@@ -1,0 +1,40 @@
+"""Telling a pod that the node cannot serve from one whose own spec or image is at fault."""
+
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import one_sentence
+from sextant.node.cri import CRIError
+from sextant.wire.http.messages import TransportError
+
+STUCK_SECONDS = 60.0
+_NODE_CODES = frozenset({"INTERNAL", "UNKNOWN", "UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"})
+
+
+def is_node_fault(error: BaseException | None) -> bool:
+    """Return whether the runtime or the machine failed, rather than refused what the pod asks for."""
+    if isinstance(error, CRIError):
+        return error.code in _NODE_CODES
+    return isinstance(error, OSError) and not isinstance(error, TransportError | TimeoutError)
+
+
+class FaultStreak:
+    """The unbroken run of node faults of one pod."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._since: float | None = None
+        self._last = ""
+
+    def note(self, error: BaseException | None) -> None:
+        """Record the outcome of a sync; anything but a node fault ends the streak."""
+        if error is None or not is_node_fault(error):
+            self._since = None
+            return
+        self._last = one_sentence(error)
+        if self._since is None:
+            self._since = self._clock.monotonic()
+
+    @property
+    def problem(self) -> str:
+        """The last error once the streak has lasted ``STUCK_SECONDS``, else ""."""
+        is_stuck = self._since is not None and self._clock.monotonic() - self._since >= STUCK_SECONDS
+        return self._last if is_stuck else ""

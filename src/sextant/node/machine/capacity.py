@@ -1,0 +1,113 @@
+"""The node's capacity, what is allocatable to pods, and what is available now.
+
+Upstream counterparts: kubelet's node container manager and the node part of its stats provider.
+"""
+
+import os
+from pathlib import Path
+
+from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
+from sextant.node.eviction.thresholds import MEMORY, STORAGE, Observation
+from sextant.node.kubeletconfig import KubeletConfiguration
+
+DEFAULT_RESERVE = {MEMORY: 600 << 20, "pid": 1000}
+"""Kept for Sextant's own processes unless ``kubeReserved`` is set; never more than half the capacity."""
+_HARD_SIGNALS = {"memory.available": MEMORY, "nodefs.available": STORAGE}
+_PROC = Path("/proc")
+
+
+class NodeCapacity:
+    """Measures the machine, or the cgroup ``cgroupRoot`` where that has lower limits. Its methods read files."""
+
+    def __init__(self, config: KubeletConfiguration, data_dir: Path, tree: CgroupTree | None) -> None:
+        self._config = config
+        self.data_dir = data_dir
+        self._tree = tree
+
+    def capacity(self) -> dict[str, int]:
+        """Return millicores, bytes of memory and storage, and process ids."""
+        return {
+            "cpu": len(os.sched_getaffinity(0)) * 1000,
+            MEMORY: self._memory().capacity,
+            STORAGE: _file_system("nodefs", self.data_dir)["nodefs.available"].capacity,
+            "pid": self._pids().capacity,
+        }
+
+    def unreserved(self) -> dict[str, int]:
+        """Return the capacity less ``kubeReserved`` and ``systemReserved``: the limits of the pods' cgroup."""
+        capacity, own = self.capacity(), self._config.kube_reserved
+        if own is None:
+            own = {name: min(reserve, capacity[name] // 2) for name, reserve in DEFAULT_RESERVE.items()}
+        system = self._config.system_reserved
+        return {name: max(0, total - own.get(name, 0) - system.get(name, 0)) for name, total in capacity.items()}
+
+    def allocatable(self) -> dict[str, int]:
+        """Return what pods may request: the unreserved capacity less the hard eviction thresholds."""
+        capacity, amounts = self.capacity(), self.unreserved()
+        for threshold in self._config.thresholds:
+            if (name := _HARD_SIGNALS.get(threshold.signal)) and not threshold.grace_seconds:
+                amounts[name] = max(0, amounts[name] - threshold.value.of(capacity[name]))
+        return amounts
+
+    def enforce(self) -> None:
+        """Limit the cgroup of all pods to the unreserved capacity.
+
+        Raises:
+            OSError: the kernel refuses, as cgroup v1 does while the pods use more than that.
+
+        """
+        if self._tree is None:
+            return
+        amounts = self.unreserved() if self._config.enforces_allocatable else {MEMORY: UNLIMITED, "pid": UNLIMITED}
+        self._tree.create(self._config.pods_cgroup)
+        self._tree.set_limits(self._config.pods_cgroup, Limits(memory_bytes=amounts[MEMORY], pids=amounts["pid"]))
+
+    def observe(self, image_dir: Path | None = None) -> dict[str, Observation]:
+        """Read every eviction signal that this machine has."""
+        found = {"memory.available": self._memory(), "pid.available": self._pids()}
+        if pods := self._group_memory(self._config.pods_cgroup):
+            found["allocatableMemory.available"] = pods
+        return found | _file_system("nodefs", self.data_dir) | _file_system("imagefs", image_dir or self.data_dir)
+
+    def _memory(self) -> Observation:
+        fields = dict(line.split()[:2] for line in (_PROC / "meminfo").read_text().splitlines())
+        machine = Observation(int(fields["MemAvailable:"]) << 10, int(fields["MemTotal:"]) << 10)
+        return _tighter(machine, self._group_memory(self._config.cgroup_root))
+
+    def _group_memory(self, path: str) -> Observation | None:
+        """Return None for a cgroup without a memory limit."""
+        try:
+            usage = self._tree.usage(path) if self._tree else None
+        except FileNotFoundError:  # the root of cgroup v2 has no such files
+            return None
+        if usage is None or usage.memory_limit_bytes == UNLIMITED:
+            return None
+        return Observation(max(0, usage.memory_limit_bytes - usage.working_set_bytes), usage.memory_limit_bytes)
+
+    def _pids(self) -> Observation:
+        most = min(int((_PROC / "sys/kernel" / name).read_text()) for name in ("pid_max", "threads-max"))
+        tasks = int((_PROC / "loadavg").read_text().split()[3].partition("/")[2])
+        return _tighter(Observation(most - tasks, most), self._group_pids())
+
+    def _group_pids(self) -> Observation | None:
+        if self._tree is None:
+            return None
+        root = self._tree.root if self._tree.version == 2 else self._tree.root / "pids"
+        group = root / self._config.cgroup_root.lstrip("/")
+        try:
+            limit, current = ((group / name).read_text().strip() for name in ("pids.max", "pids.current"))
+        except FileNotFoundError:
+            return None
+        return None if limit == "max" else Observation(int(limit) - int(current), int(limit))
+
+
+def _tighter(machine: Observation, group: Observation | None) -> Observation:
+    return Observation(*map(min, machine, group)) if group else machine
+
+
+def _file_system(name: str, directory: Path) -> dict[str, Observation]:
+    disk = os.statvfs(directory)
+    found = {f"{name}.available": Observation(disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize)}
+    if disk.f_files:  # btrfs has no fixed number of inodes
+        found[f"{name}.inodesFree"] = Observation(disk.f_ffree, disk.f_files)
+    return found

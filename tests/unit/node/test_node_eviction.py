@@ -1,0 +1,243 @@
+"""Node-pressure eviction: thresholds, ranking, admission and allocatable, then the agent with made-up signals."""
+
+import pytest
+
+from sextant.client import resources as r
+from sextant.cluster.layout import Layout
+from sextant.cluster.wiring.nodeconfig import kubelet_configuration
+from sextant.foundation.config import ConfigError
+from sextant.node.eviction.ranking import PodUsage, pressure_rejection, rank
+from sextant.node.eviction.thresholds import Observation, PressureTracker
+from sextant.node.kubeletconfig import read_kubelet_configuration
+from sextant.node.machine.capacity import NodeCapacity
+from sextant.testing.fake_cri import CallError
+
+MI, GI = 1 << 20, 1 << 30
+
+
+@pytest.fixture
+def configured(tmp_path):
+    def read(text):
+        (tmp_path / "kubelet.yaml").write_text(text)
+        return read_kubelet_configuration(tmp_path / "kubelet.yaml")
+
+    return read
+
+
+@pytest.fixture
+def signals(monkeypatch):
+    readings = {}
+    monkeypatch.setattr(NodeCapacity, "observe", lambda *_: dict(readings))
+    return readings
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("", "memory.available nodefs.available nodefs.inodesFree imagefs.available imagefs.inodesFree"),
+        ("evictionHard: {pid.available: 100}", "pid.available"),
+        ("evictionHard: {}", ""),
+        (
+            "{mergeDefaultEvictionSettings: true, evictionHard: {imagefs.available: 0%, nodefs.available: 100%}}",
+            "memory.available nodefs.inodesFree imagefs.inodesFree",
+        ),
+    ],
+)
+def test_hard_thresholds_replace_the_defaults_unless_merged(configured, text, expected):
+    assert [threshold.signal for threshold in configured(text).thresholds] == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("evictionHard: {memory.free: 1Gi}", "unsupported eviction signal memory.free"),
+        ("evictionHard: {memory.available: '0'}", "must be positive"),
+        ("evictionHard: {memory.available: -1Gi}", "negative"),
+        ("evictionHard: {memory.available: lots}", "quantit"),
+        ("evictionHard: {nodefs.available: 101%}", "between"),
+        ("evictionHard: {nodefs.available: nan%}", "between"),
+        ("evictionSoft: {memory.available: 1Gi}", "grace period must be specified"),
+        ("evictionPressureTransitionPeriod: soon", "invalid duration"),
+        ("kubeReserved: {gpu: 1}", "kubeReserved"),
+        ("systemReserved: {cpu: -1}", "negative"),
+        ("enforceNodeAllocatable: [kube-reserved]", "enforceNodeAllocatable"),
+        ("containerLogMaxFiles: 1", "containerLogMaxFiles"),
+        ("staticPodPath: /etc", "not supported: staticPodPath"),
+    ],
+)
+def test_bad_settings_are_refused(configured, text, complaint):
+    with pytest.raises(ConfigError, match=complaint):
+        configured(text)
+
+
+def test_only_default_percentages_are_capped_on_a_large_disk(configured):
+    large = {"nodefs.available": Observation(20 * GI, 1000 * GI)}
+    assert not PressureTracker(configured("").thresholds, 0).update(large, 0)
+    assert PressureTracker(configured("evictionHard: {nodefs.available: 10%}").thresholds, 0).update(large, 0)
+
+
+def test_grace_period_minimum_reclaim_and_transition_period(configured):
+    config = configured("""
+        evictionHard: {}
+        evictionSoft: {memory.available: 100}
+        evictionSoftGracePeriod: {memory.available: 30s}
+        evictionMinimumReclaim: {memory.available: 5%}
+    """)
+    tracker = PressureTracker(config.thresholds, 300)
+    steps = [(0, 100), (10, 99), (20, 120), (30, 99), (60, 99), (70, 149), (80, 150), (369, 150), (370, 150)]
+    seen = [
+        (len(tracker.update({"memory.available": Observation(available, 1000)}, now)), len(tracker.conditions))
+        for now, available in steps
+    ]
+    assert seen == [(0, 0), (0, 1), (0, 1), (0, 1), (1, 1), (1, 1), (0, 1), (0, 1), (0, 0)]
+
+
+def pod(name, request=0, priority=0, quality="Burstable", **spec):
+    containers = [{"name": "c", "resources": {"requests": {"memory": str(request)}}}]
+    spec = {"priority": priority, "containers": containers, **spec}
+    return {"metadata": {"uid": name}, "spec": spec, "status": {"qosClass": quality}}
+
+
+@pytest.mark.parametrize(
+    ("resource", "order"),
+    [("memory", "far-over over important within unstarted"), ("pids", "within over far-over important unstarted")],
+)
+def test_ranking(resource, order):
+    used = {"within": 900, "over": 500, "far-over": 300, "important": 999, "critical": 999}
+    pods = [pod("unstarted"), pod("within", 1000), pod("important", 0, 5), pod("over", 400), pod("far-over")]
+    ranked = rank(
+        [*pods, pod("critical", 0, 2_000_000_000)], resource, {name: PodUsage(total) for name, total in used.items()}
+    )
+    assert [found["metadata"]["uid"] for found in ranked] == order.split()
+
+
+@pytest.mark.parametrize(
+    ("candidate", "conditions", "is_admitted"),
+    [
+        (pod("p"), ["MemoryPressure"], True),
+        (pod("p", quality="BestEffort"), ["MemoryPressure"], False),
+        (pod("p", quality="BestEffort", tolerations=[{"operator": "Exists"}]), ["MemoryPressure"], True),
+        (pod("p"), ["MemoryPressure", "PIDPressure"], False),
+        (pod("p", priority=2_000_000_000), ["DiskPressure"], True),
+    ],
+)
+def test_admission_under_pressure(candidate, conditions, is_admitted):
+    assert (pressure_rejection(candidate, conditions) is None) == is_admitted
+
+
+def test_allocatable_is_capacity_less_reserves_and_hard_thresholds(configured, tmp_path):
+    config = configured("{kubeReserved: {memory: 200Mi, cpu: 100m}, systemReserved: {memory: 50Mi}}")
+    node = NodeCapacity(config, tmp_path, None)
+    capacity, allocatable = node.capacity(), node.allocatable()
+    assert (capacity["memory"] - allocatable["memory"], capacity["cpu"] - allocatable["cpu"]) == (350 * MI, 100)
+    assert capacity["memory"] - node.unreserved()["memory"] == 250 * MI
+
+
+def test_a_cluster_with_limits_of_its_own_leaves_the_shared_cgroup(configured, tmp_path):
+    assert kubelet_configuration(Layout(tmp_path)).pods_cgroup == "/kubepods"
+    configured("systemReserved: {memory: 1Gi}")
+    assert kubelet_configuration(Layout(tmp_path)).pods_cgroup.startswith("/sextant-")
+
+
+async def node_condition(world, kind):
+    return world.condition((await world.client.get(r.NODES, "node-1"))["status"], kind)
+
+
+async def until_condition(world, kind, wanted):
+    async def is_so():
+        return await node_condition(world, kind) == wanted
+
+    await world.until(is_so)
+
+
+@pytest.mark.parametrize(
+    ("signal", "kind", "resource", "stats"),
+    [
+        ("memory.available", "MemoryPressure", "memory", {"memory": {"workingSetBytes": {"value": GI}}}),
+        ("nodefs.available", "DiskPressure", "ephemeral-storage", {"writableLayer": {"usedBytes": {"value": GI}}}),
+        ("nodefs.inodesFree", "DiskPressure", "inodes", {"writableLayer": {"inodesUsed": {"value": 9000}}}),
+        ("pid.available", "PIDPressure", "pids", {"process": {"processCount": {"value": 9000}}}),
+    ],
+)
+async def test_the_greedy_pod_is_evicted_without_the_api(world, signals, configured, signal, kind, resource, stats):
+    await world.start(configured(f"{{evictionHard: {{{signal}: 1Ki}}, evictionPressureTransitionPeriod: 20s}}"))
+    for name in ("modest", "greedy"):
+        made = await world.create(world.pod_of(name, world.container(name), volumes=[{"name": "v", "emptyDir": {}}]))
+        await world.until_ready(name)
+    world.runtime.stats["greedy"] = stats
+    world.take_api_away()
+    signals[signal] = Observation(0, GI)
+    await world.until(lambda: not world.runtime.named("greedy"), 30)
+    signals[signal] = Observation(GI, GI)
+    world.bring_api_back()
+    status = await world.until_phase("greedy", "Failed")
+    assert status["reason"] == "Evicted"
+    assert status["message"].startswith(f"The node was low on resource: {resource}. Threshold quantity: ")
+    assert world.condition(status, "DisruptionTarget") == "True"
+    assert not (world.directory / "pods" / made["metadata"]["uid"]).exists()
+    await until_condition(world, kind, "True")
+    await world.create(world.pod_of("late"))
+    assert (await world.until_phase("late", "Failed"))["message"].endswith(f"The node had condition: [{kind}]. ")
+    await until_condition(world, kind, "False")
+    assert world.running("modest")
+
+
+async def test_finished_pods_are_reclaimed_before_any_is_evicted(world, monkeypatch):
+    def observe(*_):
+        return {"nodefs.available": Observation(0 if is_full and world.runtime.named("job") else GI, GI)}
+
+    is_full = False
+    monkeypatch.setattr(NodeCapacity, "observe", observe)
+    world.runtime.outcomes = {"job": [0]}
+    await world.start()
+    await world.create(world.pod_of("web"))
+    await world.create(world.pod_of("job", world.container("job"), restartPolicy="Never"))
+    await world.until_ready("web")
+    await world.until_phase("job", "Succeeded")
+    await world.pass_time(2)
+    before = await world.status("job")
+    is_full = True
+    await world.until(lambda: not world.runtime.named("job"), 30)
+    await world.kill()
+    await world.start()
+    await world.pass_time(5)
+    assert await world.status("job") == before
+    assert world.running("main")
+
+
+async def test_pods_that_the_runtime_cannot_start_show_on_the_node(world, monkeypatch):
+    async def broken(_body):
+        raise CallError("INTERNAL", "pod monitor: it died at once")
+
+    await world.start()
+    with monkeypatch.context() as patch:
+        patch.setattr(world.runtime, "_run_sandbox", broken)
+        await world.create(world.pod_of("web"))
+        await until_condition(world, "PodsStuck", "True")
+    await until_condition(world, "PodsStuck", "False")
+
+
+async def test_ignored_fields_are_warned_about(world):
+    await world.start()
+    await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
+    await world.until_told("web", "UnsupportedField", "This node ignores spec.securityContext.seLinuxOptions")
+
+
+async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the_node(world, monkeypatch):
+    async def broken(_body):
+        raise CallError("INTERNAL", "not now")
+
+    await world.start()
+    await world.create(world.pod_of("web", restartPolicy="Never"))
+    await world.until_ready("web")
+    with monkeypatch.context() as patch:
+        patch.setattr(world.runtime, "_create", broken)
+        await world.client.patch(r.PODS, "web", {"spec": {"containers": (await changed(world))}}, "default")
+        await world.until(lambda: not world.running("main"))
+        await world.kill()
+    await world.start()
+    await world.until(lambda: world.running("main"), 60)
+
+
+async def changed(world):
+    return [{**container, "image": "busybox:2"} for container in (await world.pod("web"))["spec"]["containers"]]
