@@ -205,15 +205,12 @@ async def test_finished_pods_are_reclaimed_before_any_is_evicted(world, monkeypa
     assert world.running("main")
 
 
-async def test_pods_that_the_runtime_cannot_start_show_on_the_node(world, monkeypatch):
-    async def broken(_body):
-        raise CallError("INTERNAL", "pod monitor: it died at once")
-
+async def test_pods_that_the_runtime_cannot_start_show_on_the_node(world):
+    world.runtime.failures["RunPodSandbox"] = [CallError("INTERNAL", "pod monitor: it died at once")] * 100
     await world.start()
-    with monkeypatch.context() as patch:
-        patch.setattr(world.runtime, "_run_sandbox", broken)
-        await world.create(world.pod_of("web"))
-        await until_condition(world, "PodsStuck", "True")
+    await world.create(world.pod_of("web"))
+    await until_condition(world, "PodsStuck", "True")
+    world.runtime.failures.clear()
     await until_condition(world, "PodsStuck", "False")
 
 
@@ -223,21 +220,15 @@ async def test_ignored_fields_are_warned_about(world):
     await world.until_told("web", "UnsupportedField", "This node ignores spec.securityContext.seLinuxOptions")
 
 
-async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the_node(world, monkeypatch):
-    async def broken(_body):
-        raise CallError("INTERNAL", "not now")
-
+async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the_node(world):
     await world.start()
     await world.create(world.pod_of("web", restartPolicy="Never"))
     await world.until_ready("web")
-    with monkeypatch.context() as patch:
-        patch.setattr(world.runtime, "_create", broken)
-        await world.client.patch(r.PODS, "web", {"spec": {"containers": (await changed(world))}}, "default")
-        await world.until(lambda: not world.running("main"))
-        await world.kill()
+    world.runtime.failures["CreateContainer"] = [CallError("INTERNAL", "not now")] * 100
+    (container,) = (await world.pod("web"))["spec"]["containers"]
+    await world.client.patch(r.PODS, "web", {"spec": {"containers": [{**container, "image": "busybox:2"}]}}, "default")
+    await world.until(lambda: not world.running("main"))
+    await world.kill()
+    world.runtime.failures.clear()
     await world.start()
     await world.until(lambda: world.running("main"), 60)
-
-
-async def changed(world):
-    return [{**container, "image": "busybox:2"} for container in (await world.pod("web"))["spec"]["containers"]]
