@@ -6,11 +6,12 @@ import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from types import UnionType
-from typing import Any, Final, TypeVar, Union, get_args, get_origin
+from types import GenericAlias, NoneType
+from typing import Any, Final, TypeVar, get_args, get_origin
 
 import yaml
 
+from sextant.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
 from sextant.foundation.yamlscalars import resolve_scalar
 from sextant.prometheus.config.fields import HIDDEN, Declared, Settings, SettingsError, Unsigned, Unsigned64, declared
 from sextant.prometheus.config.scalars import FileName, Secret
@@ -24,20 +25,27 @@ MOST_NODES: Final = 5_000_000
 _UNKNOWN_FIELD: Final = "not found in type"
 _PREFIX: Final = "tag:yaml.org,2002:"
 _GO_TYPES: Final = {str: "string", bool: "bool", int: "int", float: "float64", Unsigned: "uint", Unsigned64: "uint64"}
+_NODES: Final = {
+    Shape.STRUCT: yaml.MappingNode,
+    Shape.MAP: yaml.MappingNode,
+    Shape.LIST: yaml.SequenceNode,
+    Shape.SCALAR: yaml.ScalarNode,
+}
 _TAGS: Final = {str: "!!str", bool: "!!bool", int: "!!int", float: "!!float"}
-_UNSET: Final = object()
 
 Node = Any
 Kinds = Mapping[str, type[Settings]]
 """Section types by YAML key that are supplied at load time: the service discovery mechanisms."""
 
 
-class Unmarshaler:
+class Unmarshaler(Decoder):
     """Decodes one YAML document, collecting all type errors so that they are reported together."""
 
+    struct_type = Settings
+
     def __init__(self, kinds: Kinds) -> None:
+        super().__init__()
         self.kinds = kinds
-        self.problems: list[str] = []
         self._nodes = 0
         self._depth = 0
 
@@ -46,7 +54,7 @@ class Unmarshaler:
         known = len(self.problems)
         found = kind(line=_line(node))
         if not isinstance(node, yaml.MappingNode):
-            self._mismatch(node, kind.go_type)
+            self.problems.append(self._mismatch(node, Target(kind)))
             return found
         self._fill(found, node)
         if len(self.problems) == known:
@@ -59,7 +67,7 @@ class Unmarshaler:
     def _fill(self, section: Settings, node: Node) -> None:
         targets = _targets(section)
         seen: set[str] = set()
-        for key, value, is_merged in self._items(node):
+        for key, value, is_merged in _pairs(node):
             name = key.value
             if name in seen:
                 if not is_merged:
@@ -71,125 +79,92 @@ class Unmarshaler:
                 owner, item = target
                 self._set(owner, item, value)
             elif name in self.kinds and (found := _found_kinds(section)) is not None:
-                found.add(name, self._list(value, self.kinds[name], f"empty or null section in {name}"))
+                found.add(
+                    name,
+                    self.decode(
+                        value, Target(GenericAlias(list, self.kinds[name]), (), [], f"empty or null section in {name}")
+                    ),
+                )
             else:
                 self.problems.append(f"line {_line(key)}: field {name} {_UNKNOWN_FIELD} {section.go_type}")
 
     def _set(self, owner: Settings, item: Declared, node: Node) -> None:
         value = self.value(node, item.type, item.empty)
-        if value is not _UNSET:
+        if value is not UNSET:
             setattr(owner, item.name, value)
 
     def value(self, node: Node, kind: Any, empty: str = "") -> Any:
         """Read a node as a value of ``kind``."""
+        return self.decode(node, Target(kind, null_item_error=empty))
+
+    def decode(self, raw: Node, target: Target) -> Any:
         self._nodes += 1
         if self._nodes > MOST_NODES:
-            raise SettingsError("yaml: document contains excessive aliasing", _line(node))
+            raise SettingsError("yaml: document contains excessive aliasing", _line(raw))
         self._depth += 1
         try:
             if self._depth > MAX_DEPTH:
-                raise SettingsError(f"yaml: exceeded max depth of {MAX_DEPTH}", _line(node))
-            return self._value(node, kind, empty)
+                raise SettingsError(f"yaml: exceeded max depth of {MAX_DEPTH}", _line(raw))
+            return super().decode(raw, target)
         finally:
             self._depth -= 1
 
-    def _value(self, node: Node, kind: Any, empty: str) -> Any:
-        origin, arguments = get_origin(kind), get_args(kind)
-        if origin in (Union, UnionType):
-            return (
-                None if _is_null(node) else self.value(node, next(a for a in arguments if a is not type(None)), empty)
-            )
-        if _is_null(node):
-            return _nothing(kind)
-        if origin is list:
-            return self._list(node, arguments[0], empty)
-        if origin is dict:
-            return self._mapping(node, arguments[1])
-        if isinstance(kind, type) and issubclass(kind, Settings):
-            return self.section(node, kind)
-        if kind is Any:
-            return _plain(node)
-        return self._scalar(node, kind)
+    def _is_null(self, raw: Node) -> bool:
+        return _is_null(raw)
 
-    def _list(self, node: Node, kind: Any, empty: str) -> Any:
-        if _is_null(node):
-            return []
-        if not isinstance(node, yaml.SequenceNode):
-            self._mismatch(node, f"[]{_go_type(kind)}")
-            return _UNSET
-        items = []
-        for item in node.value:
-            if empty and _is_null(item):
-                raise SettingsError(empty, _line(item))
-            value = self.value(item, kind)
-            if value is not _UNSET:
-                items.append(value)
-        return items
+    def _null(self, target: Target) -> Any:
+        zero = None if NoneType in alternatives(target.kind) else _nothing(target.kind)
+        return target.default if zero is UNSET else zero
 
-    def _mapping(self, node: Node, kind: Any) -> Any:
-        if not isinstance(node, yaml.MappingNode):
-            self._mismatch(node, f"map[string]{_go_type(kind)}")
-            return _UNSET
-        found: dict[str, Any] = {}
-        for key, item, is_merged in self._items(node):
-            name = _text(key)
-            if name in found:
-                if not is_merged:
-                    self.problems.append(f'line {_line(key)}: key "{name}" already set in map')
-                continue
-            value = self.value(item, kind)
-            found[name] = "" if value is _UNSET else value
-        return found
+    def _plain(self, raw: Node) -> Any:
+        return _plain(raw)
 
-    def _scalar(self, node: Node, kind: Any) -> Any:
-        if not isinstance(node, yaml.ScalarNode):
-            self._mismatch(node, _go_type(kind))
-            return _UNSET
-        if kind in (str, Secret, FileName):
-            return kind(_text(node))
-        if kind not in _GO_TYPES:
-            text = _text(node)
-            try:
-                return kind(text) if issubclass(kind, StrEnum) else kind.parse(text)
-            except ValueError as exc:
-                raise SettingsError(str(exc), _line(node)) from exc
-        value = _resolved(node)
-        if kind is float and type(value) is int:
-            return float(value)
-        is_unsigned = kind in (Unsigned, Unsigned64)
-        if (kind is int or is_unsigned) and type(value) is float and value.is_integer():
-            value = int(value)
-        if type(value) is not (int if is_unsigned else kind) or (is_unsigned and value < 0):
-            self._mismatch(node, _go_type(kind))
-            return _UNSET
-        return value
+    def _fits(self, raw: Node, kind: Any) -> bool:
+        if not isinstance(raw, _NODES[self._shape(kind)]):
+            return False
+        if kind is str or kind not in _GO_TYPES:
+            return True
+        value = _resolved(raw)
+        if kind is bool or type(value) not in (int, float):
+            return type(value) is kind
+        return kind is float or ((type(value) is int or value.is_integer()) and (kind is int or value >= 0))
 
-    def _items(self, node: Node) -> Iterator[tuple[Node, Node, bool]]:
-        """Yield keys and values, and whether each comes from a YAML merge (``<<``).
-
-        The mapping's own keys come first.
-        """
-        merged: list[Node] = []
-        for key, value in node.value:
-            if key.tag == f"{_PREFIX}merge":
-                merged += value.value if isinstance(value, yaml.SequenceNode) else [value]
-            elif isinstance(key, yaml.ScalarNode):
-                yield key, value, False
-            else:
-                raise SettingsError("yaml: invalid map key: a mapping or a sequence", _line(key))
-        for source in merged:
-            if not isinstance(source, yaml.MappingNode):
-                raise SettingsError("yaml: map merge requires map or sequence of maps as the value", _line(source))
-            for key, value, _ in self._items(source):
-                yield key, value, True
-
-    def _mismatch(self, node: Node, wanted: str) -> None:
-        if isinstance(node, yaml.ScalarNode):
-            text = node.value if len(node.value) <= 10 else f"{node.value[:7]}..."
-            found = f"{_TAGS.get(type(_resolved(node)), '!!null')} `{text}`"
+    def _mismatch(self, raw: Node, target: Target) -> str:
+        if isinstance(raw, yaml.ScalarNode):
+            text = raw.value if len(raw.value) <= 10 else f"{raw.value[:7]}..."
+            found = f"{_TAGS.get(type(_resolved(raw)), '!!null')} `{text}`"
         else:
-            found = "!!seq" if isinstance(node, yaml.SequenceNode) else "!!map"
-        self.problems.append(f"line {_line(node)}: cannot unmarshal {found} into {wanted}")
+            found = "!!seq" if isinstance(raw, yaml.SequenceNode) else "!!map"
+        return f"line {_line(raw)}: cannot unmarshal {found} into {_go_type(alternatives(target.kind)[0])}"
+
+    def _entries(self, raw: Node) -> Iterator[tuple[str, Node]]:
+        seen: set[str] = set()
+        for key, item, is_merged in _pairs(raw):
+            if (name := _text(key)) not in seen:
+                seen.add(name)
+                yield name, item
+            elif not is_merged:
+                self.problems.append(f'line {_line(key)}: key "{name}" already set in map')
+
+    def _items(self, raw: Node, target: Target) -> Iterator[Node]:
+        for item in raw.value:
+            if target.null_item_error and _is_null(item):
+                raise SettingsError(target.null_item_error, _line(item))
+            yield item
+
+    def _scalar(self, raw: Node, target: Target) -> Any:
+        kind = target.kind
+        if kind in (str, Secret, FileName):
+            return kind(_text(raw))
+        if kind in _GO_TYPES:
+            return kind(_resolved(raw))
+        try:
+            return kind(_text(raw)) if issubclass(kind, StrEnum) else kind.parse(_text(raw))
+        except ValueError as exc:
+            raise SettingsError(str(exc), _line(raw)) from exc
+
+    def _struct(self, raw: Node, target: Target) -> Any:
+        return self.section(raw, target.kind)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -199,7 +174,7 @@ class FoundKinds(Settings):
     by_key: dict[str, list[Any]] = field(default_factory=dict, metadata=HIDDEN)
 
     def add(self, key: str, sections: Any) -> None:
-        if sections is not _UNSET:
+        if sections is not UNSET:
             self.by_key[key] = sections
 
 
@@ -262,7 +237,7 @@ def _nothing(kind: Any) -> Any:
         return kind("")
     if hasattr(kind, "null_text"):
         return kind.parse(kind.null_text)
-    return _UNSET
+    return UNSET
 
 
 def _text(node: Node) -> str:
@@ -300,3 +275,20 @@ def _go_type(kind: Any) -> str:
     if isinstance(kind, type) and issubclass(kind, Settings):
         return kind.go_type
     return _GO_TYPES.get(kind, "string")
+
+
+def _pairs(node: Node) -> Iterator[tuple[Node, Node, bool]]:
+    """Yield keys and values, and whether each comes from a YAML merge (``<<``). The mapping's own keys come first."""
+    merged: list[Node] = []
+    for key, value in node.value:
+        if key.tag == f"{_PREFIX}merge":
+            merged += value.value if isinstance(value, yaml.SequenceNode) else [value]
+        elif isinstance(key, yaml.ScalarNode):
+            yield key, value, False
+        else:
+            raise SettingsError("yaml: invalid map key: a mapping or a sequence", _line(key))
+    for source in merged:
+        if not isinstance(source, yaml.MappingNode):
+            raise SettingsError("yaml: map merge requires map or sequence of maps as the value", _line(source))
+        for key, value, _ in _pairs(source):
+            yield key, value, True

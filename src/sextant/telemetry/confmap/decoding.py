@@ -6,20 +6,20 @@ struct's class method ``prepared(raw)`` may rewrite the mapping first, to suppor
 switched on or off by ``enabled``.
 """
 
-import types
 from collections.abc import Iterable, Mapping
 from enum import Enum
 from functools import cache
-from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from types import NoneType
+from typing import Annotated, Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
+from sextant.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.confmap.documents import DELIMITER, Expanded, plain
 from sextant.telemetry.confmap.values import REDACTED, SECTION, Secret
 
 S = TypeVar("S", bound=msgspec.Struct)
-_MISSING: Final[Any] = object()
 _GO_TYPES: Final = {
     bool: "bool",
     int: "int",
@@ -55,7 +55,7 @@ def decode(raw: Mapping[str, Any] | None, struct: type[S]) -> S:
 
     """
     decoder = _Decoder()
-    value = decoder.struct(dict(raw or {}), struct, (), None)
+    value = decoder.decode(dict(raw or {}), Target(struct))
     if decoder.problems:
         raise DecodingError(decoder.problems)
     if decoder.invalid:
@@ -69,21 +69,25 @@ def _hints(struct: type[msgspec.Struct]) -> dict[str, Any]:
     return get_type_hints(struct, include_extras=True)
 
 
-class _Decoder:
+class _Decoder(Decoder):
     """A decoder that continues after errors and collects them."""
 
+    struct_type = msgspec.Struct
+
     def __init__(self) -> None:
-        self.problems: list[str] = []
+        super().__init__()
         self.invalid: list[tuple[tuple[str, ...], str]] = []
 
-    def struct(self, raw: dict[str, Any], struct: type[msgspec.Struct], path: tuple[str, ...], base: Any) -> Any:
-        """Read a struct over ``base``, or over the defaults of its fields."""
+    def _struct(self, raw: dict[str, Any], target: Target) -> Any:
+        """Decode a struct over the target's default, or over the defaults of its fields."""
+        struct, path = target.kind, target.path
+        base = target.default if isinstance(target.default, struct) else None
         prepared = getattr(struct, "prepared", None)
         try:
             given = prepared(raw) if prepared is not None else raw
         except ValueError as error:
             self.invalid.append((path, str(error)))
-            return _MISSING
+            return UNSET
         fields = {field.encode_name: field for field in msgspec.structs.fields(struct)}
         if unknown := sorted(given.keys() - fields.keys()):
             keys = ", ".join(unknown)
@@ -93,78 +97,97 @@ class _Decoder:
         for key, field in fields.items():
             default = _default(field, base)
             if key in given:
-                value = self.value(given[key], _hints(struct)[field.name], (*path, key), default)
+                value = self.decode(given[key], Target(_hints(struct)[field.name], (*path, key), default))
             else:
                 value = default
-            if value is _MISSING and key not in given:
+            if value is UNSET and key not in given:
                 self.invalid.append(((*path, key), "must be specified"))
             values[field.name] = value
         if before != (len(self.problems), len(self.invalid)):
-            return _MISSING
+            return UNSET
         try:
             return struct(**values)
         except ValueError as error:
             self.invalid.append((path, str(error)))
-            return _MISSING
+            return UNSET
 
-    def value(self, raw: Any, kind: Any, path: tuple[str, ...], default: Any) -> Any:
-        """Read a value of type ``kind``; nothing (null) leaves the default."""
-        kind, is_section = _unwrapped(kind)
-        options = _options(kind)
-        wants_text = any(
-            option is str or (hasattr(option, "parse") and not issubclass(option, int | float)) for option in options
-        )
+    def decode(self, raw: Any, target: Target) -> Any:
+        kind, is_section = _unwrapped(target.kind)
+        options = alternatives(kind)
+        target = target._replace(kind=kind)
         if isinstance(raw, Expanded):
-            raw = raw.text if wants_text and not (raw.value is None and type(None) in options) else raw.value
-        if raw is None:
-            return self._nothing(options, path, default, is_section=is_section)
-        if Any in options:
-            return plain(raw)
-        fitting = [option for option in options if _fits(raw, option)]
-        if not fitting:
-            wanted = " or ".join(_type_name(option) for option in options if option is not type(None))
-            got = _GO_TYPES.get(type(raw), type(raw).__name__)
-            self.problems.append(f"{_quoted(path)} expected type '{wanted}', got unconvertible type '{got}'")
-            return default
-        if type(None) in options and _is_struct(fitting[0]) and "enabled" not in _hints(fitting[0]):
-            return self._switched(raw, fitting[0], path, default)
-        return self._read(raw, fitting[0], path, default)
+            wants_text = any(
+                option is str or (hasattr(option, "parse") and not issubclass(option, int | float))
+                for option in options
+            )
+            raw = raw.text if wants_text and not (raw.value is None and NoneType in options) else raw.value
+        if raw is None and is_section and target.default is None and any(map(_is_struct, options)):
+            raw, target = {}, Target(next(filter(_is_struct, options)), target.path)
+        elif NoneType in options and _is_struct(chosen := self._choose(raw, kind)) and "enabled" not in _hints(chosen):
+            return self._switched(raw, target._replace(kind=chosen))
+        return super().decode(raw, target)
 
-    def _switched(self, raw: dict[str, Any], kind: Any, path: tuple[str, ...], default: Any) -> Any:
+    def _switched(self, raw: dict[str, Any], target: Target) -> Any:
         """Decode an optional struct. A disabled one must be well-formed, but is not validated."""
         before = len(self.invalid)
-        value = self._read({key: inner for key, inner in raw.items() if key != "enabled"}, kind, path, default)
-        if self.value(raw.get("enabled"), bool, (*path, "enabled"), default=True):
+        value = self._struct({key: inner for key, inner in raw.items() if key != "enabled"}, target)
+        if self.decode(raw.get("enabled"), Target(bool, (*target.path, "enabled"), default=True)):
             return value
         del self.invalid[before:]
         return None
 
-    def _nothing(self, options: tuple[Any, ...], path: tuple[str, ...], default: Any, *, is_section: bool) -> Any:
-        structs = [option for option in options if _is_struct(option)]
-        if structs and (default is _MISSING or (is_section and default is None)):
-            return self.struct({}, structs[0], path, None)
-        if default is _MISSING:
-            return next((option() for option in options if option in (str, int, float, bool)), None)
-        return default
+    def _is_null(self, raw: Any) -> bool:
+        return raw is None
 
-    def _read(self, raw: Any, kind: Any, path: tuple[str, ...], default: Any) -> Any:
-        if _is_struct(kind):
-            return self.struct(raw, kind, path, default if isinstance(default, kind) else None)
-        origin, inner = get_origin(kind), get_args(kind)
-        if kind in (dict, list):
-            return plain(raw)
-        if origin in (dict, Mapping, types.MappingProxyType) or (
-            isinstance(origin, type) and issubclass(origin, Mapping)
-        ):
-            return {key: self.value(item, inner[1], (*path, key), _MISSING) for key, item in raw.items()}
-        if origin in (list, tuple):
-            items = raw.split(",") if isinstance(raw, str) and raw else [] if raw == "" else raw
-            return origin(self.value(item, inner[0], (*path, str(n)), _MISSING) for n, item in enumerate(items))
-        if origin is Literal or (isinstance(kind, type) and issubclass(kind, Enum)):
-            return self._choice(raw, kind, path, default)
-        if hasattr(kind, "parse"):
-            return self._parsed(raw, kind, path, default)
-        return kind(raw) if kind in (float, int) else raw
+    def _null(self, target: Target) -> Any:
+        if target.default is not UNSET:
+            return target.default
+        options = alternatives(target.kind)
+        if struct := next(filter(_is_struct, options), None):
+            return self._struct({}, Target(struct, target.path))
+        return next((option() for option in options if option in (str, int, float, bool)), None)
+
+    def _plain(self, raw: Any) -> Any:
+        return plain(raw)
+
+    def _fits(self, raw: Any, kind: Any) -> bool:
+        shape = self._shape(kind)
+        if kind is dict or shape in (Shape.STRUCT, Shape.MAP):
+            return isinstance(raw, dict)
+        if kind is list or shape is Shape.LIST:
+            return isinstance(raw, list | str)
+        if hasattr(kind, "parse") and issubclass(kind, int | float):
+            return isinstance(raw, str | int) and not isinstance(raw, bool)
+        if kind is float:
+            return isinstance(raw, int | float) and not isinstance(raw, bool)
+        if kind is int:
+            return type(raw) is int or (type(raw) is float and raw.is_integer())
+        if get_origin(kind) is Literal:
+            return type(raw) in {type(choice) for choice in get_args(kind)}
+        return isinstance(raw, bool if kind is bool else str)
+
+    def _mismatch(self, raw: Any, target: Target) -> str:
+        wanted = " or ".join(_type_name(option) for option in alternatives(target.kind) if option is not NoneType)
+        got = _GO_TYPES.get(type(raw), type(raw).__name__)
+        return f"{_quoted(target.path)} expected type '{wanted}', got unconvertible type '{got}'"
+
+    def _entries(self, raw: dict[str, Any]) -> Iterable[tuple[str, Any]]:
+        return raw.items()
+
+    def _items(self, raw: list[Any] | str, _target: Target) -> Iterable[Any]:
+        return raw.split(",") if isinstance(raw, str) and raw else raw
+
+    def _scalar(self, raw: Any, target: Target) -> Any:
+        kind = target.kind
+        if get_origin(kind) is Literal or (isinstance(kind, type) and issubclass(kind, Enum)):
+            return self._choice(raw, kind, target.path, target.default)
+        if not hasattr(kind, "parse"):
+            return kind(raw) if kind in (float, int) else plain(raw)
+        try:
+            return kind.parse(raw)
+        except ValueError as error:
+            self.problems.append(f"{_quoted(target.path)} {error}")
+            return target.default
 
     def _choice(self, raw: Any, kind: Any, path: tuple[str, ...], default: Any) -> Any:
         choices = {choice: choice for choice in get_args(kind)} or {choice.value: choice for choice in kind}
@@ -175,20 +198,13 @@ class _Decoder:
         self.problems.append(f"{_quoted(path)} unsupported value {_go(raw)} (valid values: {list(choices)})")
         return default
 
-    def _parsed(self, raw: Any, kind: Any, path: tuple[str, ...], default: Any) -> Any:
-        try:
-            return kind.parse(raw)
-        except ValueError as error:
-            self.problems.append(f"{_quoted(path)} {error}")
-            return default
-
 
 def _default(field: msgspec.structs.FieldInfo, base: Any) -> Any:
     if base is not None:
         return getattr(base, field.name)
     if field.default is not msgspec.NODEFAULT:
         return field.default
-    return field.default_factory() if field.default_factory is not msgspec.NODEFAULT else _MISSING
+    return field.default_factory() if field.default_factory is not msgspec.NODEFAULT else UNSET
 
 
 def _unwrapped(kind: Any) -> tuple[Any, bool]:
@@ -198,32 +214,8 @@ def _unwrapped(kind: Any) -> tuple[Any, bool]:
     return kind, False
 
 
-def _options(kind: Any) -> tuple[Any, ...]:
-    return get_args(kind) if get_origin(kind) in (Union, types.UnionType) else (kind,)
-
-
 def _is_struct(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
-
-
-def _fits(raw: Any, kind: Any) -> bool:
-    """Whether a value has the form that ``kind`` is read from."""
-    origin = get_origin(kind)
-    if _is_struct(kind) or kind is dict or (isinstance(origin, type) and issubclass(origin, Mapping)):
-        return isinstance(raw, dict)
-    if kind is list or origin in (list, tuple):
-        return isinstance(raw, list | str)
-    if hasattr(kind, "parse") and issubclass(kind, int | float):
-        return isinstance(raw, str | int) and not isinstance(raw, bool)
-    if kind is float:
-        return isinstance(raw, int | float) and not isinstance(raw, bool)
-    if kind is int:
-        return type(raw) is int or (type(raw) is float and raw.is_integer())
-    if kind is bool:
-        return type(raw) is bool
-    if origin is Literal:
-        return type(raw) in {type(choice) for choice in get_args(kind)}
-    return kind is not type(None) and isinstance(raw, str)
 
 
 def _type_name(kind: Any) -> str:
