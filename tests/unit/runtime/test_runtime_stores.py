@@ -3,6 +3,7 @@
 import os
 from ipaddress import IPv4Network
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -133,3 +134,16 @@ def test_a_snapshot_that_a_loss_of_power_emptied_goes_with_those_above_it(tmp_pa
     (tmp_path / "2/meta.json").write_bytes(b"")
     assert [one.key for one in Snapshotter(tmp_path, use_overlay=False).all()] == ["a"]
     assert [one.name for one in tmp_path.iterdir()] == ["1"]
+
+
+def test_a_snapshotter_deletes_only_what_it_created(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    foreign = ["photos/a.jpg", "2023/a.jpg", "1/meta.json", "1/b.jpg", "new-york/fs/a.jpg", "notes.txt", "7"]
+    for name in (*foreign, "new-2/fs/half-unpacked", "3/work/left"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("{}")
+    (tmp_path / "4").symlink_to(tmp_path / "new-york")
+    with mock.patch("sextant.runtime.image.snapshots.unmount"):  # which needs root even where nothing is mounted
+        snapshots = Snapshotter(tmp_path, use_overlay=True)
+    assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == set(foreign)
+    assert f"{tmp_path / 'photos'} is no snapshot" in caplog.text
+    assert snapshots.commit_layer(snapshots.new_layer(), "a", "", {"implied": [], "size": 0}).number == 2024

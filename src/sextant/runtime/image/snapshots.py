@@ -9,6 +9,7 @@ Upstream counterpart: containerd's overlayfs and native snapshotters.
 import itertools
 import logging
 import os
+import re
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -22,6 +23,9 @@ from sextant.runtime.system.mounts import bind, mount_overlay, unmount
 from sextant.runtime.unpack.merge import adopt_directories, merge_layers
 
 logger = logging.getLogger("sextant.runtime.snapshots")
+
+_OWN_NAME = re.compile(r"(new-)?[0-9]+")
+_OWN_ENTRIES = frozenset({"fs", "work", "rootfs", "meta.json"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,13 +45,21 @@ def _read(directory: Path) -> Snapshot | None:
         return None
     try:
         return Snapshot(**orjson.loads((directory / "meta.json").read_bytes()))
-    except orjson.JSONDecodeError as problem:
-        logger.warning("snapshot %s is damaged, and is removed with those above it: %s", directory, problem)
+    except (orjson.JSONDecodeError, TypeError) as problem:
+        logger.warning("snapshot %s is damaged, so neither it nor those above it are used: %s", directory, problem)
         return None
 
 
+def _is_unfinished(directory: Path) -> bool:
+    """Whether a numbered directory without valid metadata holds only what a snapshotter puts there."""
+    return {entry.name for entry in directory.iterdir()} <= _OWN_ENTRIES
+
+
 class Snapshotter:
-    """Snapshots below ``directory``. ``use_overlay`` false copies layers instead (the native snapshotter)."""
+    """Snapshots below ``directory``. ``use_overlay`` false copies layers instead (the native snapshotter).
+
+    Creating one deletes the unfinished snapshots there. Whatever else the directory holds stays, with a warning.
+    """
 
     def __init__(self, directory: Path, *, use_overlay: bool) -> None:
         self.directory = directory
@@ -55,15 +67,23 @@ class Snapshotter:
         directory.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._snapshots: dict[str, Snapshot] = {}
         self._load()
-        self._numbers = itertools.count(max((snapshot.number for snapshot in self.all()), default=0) + 1)
+        taken = (
+            int(child.name.removeprefix("new-")) for child in directory.iterdir() if _OWN_NAME.fullmatch(child.name)
+        )
+        self._numbers = itertools.count(max(taken, default=0) + 1)
 
     def _load(self) -> None:
         for child in self.directory.iterdir():
-            if snapshot := _read(child):
+            is_numbered = _OWN_NAME.fullmatch(child.name) and child.is_dir() and not child.is_symlink()
+            if is_numbered and (snapshot := _read(child)):
                 self._snapshots[snapshot.key] = snapshot
-            else:
+            elif is_numbered and _is_unfinished(child):
                 unmount(child / "rootfs")
                 shutil.rmtree(child)
+            else:
+                logger.warning(
+                    "%s is no snapshot, and is left alone: give the snapshotter a directory of its own", child
+                )
         while orphans := [
             snapshot.key for snapshot in self.all() if snapshot.parent and snapshot.parent not in self._snapshots
         ]:
