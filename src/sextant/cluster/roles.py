@@ -43,6 +43,7 @@ MESH: Final = (
     "get create patch | apps | deployments",
     "create | authentication.k8s.io | tokenreviews",
     "create | authorization.k8s.io | subjectaccessreviews",
+    _EGRESS_POLICY,
 )
 INFERENCE: Final = (
     f"{_DEFINE} | inferenceservices.serving.kserve.io",

@@ -159,7 +159,8 @@ def test_where_namespaces_are_refused_the_system_runs_with_a_warning(layout, mon
         ("telemetry", "exporters: {file: {path: out/t.json, rotation: {}}}", [], ["out"]),
         ("telemetry", "extensions: {file_storage: {directory: '${env:PLACE}/q'}, health_check: {path: /}}", [], ["q"]),
         ("telemetry", "exporters: ${file:included}", ["included", "z"], []),
-        ("telemetry", "processors: {python: {path: [.]}}", ["included", "x", "z"], []),
+        ("telemetry", "processors: {python: {path: [.]}}", ["included", "q", "x", "z"], []),
+        ("telemetry", "{a: {directory: q}, b: {ca_file: q/link}}", [], ["q"]),
         ("mesh", "patch: ['x:Stamp']", ["x"], []),
         ("inference", "{model_repository: x, image_policy: z}", ["x", "z"], []),
         ("registry", "serve_node_images: true", ["data/runtime/content", "data/runtime/images"], []),
@@ -175,6 +176,8 @@ def test_the_paths_that_a_configuration_names(layout, tmp_path, monkeypatch, nam
     put(tmp_path / "included", "password_file: z")
     put(layout.root / "metrics/included", f"password_file: {tmp_path}/x")
     (layout.root / "metrics/link").symlink_to(tmp_path / "x")
+    (tmp_path / "q").mkdir()
+    (tmp_path / "q/link").symlink_to(tmp_path / "x")
     for directory in ("content", "images"):
         (layout.runtime / directory).mkdir()
     always = profile_of(system, layout).grants

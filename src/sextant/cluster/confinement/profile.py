@@ -97,10 +97,11 @@ def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] 
 
 
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterator[Grant]:
-    """Yield what lies outside the system's own directories. Inside them it could put a link to anywhere."""
+    """Yield what lies outside the directories that the system writes. Inside them it could put a link to anywhere."""
+    written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 
     def outside(paths: Iterable[Path]) -> list[Path]:
-        return [path for path in paths if path.parent != path and not any(map(path.is_relative_to, own))]
+        return [path for path in paths if path.parent != path and path not in own and written.isdisjoint(path.parents)]
 
     for pattern in outside(needs.read | needs.configurations):
         directory = fixed_part(pattern)
@@ -108,7 +109,7 @@ def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterat
             yield from map(Grant, outside(expand(pattern)))
         else:
             yield Grant(directory)
-            yield from (Grant(match) for match in expand(pattern) if match.is_symlink())
+            yield from (Grant(match) for match in outside(expand(pattern)) if match.is_symlink())
     for directory in outside(needs.written_directories):
         if not directory.exists():
             directory.mkdir(mode=0o700, parents=True)
