@@ -145,7 +145,7 @@ async def idle_connections(port: int) -> None:
 
 async def slow_readers(port: int) -> None:
     """Two hundred replies of 20 MB that nobody reads."""
-    wide = frames.settings({frames.INITIAL_WINDOW_SIZE: frames.MOST_WINDOW}) + frames.window_update(0, 2**30)
+    wide = frames.settings({frames.INITIAL_WINDOW_SIZE: frames.MAX_WINDOW}) + frames.window_update(0, 2**30)
     kept = []
     for _ in range(20):
         _, writer = await asyncio.open_connection("127.0.0.1", port, limit=1024)

@@ -17,7 +17,7 @@ from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.foundation.jsonio import JSONObject
-from sextant.testing.kube_apiserver import SEXTANT, Commands, Started, started
+from sextant.testing.kube_apiserver import SEXTANT, Commands, RunningApiServer, started
 from sextant.wire.http.messages import ClientStream
 
 PODS = "/api/v1/namespaces/bench/pods"
@@ -36,7 +36,7 @@ RULES = (
     "self.ports.isSorted()",
     "443 in self.ports || self.min == 0",
 )
-Measure = Callable[[Started], AsyncIterator[Result]]
+Measure = Callable[[RunningApiServer], AsyncIterator[Result]]
 
 
 def scenarios() -> list[Scenario]:
@@ -65,18 +65,18 @@ def compared(measure: Measure) -> Iterator[Result]:
         yield replace(one, peer=other.ours, cpu_seconds_peer=other.cpu_seconds_ours)
 
 
-def cpu(server: Started) -> float:
+def cpu(server: RunningApiServer) -> float:
     return sum(map(cpu_of, server.pids))
 
 
-async def timed(server: Started, work: Awaitable[object]) -> tuple[float, float]:
+async def timed(server: RunningApiServer, work: Awaitable[object]) -> tuple[float, float]:
     """Return the seconds that ``work`` takes, and the server's CPU seconds."""
     began, used = CLOCK.monotonic(), cpu(server)
     await work
     return CLOCK.monotonic() - began, cpu(server) - used
 
 
-async def fill(server: Started, path: str, make: Callable[[str], JSONObject], count: int) -> None:
+async def fill(server: RunningApiServer, path: str, make: Callable[[str], JSONObject], count: int) -> None:
     async def client() -> None:
         for number in numbers:
             await server.client.call("POST", path, body=make(f"o{number:05}"))
@@ -123,7 +123,7 @@ def widget_definition() -> JSONObject:
     }
 
 
-async def start(server: Started) -> AsyncIterator[Result]:
+async def start(server: RunningApiServer) -> AsyncIterator[Result]:
     how = "etcd, then the API server until /readyz answers 200"
     yield Result("apiserver.start", server.ready_seconds, "s", how, cpu_seconds_ours=cpu(server))
     yield Result(
@@ -135,7 +135,7 @@ def resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
-async def create(server: Started) -> AsyncIterator[Result]:
+async def create(server: RunningApiServer) -> AsyncIterator[Result]:
     await server.client.create(CUSTOMRESOURCEDEFINITIONS, widget_definition())
     await CLOCK.sleep(6)  # kube-apiserver delays creates in the first five seconds of a definition
     for name, path, make, unit in (("create", PODS, pod, "pods/s"), ("create-ten-rules", WIDGETS, widget, "objects/s")):
@@ -145,7 +145,7 @@ async def create(server: Started) -> AsyncIterator[Result]:
         yield Result(f"apiserver.{name}", OBJECTS / seconds, unit, how, cpu_seconds_ours=used)
 
 
-async def lists(server: Started) -> AsyncIterator[Result]:
+async def lists(server: RunningApiServer) -> AsyncIterator[Result]:
     await fill(server, PODS, pod, OBJECTS)
     table = "application/json;as=Table;v=v1;g=meta.k8s.io"
     for name, limit, accept in (
@@ -159,7 +159,7 @@ async def lists(server: Started) -> AsyncIterator[Result]:
         yield Result(f"apiserver.{name}", seconds * 1000 / ROUNDS, "ms", how, cpu_seconds_ours=used / ROUNDS)
 
 
-async def watch(server: Started) -> AsyncIterator[Result]:
+async def watch(server: RunningApiServer) -> AsyncIterator[Result]:
     query = [("watch", "1"), ("resourceVersion", "0")]
     streams = [await server.client.stream("GET", PODS, query) for _ in range(WATCHERS)]
     work = asyncio.gather(fill(server, PODS, pod, EVENTS), *(until(stream, EVENTS) for stream in streams))

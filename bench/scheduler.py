@@ -28,7 +28,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import Columns
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.score_cache import Ranker
+from sextant.scheduler.score_cache import ScoreCache
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.scheduling.documents import pod_document, register_node
 from sextant.testing.scheduling.invariants import violations
@@ -66,7 +66,7 @@ def _decide(shape: shapes.Shape, nodes: Sequence[JSONObject]) -> Iterator[float]
     columns, ties = Columns(), random.Random(1)
     for node in nodes:
         columns.set_node(node)
-    ranker = Ranker(columns, default_filters(), default_scores())
+    ranker = ScoreCache(columns, default_filters(), default_scores())
     documents = shapes.pods(shape, min(POD_COUNT, len(nodes)))
     for document in documents:
         pod = replace(

@@ -43,7 +43,7 @@ OPTIONS = EngineOptions(reopen_seconds=0.01, history=HistoryLimits(max_events=10
 @pytest.fixture(autouse=True)
 def _system_writes(monkeypatch):
     """Have the system write by itself wherever these tests run: the faulty disk needs nothing of the file system."""
-    monkeypatch.setattr(segmentlog, "overwrites_aside", lambda _: True)
+    monkeypatch.setattr(segmentlog, "supports_async_overwrite", lambda _: True)
 
 
 @dataclass

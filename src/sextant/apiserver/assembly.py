@@ -7,20 +7,20 @@ from pathlib import Path
 from sextant.apiserver.admission.builtin import optional_plugins
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.config_cache import follow
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.matching import Matcher
 from sextant.apiserver.admission.plugins.certificates import SignerPermission
 from sextant.apiserver.admission.rules import RulePlugin
-from sextant.apiserver.admission.versions import Versions
-from sextant.apiserver.aggregation.local import LocalServices
-from sextant.apiserver.aggregation.remote import RemoteServices
+from sextant.apiserver.admission.versions import VersionConverter
+from sextant.apiserver.aggregation.local import AutoRegisterController
+from sextant.apiserver.aggregation.remote import RemoteAvailabilityController
 from sextant.apiserver.audit.events import Auditor
 from sextant.apiserver.audit.log import AuditConfig, AuditLog
-from sextant.apiserver.authn.chain import ForThisServer, RequestAuthenticator, TokenChain
+from sextant.apiserver.authn.chain import AudienceAgnosticTokens, RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.config import Anonymous, AuthenticationConfig
 from sextant.apiserver.authn.impersonation import Impersonation
 from sextant.apiserver.authn.jws import ALGORITHMS
-from sextant.apiserver.authn.keyset import KeySet
+from sextant.apiserver.authn.keyset import IssuerDiscovery
 from sextant.apiserver.authn.oidc import OIDCTokens
 from sextant.apiserver.authn.serviceaccount import ISSUER, ServiceAccountTokens, TokenIssuer
 from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens, TokenAuthenticator
@@ -36,10 +36,10 @@ from sextant.apiserver.authz.index import (
 )
 from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex
 from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
-from sextant.apiserver.authz.reviews import Reviews
+from sextant.apiserver.authz.reviews import ReviewHandlers
 from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
 from sextant.apiserver.crd.admission import CustomResourceAdmission
-from sextant.apiserver.crd.controller import CustomResources
+from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.discovery import Discovery
 from sextant.apiserver.flowcontrol.filter import FlowControl
 from sextant.apiserver.health import KUBERNETES_VERSION
@@ -50,23 +50,23 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.pki.credentials import Credentials
 from sextant.apiserver.podsecurity.admission import PodSecurity
 from sextant.apiserver.policies.checks import ExpressionChecks
-from sextant.apiserver.policies.dispatcher import Asking
+from sextant.apiserver.policies.dispatcher import PolicyDispatcher
 from sextant.apiserver.policies.mutating import MutatingPolicies
-from sextant.apiserver.policies.parameters import Parameters
+from sextant.apiserver.policies.parameters import ParamResolver
 from sextant.apiserver.policies.typechecking import TypeChecking
 from sextant.apiserver.policies.validating import ValidatingPolicies
-from sextant.apiserver.proxy.kubelets import Kubelets
+from sextant.apiserver.proxy.kubelets import KubeletClients
 from sextant.apiserver.request.authorization import Authorizer
 from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.server import ApiServer
 from sextant.apiserver.subresources.connect import admit_connections
 from sextant.apiserver.subresources.pods import PodSubresources
-from sextant.apiserver.subresources.scale import Scales
-from sextant.apiserver.subresources.streams import Streams
+from sextant.apiserver.subresources.scale import ScaleHandlers
+from sextant.apiserver.subresources.streams import StreamHandlers
 from sextant.apiserver.subresources.tokens import TokenRequests
-from sextant.apiserver.webhooks.admission import MutatingWebhooks, ValidatingWebhooks, Webhooks
-from sextant.apiserver.webhooks.calls import WebhookCalls
-from sextant.apiserver.webhooks.services import Services
+from sextant.apiserver.webhooks.admission import MutatingWebhooks, ValidatingWebhooks, WebhookDispatcher
+from sextant.apiserver.webhooks.calls import WebhookClient
+from sextant.apiserver.webhooks.services import ServiceResolver
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,9 +112,9 @@ class Edges:
         self._credentials = self.config.credentials or (Credentials.of(pki) if pki else Credentials())
         self.roles = RoleIndex()
         self.nodes = NodeIndex()
-        self._kubelets: Kubelets | None = None
+        self._kubelets: KubeletClients | None = None
         self._audit_log: AuditLog | None = None
-        self._calls: WebhookCalls | None = None
+        self._calls: WebhookClient | None = None
 
     async def __call__(self, server: ApiServer) -> None:
         bootstrap = Bootstrap(server.registry, self._bootstrap_config(server), server.clock)
@@ -126,16 +126,16 @@ class Edges:
         if self.config.authorization:
             server.chain.authorizer = authorizer
         await self._follow(server)
-        services = Services(LiveObjects(server.registry), server.rng)
-        calls = self._calls = WebhookCalls(services, server.clock)
-        custom = CustomResources(server.registry, server.builder, server.clock, server.spawn, calls)
+        services = ServiceResolver(ObjectLister(server.registry), server.rng)
+        calls = self._calls = WebhookClient(services, server.clock)
+        custom = CRDController(server.registry, server.builder, server.clock, server.spawn, calls)
         self._add_authentication(server)
         await self._add_admission(server, authorizer, custom, calls)
         self._add_documents(server, custom)
-        Scales(server.environment, custom.scale_paths).install(server.routes)
+        ScaleHandlers(server.environment, custom.scale_paths).install(server.routes)
         await custom.start()
-        await RemoteServices(server, services, self._credentials.front_proxy).start()
-        await LocalServices(server).start()
+        await RemoteAvailabilityController(server, services, self._credentials.front_proxy).start()
+        await AutoRegisterController(server).start()
         await TypeChecking(server.registry, custom.openapi).start(server.spawn)
         if self.config.seats:
             await FlowControl(server, self.config.seats).start()
@@ -193,7 +193,7 @@ class Edges:
         keys, issuers = [key.public_key(), *self._credentials.verifying_keys], (config.issuer, *config.former_issuers)
         audiences = config.audiences or issuers
         accounts, *former = (ServiceAccountTokens(keys, objects, server.clock, issuer, audiences) for issuer in issuers)
-        tokens = TokenChain([accounts, *former, ForThisServer(self._other_tokens(server), audiences)])
+        tokens = TokenChain([accounts, *former, AudienceAgnosticTokens(self._other_tokens(server), audiences)])
         anonymous = config.authentication.anonymous or Anonymous(enabled=True)
         is_open, paths = (
             config.allow_anonymous and anonymous.enabled,
@@ -202,12 +202,12 @@ class Edges:
         # The chain asks authenticators it was given first: callers may bring their own.
         server.chain.authenticators.append(RequestAuthenticator(tokens, allow_anonymous=is_open, anonymous_paths=paths))
         routes.middlewares.append(Impersonation(server.chain.authorizer))
-        Reviews(server.chain.authorizer, self.roles, tokens, accounts.audiences).install(routes)
+        ReviewHandlers(server.chain.authorizer, self.roles, tokens, accounts.audiences).install(routes)
         issuer = TokenIssuer(key, server.clock, config.issuer)
         TokenRequests(objects, issuer, accounts.audiences, server.admission).install(routes)
-        KeySet(config.issuer, accounts).install(routes)
-        self._kubelets = Kubelets(objects, self._credentials.kubelet, server.clock)
-        Streams(objects, self._kubelets, server.chain.authorizer).install(routes)
+        IssuerDiscovery(config.issuer, accounts).install(routes)
+        self._kubelets = KubeletClients(objects, self._credentials.kubelet, server.clock)
+        StreamHandlers(objects, self._kubelets, server.chain.authorizer).install(routes)
         admit_connections(routes, server.admission)
         PodSubresources(server.registry, server.environment).install(routes)
 
@@ -224,7 +224,7 @@ class Edges:
         return TokenChain(kinds)
 
     async def _add_admission(
-        self, server: ApiServer, authorizer: UnionAuthorizer, custom: CustomResources, calls: WebhookCalls
+        self, server: ApiServer, authorizer: UnionAuthorizer, custom: CRDController, calls: WebhookClient
     ) -> None:
         admission = server.admission
         admission.add(CustomResourceAdmission(custom))
@@ -233,11 +233,11 @@ class Edges:
         if self.config.authorization:
             admission.add(RBACEscalation(EscalationGuard(self.roles, authorizer)))
             admission.add(SignerPermission(authorizer))
-        live, versions = LiveObjects(server.registry), Versions(server.registry)
+        live, versions = ObjectLister(server.registry), VersionConverter(server.registry)
         matcher, configured = Matcher(live, versions), await follow(server.registry)
-        parameters = Parameters(server.registry, live)
-        asking = Asking(configured, matcher, versions, parameters, server.chain.authorizer)
-        webhooks = Webhooks(configured, matcher, versions, calls, server.chain.authorizer)
+        parameters = ParamResolver(server.registry, live)
+        policy_dispatcher = PolicyDispatcher(configured, matcher, versions, parameters, server.chain.authorizer)
+        webhooks = WebhookDispatcher(configured, matcher, versions, calls, server.chain.authorizer)
         config = self.config.admission
         admission.add(PodSecurity(live, config.settings.get(PodSecurity.name, {})))
         optional = optional_plugins(server.registry, config, server.chain.authorizer)
@@ -246,14 +246,14 @@ class Edges:
                 admission.add(plugin)
         for factory in config.rules:
             admission.add(RulePlugin(factory, config.settings.get(factory.type, {}), live, server.clock))
-        admission.add(MutatingPolicies(asking))
+        admission.add(MutatingPolicies(policy_dispatcher))
         admission.add(MutatingWebhooks(webhooks))
-        admission.add(ValidatingPolicies(asking))
+        admission.add(ValidatingPolicies(policy_dispatcher))
         admission.add(ValidatingWebhooks(webhooks))
         config.check_names({plugin.name for plugin in (*admission.plugins, *optional)})
         admission.plugins = [plugin for plugin in admission.plugins if plugin.name not in config.disabled]
 
-    def _add_documents(self, server: ApiServer, custom: CustomResources) -> None:
+    def _add_documents(self, server: ApiServer, custom: CRDController) -> None:
         served = ServedResources(server.registry, server.routes)
         Discovery(served, lambda: _address(server)).install(server.routes)
         OpenAPI(served, custom.openapi, KUBERNETES_VERSION).install(server.routes)

@@ -13,7 +13,7 @@ from sextant.apiserver.request.stats import RequestStats
 from sextant.foundation.exposition import family, process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.store.engine import EngineStatus
-from sextant.store.stats import Measures
+from sextant.store.stats import StoreStats
 from sextant.wire.http.messages import Reply, Response
 from sextant.wire.http.server import Stats
 
@@ -103,7 +103,7 @@ def metrics(
 class _Embedded(Protocol):
     """Metrics source for an embedded store, which has no /metrics endpoint of its own."""
 
-    measures: Measures
+    measures: StoreStats
 
     async def status(self) -> EngineStatus: ...
 

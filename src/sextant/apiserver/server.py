@@ -15,7 +15,7 @@ from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.apiserver.admission.chain import AdmissionChain
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.handlers.dispatch import Dispatcher
-from sextant.apiserver.handlers.options import Environment
+from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects.allocators import ServiceAllocation, ServiceRanges
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import ResourceRegistry
@@ -77,7 +77,7 @@ class ApiServer:
         self.builder.hooks[("", "services")] = self._allocation
         self.builder.register_built_in(self.registry)
         self.admission = AdmissionChain(built_in_plugins(self.registry, self.clock))
-        environment = Environment(self.admission, self._decide, self.config.strict_apply)
+        environment = HandlerDependencies(self.admission, self._decide, self.config.strict_apply)
         self.chain = HandlerChain(
             Dispatcher(self.registry, self.routes, environment),
             authenticators=list(authenticators),

@@ -1,4 +1,4 @@
-"""The list of built-in controllers: names as upstream's, constructors as objects."""
+"""The built-in controllers, by their upstream names."""
 
 from collections.abc import Callable
 

@@ -47,7 +47,7 @@ class ScaleFinder:
         """Sum up the sizes of all controllers of ``pods``, each once.
 
         Raises:
-            UncountableError: a controller has no size.
+            UnknownScaleError: a controller has no size.
 
         """
         sizes: dict[str, int] = {}

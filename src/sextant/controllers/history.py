@@ -73,7 +73,7 @@ class ControllerHistory:
         self._client = client
         self._owners = owners
         self._store = store
-        self._claimer = ControllerRefManager(client, owners, CONTROLLERREVISIONS)
+        self._ref_manager = ControllerRefManager(client, owners, CONTROLLERREVISIONS)
         store.add_index(CONTROLLER_INDEX, by_controller)
 
     def of(self, owner: JSONObject) -> Revisions:
@@ -106,7 +106,7 @@ class ControllerHistory:
         """Take over the revisions that a predecessor left, so that ``rollout undo`` still finds them."""
         selector = selector_of(owner)
         orphans = [revision for revision in candidates(self._store, owner, selector) if controller_of(revision) is None]
-        return await self._claimer.claim(owner, selector, orphans)
+        return await self._ref_manager.claim(owner, selector, orphans)
 
     async def _create(self, owner: JSONObject, data: JSONObject, number: int) -> JSONObject:
         metadata = owner["metadata"]

@@ -49,7 +49,7 @@ class PodControl:
         # Owners by the UIDs of the pods that they are deleting: a pod may lose its reference before it goes.
         self._deleters: dict[str, JSONObject] = {}
         self._runner = runner
-        self._claimer = ControllerRefManager(context.client, kind, PODS)
+        self._ref_manager = ControllerRefManager(context.client, kind, PODS)
         owners, pod_informer = context.informers.informer(kind), context.informers.informer(PODS)
         self._pods = pod_informer.store
         self._pods.add_index(CONTROLLER_INDEX, by_controller)
@@ -72,7 +72,7 @@ class PodControl:
     async def claim_among(self, owner: JSONObject, found: Iterable[JSONObject]) -> OwnedPods:
         """Adopt and release among ``found``, which must have been read from the cache since the last ``await``."""
         is_current = self._expectations.satisfied(_uid(owner))
-        return OwnedPods(await self._claimer.claim(owner, selector_of(owner), found), is_current)
+        return OwnedPods(await self._ref_manager.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
         """Create ``make(place)`` for each place in slow-start batches. The first failure stops this and is raised."""

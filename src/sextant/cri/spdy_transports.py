@@ -22,7 +22,7 @@ def upgrade_headers(*protocols: str) -> list[tuple[str, str]]:
     return [("connection", "Upgrade"), ("upgrade", "SPDY/3.1"), *((VERSION_HEADER, protocol) for protocol in protocols)]
 
 
-class Carrier(Protocol):
+class SpdyTransport(Protocol):
     """A byte transport for SPDY."""
 
     async def receive(self) -> bytes:
@@ -34,7 +34,7 @@ class Carrier(Protocol):
     async def close(self) -> None: ...
 
 
-class WebSocketCarrier:
+class WebSocketSpdyTransport:
     """SPDY bytes in binary WebSocket messages."""
 
     def __init__(self, socket: WebSocket) -> None:
@@ -54,7 +54,7 @@ class WebSocketCarrier:
         await self._socket.close()
 
 
-class RawCarrier:
+class RawSpdyTransport:
     """SPDY bytes on the upgraded connection itself."""
 
     def __init__(self, stream: RawStream) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_client_config
 from sextant.extension.group import ApiGroup
-from sextant.extension.secure import Listening
+from sextant.extension.secure import SecureServingOptions
 from sextant.extension.server import ExtensionServer, ServerOptions
 from sextant.foundation import logs
 from sextant.foundation.errors import SextantError, one_sentence
@@ -43,7 +43,9 @@ async def _serve(group: ApiGroup, flags: argparse.Namespace) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     config = load_client_config([flags.kubeconfig] if flags.kubeconfig else None)
-    listening = Listening(flags.bind_address, flags.secure_port, flags.tls_cert_file, flags.tls_private_key_file)
+    listening = SecureServingOptions(
+        flags.bind_address, flags.secure_port, flags.tls_cert_file, flags.tls_private_key_file
+    )
     options = ServerOptions(listening, not flags.no_register, flags.external_name, config.namespace)
     async with AsyncExitStack() as stack:
         client = connect(config, user_agent=group.name)

@@ -28,8 +28,8 @@ _PROXY_AUTHORITY = "requestheader-client-ca-file"
 
 
 @dataclass(frozen=True, slots=True)
-class Listening:
-    """Without ``cert_file`` the server makes a certificate of its own, for loopback and ``names``."""
+class SecureServingOptions:
+    """Secure serving options. Without ``cert_file``, the server generates a certificate for loopback and ``names``."""
 
     address: str = "127.0.0.1"
     port: int = 0
@@ -39,15 +39,15 @@ class Listening:
 
 
 class SecureServer:
-    """A Component. Callers are the cluster's front proxy, by certificate, or bring a bearer token.
+    """An HTTPS server Component that authenticates callers by front-proxy certificate or bearer token.
 
-    ``handler`` sees authorized requests, and anybody's for /healthz, /livez and /readyz.
+    ``handler`` receives authorized requests, and all requests for /healthz, /livez and /readyz.
     """
 
-    def __init__(self, handler: ApiHandler, client: RestClient, listening: Listening) -> None:
+    def __init__(self, handler: ApiHandler, client: RestClient, listening: SecureServingOptions) -> None:
         self.port = 0
         self.authority = b""
-        """What clients verify the server with."""
+        """The CA certificate with which clients verify the server."""
         self._client = client
         self._listening = listening
         self._reviews = DelegatedReviews(client)

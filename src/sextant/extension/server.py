@@ -11,7 +11,7 @@ from sextant.client.resources import SERVICES, ResourceType
 from sextant.client.rest import RestClient
 from sextant.extension.group import ApiGroup
 from sextant.extension.reviews import DelegatedReviews
-from sextant.extension.secure import Listening, SecureServer
+from sextant.extension.secure import SecureServer, SecureServingOptions
 from sextant.extension.serving import GroupHandler
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
@@ -28,7 +28,7 @@ class ServerOptions:
     With ``register``, an APIService and a Service for ``external_name`` exist while the server runs.
     """
 
-    listening: Listening = field(default_factory=Listening)
+    listening: SecureServingOptions = field(default_factory=SecureServingOptions)
     register: bool = True
     external_name: str = "localhost"
     namespace: str = "default"

@@ -18,7 +18,7 @@ from sextant.apiserver.crd.columns import CustomColumns
 from sextant.apiserver.crd.serving import CompiledVersion, CustomStrategy, resource_of
 from sextant.apiserver.discovery import Discovery
 from sextant.apiserver.handlers.dispatch import Dispatcher
-from sextant.apiserver.handlers.options import Environment
+from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.openapi.definitions import describe
@@ -55,7 +55,9 @@ class GroupHandler:
         self._timers = WatchTimers(host.clock)
         self._mirrors: dict[str, Mirror] = {}
         self._schemas: dict[str, JSONObject] = {}
-        self._dispatch = Dispatcher(self._registry, self.routes, Environment(AdmissionChain(()), authorizer.authorize))
+        self._dispatch = Dispatcher(
+            self._registry, self.routes, HandlerDependencies(AdmissionChain(()), authorizer.authorize)
+        )
         served = ServedResources(self._registry, self.routes)
         self._discovery = Discovery(served, str)
         self._discovery.install(self.routes)

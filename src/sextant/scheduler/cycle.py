@@ -57,7 +57,7 @@ def availability(node_count: int, reasons: dict[str, int]) -> str:
 
 
 @dataclass(slots=True)
-class Filtered:
+class FilterResult:
     """The result of filtering: the feasible nodes, and which plug-in rejected each of the others."""
 
     feasible: Mask
@@ -112,9 +112,11 @@ def begin(pod: PodInfo, columns: Columns, plugins: Iterable[Plugin]) -> None:
         plugin.begin(pod, columns)
 
 
-def run_filters(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated = NOBODY) -> Filtered:
+def run_filters(
+    pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated = NOBODY
+) -> FilterResult:
     """Filters in order; a node is counted for the reasons of the first plug-in that rejects it."""
-    found = Filtered(columns.live)
+    found = FilterResult(columns.live)
     for plugin in filters:
         if why := plugin.refuse(pod):
             found.refusal = why
@@ -127,20 +129,20 @@ def run_filters(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nomin
 
 
 def respect_nominated(
-    pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated, found: Filtered
+    pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated, found: FilterResult
 ) -> None:
     """Reject the nodes on which the pod fits only while the pods nominated for them are absent."""
     for node in nominated:
         slot = columns.slot_of.get(node)
-        if slot is None or not found.feasible[slot] or not (rivals := rivals_of(pod, node, nominated)):
+        if slot is None or not found.feasible[slot] or not (competitors := competing_nominations(pod, node, nominated)):
             continue
-        with columns.trying(added=[(rival, node) for rival in rivals]):
-            plugin, reasons = objection(pod, columns, filters, slot)
+        with columns.trying(added=[(rival, node) for rival in competitors]):
+            plugin, reasons = first_rejection(pod, columns, filters, slot)
         begin(pod, columns, filters)
         found.reject(plugin, [Rejection(reason, columns.where([slot])) for reason in reasons])
 
 
-def rivals_of(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
+def competing_nominations(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
     """Return the pods nominated for a node whose resources ``pod`` must leave free."""
     return [
         other for other in nominated.get(node, {}).values() if other.priority >= pod.priority and other.uid != pod.uid
@@ -152,7 +154,7 @@ def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> 
     return [plugin for plugin in filters if plugin.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
 
 
-def objection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
+def first_rejection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
     """The first plug-in that rejects one node because of other pods, and its reasons."""
     begin(pod, columns, filters)
     for plugin in pod_dependent(pod, columns, filters):

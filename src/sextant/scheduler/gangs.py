@@ -44,7 +44,7 @@ def placed_members(group: str, columns: Columns) -> list[PodInfo]:
     ]
 
 
-def confinements(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
+def domain_candidates(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
     """Yield the pods constrained to each candidate topology domain: that of the group's placed pods, or else all."""
     if not key:
         yield pods

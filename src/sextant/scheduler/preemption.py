@@ -16,12 +16,12 @@ from sextant.scheduler.config.arguments import DefaultPreemptionArgs
 from sextant.scheduler.cycle import (
     NOBODY,
     Decision,
-    Filtered,
+    FilterResult,
     Nominated,
     TieBreak,
-    objection,
+    competing_nominations,
+    first_rejection,
     pod_dependent,
-    rivals_of,
 )
 from sextant.scheduler.framework import Plugin, Rejection, Scope
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit, shortage
@@ -32,7 +32,7 @@ NOT_STARTED = "9999"
 
 
 @dataclass(frozen=True, slots=True)
-class Budget:
+class DisruptionBudget:
     """What a PodDisruptionBudget still allows; ``disrupted`` are pods that it has counted already."""
 
     namespace: str
@@ -76,7 +76,7 @@ class Victims:
 
 
 @dataclass(slots=True)
-class Outcome:
+class PreemptionResult:
     """The result of a preemption search: the candidate nodes, and the counts of other nodes by reason."""
 
     node_count: int
@@ -90,7 +90,7 @@ class Outcome:
         return min(latest_first, key=lambda one: one.rank, default=None)
 
 
-class Search:
+class PreemptionSearch:
     """The preemption search for one pod. It leaves the columns unchanged."""
 
     def __init__(
@@ -98,7 +98,7 @@ class Search:
         pod: PodInfo,
         columns: Columns,
         filters: Sequence[Plugin],
-        budgets: Iterable[Budget] = (),
+        budgets: Iterable[DisruptionBudget] = (),
         nominated: Nominated = NOBODY,
     ) -> None:
         self._pod, self._columns, self._filters, self._budgets, self._nominated = (
@@ -109,10 +109,10 @@ class Search:
             nominated,
         )
 
-    def run(self, decision: Decision, offset: TieBreak, args: DefaultPreemptionArgs) -> Outcome:
+    def run(self, decision: Decision, offset: TieBreak, args: DefaultPreemptionArgs) -> PreemptionResult:
         """Run the search. ``decision`` is the failed cycle; ``offset(n)`` picks the first of ``n`` nodes to try."""
         pod, columns = self._pod, self._columns
-        found = Filtered(columns.live)
+        found = FilterResult(columns.live)
         found.reject(
             "",
             [
@@ -131,7 +131,7 @@ class Search:
         for plugin in self._filters:
             if found.feasible.any() and plugin.filter_scope(pod, columns) is Scope.NODES:
                 found.reject(plugin.name, plugin.filter(pod, columns))
-        outcome = Outcome(
+        outcome = PreemptionResult(
             columns.node_count, reasons=Counter({one.reason: int(one.nodes.sum()) for _, one in found.rejections})
         )
         slots = np.flatnonzero(found.feasible)
@@ -139,21 +139,25 @@ class Search:
             self._collect(np.roll(slots, -offset(len(slots))).tolist(), wanted, outcome)
         return outcome
 
-    def _collect(self, slots: Iterable[int], wanted: int, outcome: Outcome) -> None:
+    def _collect(self, slots: Iterable[int], wanted: int, outcome: PreemptionResult) -> None:
         pod, columns, budgets = self._pod, self._columns, list(self._budgets)
         dependent = pod_dependent(pod, columns, self._filters)
         needs = dependent[0].needs(pod) if len(dependent) == 1 and isinstance(dependent[0], NodeResourcesFit) else None
         for slot in slots:
             node = columns.node(slot)
-            rivals = [rival for rival in rivals_of(pod, node.name, self._nominated) if columns.pod(rival.uid) is None]
+            competitors = [
+                rival
+                for rival in competing_nominations(pod, node.name, self._nominated)
+                if columns.pod(rival.uid) is None
+            ]
             lower = sorted((other for other in node.pods.values() if other.priority < pod.priority), key=importance)
             protected = _protected(lower, budgets)
             if protected:
                 lower.sort(key=lambda one: one.uid not in protected)
-            if needs and not any(rival.away for rival in rivals):
-                victims, reasons = self._by_resources(slot, lower, rivals, needs)
+            if needs and not any(rival.away for rival in competitors):
+                victims, reasons = self._by_resources(slot, lower, competitors, needs)
             else:
-                victims, reasons = self._by_filters(slot, lower, rivals)
+                victims, reasons = self._by_filters(slot, lower, competitors)
             if not victims:
                 outcome.reasons.update(reasons or ["Preemption is not helpful for scheduling"])
                 continue
@@ -163,23 +167,23 @@ class Search:
                 return
 
     def _by_filters(
-        self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo]
+        self, slot: int, lower: Sequence[PodInfo], competitors: Sequence[PodInfo]
     ) -> tuple[list[PodInfo], list[str]]:
         """Remove all lower-priority pods, then reprieve those that fit; return the victims or the failure reasons."""
         columns, node = self._columns, self._columns.node(slot).name
         victims = []
-        with columns.trying([(rival, node) for rival in rivals], lower):
-            if reasons := objection(self._pod, columns, self._filters, slot)[1]:
+        with columns.trying([(rival, node) for rival in competitors], lower):
+            if reasons := first_rejection(self._pod, columns, self._filters, slot)[1]:
                 return [], reasons
             for pod in lower:
                 columns.add_pod(pod, node)
-                if objection(self._pod, columns, self._filters, slot)[1]:
+                if first_rejection(self._pod, columns, self._filters, slot)[1]:
                     columns.remove_pod(pod.uid)
                     victims.append(pod)
         return victims, []
 
     def _by_resources(
-        self, slot: int, lower: Sequence[PodInfo], rivals: Sequence[PodInfo], needs: Mapping[str, int]
+        self, slot: int, lower: Sequence[PodInfo], competitors: Sequence[PodInfo], needs: Mapping[str, int]
     ) -> tuple[list[PodInfo], list[str]]:
         """Like ``_by_filters``, but with plain sums, for when only resources can prevent a fit."""
         columns = self._columns
@@ -189,7 +193,7 @@ class Search:
             - needed
             for name, needed in needs.items()
         ]
-        uses = [[1 if name == PODS else pod.requests.get(name, 0) for name in needs] for pod in (*lower, *rivals)]
+        uses = [[1 if name == PODS else pod.requests.get(name, 0) for name in needs] for pod in (*lower, *competitors)]
         for number, use in enumerate(uses):
             spare = list(map(operator.add if number < len(lower) else operator.sub, spare, use))
         if min(spare) < 0:
@@ -209,6 +213,6 @@ def importance(pod: PodInfo) -> tuple[int, str]:
     return -pod.priority, pod.started or NOT_STARTED
 
 
-def _protected(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> set[str]:
+def _protected(pods: Sequence[PodInfo], budgets: Sequence[DisruptionBudget]) -> set[str]:
     """Return the UIDs of the pods whose eviction, in this order, would violate a disruption budget."""
     return {pod.uid for budget in budgets for pod in list(filter(budget.covers, pods))[max(budget.allowed, 0) :]}

@@ -14,7 +14,7 @@ from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.framework import KIND, Plugin
 from sextant.scheduler.plugins import BUILT_IN
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from sextant.scheduler.thirdparty import Guarded
+from sextant.scheduler.thirdparty import GuardedPlugin
 from sextant.scheduler.wasm.plugin import wasm_factory
 
 GATES = "SchedulingGates"
@@ -157,7 +157,7 @@ class _Builder:
     def _installed(self, factory: PluginFactory) -> Plugin:
         if lacking := set(factory.requires) - self._deps.keys():
             raise self._error(f'plugin "{factory.type}" requires {sorted(lacking)} (valid values: {list(self._deps)})')
-        return Guarded(
+        return GuardedPlugin(
             factory.create(self._typed_arguments(factory.type, factory.default_config()), self._deps), factory.type
         )
 

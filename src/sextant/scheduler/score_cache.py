@@ -1,6 +1,6 @@
 """A cache of filter and score results, shared by the pods of one template and updated for changed nodes.
 
-With the same tie-break, ``Ranker.decide`` chooses the same node as ``cycle.schedule``.
+With the same tie-break, ``ScoreCache.decide`` chooses the same node as ``cycle.schedule``.
 """
 
 from collections import OrderedDict
@@ -12,7 +12,7 @@ from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.cycle import (
     NOBODY,
     Decision,
-    Filtered,
+    FilterResult,
     Nominated,
     TieBreak,
     begin,
@@ -29,7 +29,7 @@ MAX_TEMPLATES = 256
 """The maximum number of cached pod templates. Each takes about 20 bytes per node."""
 
 
-class Ranker:
+class ScoreCache:
     """Selects nodes from cached results, for one set of plug-ins and one ``Columns``."""
 
     def __init__(self, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
@@ -50,7 +50,7 @@ class Ranker:
         if any(plugin.refuse(pod) for plugin in self._refusing):
             return None
         ranking = self._ranking(pod)
-        found = Filtered(ranking.feasible(pod))
+        found = FilterResult(ranking.feasible(pod))
         if (slot := columns.slot_of.get(pod.nominated_node)) is not None:
             own = {pod.nominated_node: nominated.get(pod.nominated_node, {})}
             respect_nominated(pod, columns, self._filters, own, found)

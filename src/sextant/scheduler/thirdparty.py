@@ -16,7 +16,7 @@ class PluginError(SextantError):
     """A plug-in raised or returned an invalid result. This fails the pod's attempt, not the scheduler."""
 
 
-class Guarded(Plugin):
+class GuardedPlugin(Plugin):
     """Wraps any object that implements some of ``Plugin``'s hooks."""
 
     def __init__(self, inner: Any, name: str = "") -> None:
@@ -91,7 +91,7 @@ class Guarded(Plugin):
 
 
 def as_plugins(given: Iterable[object]) -> list[Plugin]:
-    return [plugin if isinstance(plugin, Plugin) else Guarded(plugin) for plugin in given]
+    return [plugin if isinstance(plugin, Plugin) else GuardedPlugin(plugin) for plugin in given]
 
 
 def _per_slot(values: object, kind: type, columns: Columns) -> Any:

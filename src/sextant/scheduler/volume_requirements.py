@@ -10,7 +10,7 @@ Place = tuple[NodeTerm, ...] | None
 """Node selector terms, of which one must match. None matches all nodes."""
 
 
-class Offer(NamedTuple):
+class VolumeCandidate(NamedTuple):
     """An existing volume that suits a claim, or a storage pool with room for a new one."""
 
     name: str
@@ -24,10 +24,10 @@ class UnboundClaim(NamedTuple):
     name: str
     storage_class: str
     size: int
-    volumes: tuple[Offer, ...]
+    volumes: tuple[VolumeCandidate, ...]
     """The matching available volumes, smallest first."""
     provisionable: Place
-    pools: tuple[Offer, ...] | None
+    pools: tuple[VolumeCandidate, ...] | None
     """The storage pools with enough capacity, or None if the driver publishes no capacity."""
 
 

@@ -18,16 +18,16 @@ from sextant.store.errors import LogFailedError, Reason, RefusedError
 from sextant.store.garbage import Garbage
 from sextant.store.log import Log, LogBatch, LogSize, rows_of
 from sextant.store.mvcc import Commit
-from sextant.store.stats import Measures
+from sextant.store.stats import StoreStats
 
 MAX_BATCH_BYTES: Final = 4 << 20
 MAX_BATCH_ROWS: Final = 2000
 MAX_QUEUED_BYTES: Final = 64 << 20
 GARBAGE_SLICE: Final = 500
 GARBAGE_EVERY: Final = 8
-MOST_AWAITED: Final = 128
+MAX_AWAITED: Final = 128
 AWAITED_SECONDS: Final = 0.002
-MOST_SKIPPED: Final = 64
+MAX_SKIPPED: Final = 64
 
 
 Settle = Callable[[StoreError | None], None]
@@ -83,7 +83,7 @@ def settling(future: asyncio.Future[None]) -> Settle:
     return settle
 
 
-class Gathering:
+class CommitDelay:
     """Adaptive commit delay: decides whether a batch waits for just-acknowledged writers to write again.
 
     One sync for all writers instead of one for each half raises throughput by up to 50%. If no writer returns within
@@ -101,7 +101,7 @@ class Gathering:
         self._writers = writers + queued
         if self._to_skip:
             self._to_skip -= 1
-        elif writers + queued <= MOST_AWAITED:
+        elif writers + queued <= MAX_AWAITED:
             # beyond that the loop is busy with them while the last batch is synced
             self._expected = writers + queued
 
@@ -111,7 +111,7 @@ class Gathering:
 
         With many writers it is half of them, so that disk and loop work in parallel.
         """
-        return max(self._writers // 2, MOST_AWAITED)
+        return max(self._writers // 2, MAX_AWAITED)
 
     def is_worth_waiting(self, queued: int) -> bool:
         return queued < self._expected
@@ -120,7 +120,7 @@ class Gathering:
         """Record that a batch is being written, and whether waiting for more writers was in vain."""
         if in_vain:
             self._to_skip = self._penalty
-            self._penalty = min(self._penalty * 2, MOST_SKIPPED)
+            self._penalty = min(self._penalty * 2, MAX_SKIPPED)
         elif self._expected > 1:
             self._penalty = 1
         self._expected = 0
@@ -139,20 +139,20 @@ class GroupCommit:
         on_durable: Callable[[Sequence[Commit], Sequence[Changes]], None],
         garbage: Garbage,
         on_failure: Callable[[LogFailedError], None],
-        measures: Measures,
+        measures: StoreStats,
     ) -> None:
         self._log = log
         self._on_durable = on_durable
         self._garbage = garbage
         self._compact_revision = 0
         self._on_failure = on_failure
-        self._measures = measures
+        self._stats = measures
         self._queue: deque[Entry] = deque()
         self._queued_bytes = 0
         self._batches = 0
         self._in_flight: list[Entry] | None = None
         self._is_scheduled = False
-        self._gathering = Gathering()
+        self._delay = CommitDelay()
         self._wait: asyncio.TimerHandle | None = None
         self._is_deleting = False
         self._is_preparing = False
@@ -227,7 +227,7 @@ class GroupCommit:
         """Queue an entry. The caller has called ``check`` in the same tick."""
         self._queue.append(entry)
         self._queued_bytes += entry.size
-        if len(self._queue) >= self._gathering.share and self._in_flight is None and self._loop is not None:
+        if len(self._queue) >= self._delay.share and self._in_flight is None and self._loop is not None:
             # the disk works while the loop takes the rest in
             self._idle.clear()
             self._write()
@@ -241,7 +241,7 @@ class GroupCommit:
         if self._wait is not None:
             self._wait.cancel()
             self._wait = None
-        self._gathering.ended(in_vain=False)
+        self._delay.ended(in_vain=False)
         if self._queue and (job := self._queue[0].job) is not None:
             self._in_flight = [self._queue.popleft()]
             self._jobs.put(partial(self._write_on_thread, job))
@@ -255,7 +255,7 @@ class GroupCommit:
             self._loop.call_soon(self._acknowledge, self.size)
             return
         self._batches += 1
-        self._measures.batch_began()
+        self._stats.batch_began()
         self._is_deleting = bool(batch.deleted_rows)
         try:
             kernel_writes = self._log.begin(batch)
@@ -268,14 +268,14 @@ class GroupCommit:
         entries = self._in_flight or []
         self._in_flight = None
         self._is_deleting = False
-        self._measures.batch_ended()
+        self._stats.batch_ended()
         if not isinstance(result, LogSize):
             self._fail_all(entries, result)
             return
-        self._measures.committed += len(entries)
+        self._stats.committed += len(entries)
         self.size = result
-        self._gathering.answered(len(entries), len(self._queue))
-        if self._queue and not self._is_scheduled and not self._gathering.is_worth_waiting(len(self._queue)):
+        self._delay.answered(len(entries), len(self._queue))
+        if self._queue and not self._is_scheduled and not self._delay.is_worth_waiting(len(self._queue)):
             self._write()  # the disk takes the next batch while this one is answered
         changes = [entry.changes for entry in entries if entry.changes is not None]
         self._on_durable(_commits_of(entries, changes), changes)
@@ -293,7 +293,7 @@ class GroupCommit:
         failed = [*entries, *self._queue]
         self._queue.clear()
         self._queued_bytes = 0
-        self._measures.failed += len(failed)
+        self._stats.failed += len(failed)
         self._on_failure(error)
         for entry in failed:
             entry.settle(error)
@@ -306,7 +306,7 @@ class GroupCommit:
         if self._is_busy() or self._loop is None:
             return
         self._idle.clear()
-        if self._queue and self._gathering.is_worth_waiting(len(self._queue)):
+        if self._queue and self._delay.is_worth_waiting(len(self._queue)):
             if self._wait is None:
                 self._wait = self._loop.call_later(AWAITED_SECONDS, self._stop_waiting)
             return
@@ -315,7 +315,7 @@ class GroupCommit:
 
     def _stop_waiting(self) -> None:
         self._wait = None
-        self._gathering.ended(in_vain=True)
+        self._delay.ended(in_vain=True)
         self.schedule()
 
     def _is_busy(self) -> bool:
@@ -325,7 +325,7 @@ class GroupCommit:
         entries: list[Entry] = []
         batch = LogBatch()
         size = 0
-        share = self._gathering.share
+        share = self._delay.share
         while self._queue and size < MAX_BATCH_BYTES and len(batch.rows) < MAX_BATCH_ROWS and len(entries) < share:
             if self._queue[0].job is not None:
                 break

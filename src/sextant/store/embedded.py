@@ -40,17 +40,17 @@ from sextant.store.errors import Code, CodedError, CorruptLogError, DiskFullErro
 from sextant.store.hashing import KeysHash, hash_keys
 from sextant.store.lease import MIN_TTL, Lessor
 from sextant.store.log import Log, Row
-from sextant.store.maintenance import AutoCompaction, Upkeep
+from sextant.store.maintenance import AutoCompaction, BackgroundTasks
 from sextant.store.mvcc import Commit, HistoryInLogError, HistoryLimits
 from sextant.store.nospace import disarm_when_there_is_room
 from sextant.store.puts import ENTRY_BYTES, Puts
 from sextant.store.ranges import finish
 from sextant.store.recovery import Booted, boot
 from sextant.store.snapshot import Snapshot
-from sextant.store.stats import Measures
+from sextant.store.stats import StoreStats
 from sextant.store.transaction import Evaluation, Pending, delete_all, ranges_before, writes_of
 from sextant.store.validation import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
-from sextant.store.watch import Hub, StoreWatch
+from sextant.store.watch import StoreWatch, WatchRegistry
 
 # clients turn features on by this: it says which etcd this behaves like
 VERSION = "3.6.0"
@@ -97,7 +97,7 @@ class EmbeddedEngine:
         self._options = options or EngineOptions()
         self._is_open = False
         self.identity = Identity(0, 0)
-        self.measures = Measures(clock)
+        self.measures = StoreStats(clock)
         self._rng = random.SystemRandom()
 
     async def start(self, host: Host) -> None:
@@ -115,7 +115,7 @@ class EmbeddedEngine:
         self._adopt(booted)
         self._is_open = True
         self._writer.collect(self._state.compact_revision)
-        Upkeep(self, host).start()
+        BackgroundTasks(self, host).start()
         host.report(Status.READY)
 
     def _adopt(self, booted: Booted) -> None:
@@ -128,7 +128,7 @@ class EmbeddedEngine:
         for lease_id, ttl in leases:
             self._lessor.grant(lease_id, ttl, now)
             self._lessor.settle(lease_id, now)
-        self.hub = Hub(self._state, self._read_log, self._clock)
+        self.hub = WatchRegistry(self._state, self._read_log, self._clock)
         self._writer = GroupCommit(self._log, self._on_durable, self._state.garbage, self._on_failure, self.measures)
         limits = self._options.limits
         puts = Puts(

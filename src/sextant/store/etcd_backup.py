@@ -13,7 +13,7 @@ from struct import error as StructError  # noqa: N812 - a class
 from typing import BinaryIO, Final
 
 from sextant.store.auth.access import DOCUMENT
-from sextant.store.auth.directory import Directory, User
+from sextant.store.auth.directory import User, UsersAndRoles
 from sextant.store.auth.permissions import Permission, PermissionType
 from sextant.store.bbolt import Database, DatabaseError, write_database
 from sextant.store.disk.ledger import new_identity
@@ -36,7 +36,7 @@ _UNUSED_BUCKETS: Final = (b"alarm", b"cluster", b"members", b"members_removed")
 def write_backup(file: BinaryIO, contents: Contents) -> None:
     """Write an etcd database to an empty file."""
     compacted = contents.meta.get("compact_revision", 0)
-    directory = Directory.load(contents.documents[DOCUMENT]) if DOCUMENT in contents.documents else Directory()
+    directory = UsersAndRoles.load(contents.documents[DOCUMENT]) if DOCUMENT in contents.documents else UsersAndRoles()
     write_database(
         file,
         {
@@ -147,11 +147,11 @@ def _filler(number: int) -> Row:
     return Row(number, FILLER_KEY, b"", 0, 0, 0, TOMBSTONE)
 
 
-def _directory(database: Database) -> Directory:
+def _directory(database: Database) -> UsersAndRoles:
     settings = dict(database.items(b"auth"))
     users = [SCHEMA["User"].decode(value) for _, value in database.items(b"authUsers")]
     roles = [SCHEMA["Role"].decode(value) for _, value in database.items(b"authRoles")]
-    return Directory(
+    return UsersAndRoles(
         settings.get(b"authEnabled") == b"\x01",
         int.from_bytes(settings.get(b"authRevision", b"\x01")),
         {user["name"].decode(): User(user.get("password", b""), user.get("roles", [])) for user in users},

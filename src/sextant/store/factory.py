@@ -1,4 +1,4 @@
-"""How the store is made: embedded in another process, on a real etcd, or as a server of its own."""
+"""Factories of the store components: embedded, backed by a remote etcd, or a standalone server."""
 
 import importlib
 from pathlib import Path
@@ -27,7 +27,7 @@ SCHEME = "etcd://"
 
 
 class StoreConfig(msgspec.Struct, frozen=True):
-    """The embedded store in ``directory``, which is made if it does not exist; or the cluster at ``endpoints``."""
+    """Selects the store: embedded in ``directory``, which is created if needed, or remote at ``endpoints``."""
 
     directory: Path = Path("sextant-store")
     quota_bytes: int = QUOTA_BYTES
@@ -40,10 +40,11 @@ class StoreConfig(msgspec.Struct, frozen=True):
 
 
 class StoreServerConfig(msgspec.Struct, frozen=True):
-    """The store and the URLs where it listens: ``http://``, ``https://`` with both files, or ``unix:///path``.
+    """Settings of the store server. It listens on ``http://``, ``https://`` (with both files) or ``unix:///path`` URLs.
 
-    ``monitoring`` are URLs with the pages for probes and metrics alone, ``advertised`` what clients are told, by default where it
-    listens, ``peers`` what members of a cluster would be told. Web pages of the ``origins`` may use the JSON API. ``compact_after_seconds`` and ``compact_after_revisions`` bound the history by themselves; 0 leaves that to clients.
+    ``monitoring`` URLs serve only health and metrics. ``advertised`` are the client URLs to report, by default the
+    listening ones, and ``peers`` the peer URLs. ``origins`` are allowed by CORS on the JSON API.
+    ``compact_after_seconds`` and ``compact_after_revisions`` enable auto-compaction; 0 leaves it to clients.
     """
 
     directory: Path = Path("sextant-store")
@@ -67,12 +68,12 @@ class StoreServerConfig(msgspec.Struct, frozen=True):
 
 
 def cluster_at(url: str) -> StoreConfig:
-    """Return how to reach the cluster that ``etcd://HOST:PORT,HOST:PORT,...`` names.
+    """Parse an ``etcd://HOST:PORT,HOST:PORT,...`` URL.
 
-    Files for TLS follow as ``?ca=FILE&cert=FILE&key=FILE``: whom to trust, and the client's certificate with its key.
+    TLS files follow as ``?ca=FILE&cert=FILE&key=FILE``: the CA, and the client's certificate and key.
 
     Raises:
-        ValueError: it is something else.
+        ValueError: the URL is malformed.
 
     """
     members, _, query = url.removeprefix(SCHEME).partition("?")

@@ -18,7 +18,7 @@ class FileLog(SegmentLog):
         if (self._directory / ETCD_MEMBER).exists():
             import_module("sextant.store.etcd_directory").adopt(self._directory)
         if (self._directory / OLDER_STORE).exists():
-            import_module("sextant.store.disk.sqlite_upgrade").take_over(self._directory / OLDER_STORE)
+            import_module("sextant.store.disk.sqlite_upgrade").upgrade_sqlite(self._directory / OLDER_STORE)
         super()._open_files()
 
 

@@ -30,7 +30,7 @@ class AutoCompaction:
     revisions: int = 0
 
 
-class Kept(Protocol):
+class MaintainedEngine(Protocol):
     """The engine methods that the background tasks need."""
 
     @property
@@ -67,10 +67,10 @@ class Kept(Protocol):
     async def compact(self, revision: int, *, physical: bool = False) -> None: ...
 
 
-class Upkeep:
+class BackgroundTasks:
     """The background tasks of one engine, run in its host's task group."""
 
-    def __init__(self, engine: Kept, host: Host) -> None:
+    def __init__(self, engine: MaintainedEngine, host: Host) -> None:
         self._engine = engine
         self._host = host
         self._clock = engine.clock

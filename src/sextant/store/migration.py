@@ -22,7 +22,7 @@ class MigrationError(StoreError):
 
 
 @dataclass(frozen=True, slots=True)
-class Migrated:
+class MigrationResult:
     """The result of a migration. ``digest`` is the SHA-256 of the keys and values, equal on both sides."""
 
     keys: int
@@ -30,7 +30,7 @@ class Migrated:
     digest: str
 
 
-async def migrate(source: Engine, target: Engine) -> Migrated:
+async def migrate(source: Engine, target: Engine) -> MigrationResult:
     """Copy everything that ``source`` holds now into ``target``, which must hold no key, and compare.
 
     Raises:
@@ -49,7 +49,7 @@ async def migrate(source: Engine, target: Engine) -> Migrated:
     expected, found = await digest(source, revision), await digest(target, 0)
     if expected != found:
         raise MigrationError(f"the target differs: its digest is {found}, the source's {expected}")
-    return Migrated(len(kvs), len(leases), found)
+    return MigrationResult(len(kvs), len(leases), found)
 
 
 async def digest(engine: Engine, revision: int) -> str:

@@ -8,7 +8,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.store.commit import Entry, GroupCommit, Settle
 from sextant.store.engine import Alarm, PutRequest, PutResponse
 from sextant.store.lease import Lessor
-from sextant.store.stats import Measures
+from sextant.store.stats import StoreStats
 from sextant.store.transaction import Pending, evaluate_put
 
 # what a queued write takes besides its keys and values
@@ -30,15 +30,15 @@ class Puts:
         quota_bytes: int,
         max_request_bytes: int,
         check: Callable[[PutRequest], None],
-        measures: Measures | None = None,
+        measures: StoreStats | None = None,
     ) -> None:
-        self._measures = measures or Measures(SystemClock())
+        self._stats = measures or StoreStats(SystemClock())
         self._pending = pending
         self._writer = writer
         self._can_attach = lessor.can_attach
         self._alarms = alarms
         self._quota_bytes = quota_bytes
-        self._most_bytes = max_request_bytes - ENTRY_BYTES
+        self._max_bytes = max_request_bytes - ENTRY_BYTES
         self._check = check
 
     def _is_clear(self, request: PutRequest) -> bool:
@@ -47,7 +47,7 @@ class Puts:
         size = len(key) + len(value)
         return (
             len(key) > 0
-            and size <= self._most_bytes
+            and size <= self._max_bytes
             and not (ignore_value or ignore_lease or self._alarms)
             and self._writer.is_clear
             and self._writer.size.in_use + size + ENTRY_BYTES <= self._quota_bytes
@@ -58,7 +58,7 @@ class Puts:
         if not self._is_clear(request):
             self._check(request)
         response, commit = evaluate_put(self._pending, request, self._can_attach)
-        self._measures.puts += 1
+        self._stats.puts += 1
         self._pending.add(commit)
         self._writer.submit(Entry(settle, commit, len(request[0]) + len(request[1]) + ENTRY_BYTES))
         return response

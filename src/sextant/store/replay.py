@@ -4,8 +4,8 @@ import base64
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
-from sextant.store.auth.access import DOCUMENT, Access, Caller
-from sextant.store.auth.directory import Directory, hash_password
+from sextant.store.auth.access import DOCUMENT, AuthStore, Caller
+from sextant.store.auth.directory import UsersAndRoles, hash_password
 from sextant.store.auth.permissions import Permission, PermissionType
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import (
@@ -54,7 +54,7 @@ class _Replay:
     def __init__(self, engine: EmbeddedEngine) -> None:
         self._engine = engine
         stored = engine.documents.get(DOCUMENT)
-        self._access = Access(engine.clock, Directory.load(stored) if stored else None)
+        self._access = AuthStore(engine.clock, UsersAndRoles.load(stored) if stored else None)
         self._actions: dict[str, Callable[[Fields, Fields], Awaitable[object]]] = {
             "put": self._put,
             "delete_range": self._delete_range,
@@ -141,10 +141,10 @@ class _Replay:
             await self._engine.set_alarm(Alarm(fields["alarm"]), is_on=fields.get("action") == _ACTIVATE)
 
     async def _change_directory(
-        self, header: Fields, change: Callable[[Directory, Fields], None], fields: Fields
+        self, header: Fields, change: Callable[[UsersAndRoles, Fields], None], fields: Fields
     ) -> None:
         self._access.require_admin(_caller(header))
-        changed = Directory.load(self._access.directory.dump())
+        changed = UsersAndRoles.load(self._access.directory.dump())
         change(changed, fields)
         await self._engine.put_document(DOCUMENT, changed.dump())
         self._access.replace(changed)
@@ -180,7 +180,7 @@ def _password(fields: Fields) -> bytes:
     return base64.b64decode(hashed) if hashed else hash_password(fields.get("password", ""))
 
 
-def _grant_permission(directory: Directory, fields: Fields) -> None:
+def _grant_permission(directory: UsersAndRoles, fields: Fields) -> None:
     given = fields.get("perm", {})
     kind = PermissionType(given.get("permType", 0))
     directory.grant_permission(
@@ -188,7 +188,7 @@ def _grant_permission(directory: Directory, fields: Fields) -> None:
     )
 
 
-_DIRECTORY_CHANGES: Final[dict[str, Callable[[Directory, Fields], None]]] = {
+_DIRECTORY_CHANGES: Final[dict[str, Callable[[UsersAndRoles, Fields], None]]] = {
     "auth_enable": lambda directory, _: directory.enable(),
     "auth_disable": lambda directory, _: directory.disable(),
     "auth_user_add": lambda directory, fields: directory.add_user(fields.get("name", ""), _password(fields)),

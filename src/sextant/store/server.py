@@ -53,7 +53,7 @@ class StoreServer:
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:
-        """Where it serves, once started: the API, then the pages alone."""
+        """The listening addresses once started: those of the API, then those for monitoring."""
         if not self._servers:
             raise SextantError("the store server has not been started")
         return [address for server in self._servers for address in server.addresses]
@@ -105,7 +105,7 @@ class StoreServer:
 
 
 def _requests(streams: Services) -> list[str]:
-    """Calls by etcd's name for them; what version of the API a client says it speaks is not looked at."""
+    """Return etcd's client request metric. The client's API version is not tracked."""
     started = [line for line in streams.exposition() if line.startswith("grpc_server_started_total{")]
     counts = {"stream": 0, "unary": 0}
     for line in started:

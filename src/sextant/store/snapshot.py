@@ -112,7 +112,7 @@ def remains_of_store(directory: Path) -> list[Path]:
     return [path for name in ("*.log", "mark", OLDER_STORE) for path in sorted(directory.glob(name))]
 
 
-def move_on(log: Log, revisions: int) -> int:
+def advance_revision(log: Log, revisions: int) -> int:
     """Bump a restored, closed log's revision by ``revisions`` and mark it compacted; return the new revision.
 
     Clients may have seen revisions newer than the snapshot. If those were reused, resumed watches would silently miss

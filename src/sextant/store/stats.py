@@ -13,7 +13,7 @@ COMMIT_BOUNDS: Final = tuple(0.001 * 2**step for step in range(14))
 SLOW_SECONDS: Final = 0.1
 
 
-class Measures:
+class StoreStats:
     """The store's counters since process start. They are not reset when the log is reopened."""
 
     def __init__(self, clock: Clock) -> None:

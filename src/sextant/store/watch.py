@@ -57,7 +57,7 @@ class Sink(Protocol):
     def ended(self, error: WatchClosedError) -> None: ...
 
 
-class Hub:
+class WatchRegistry:
     """All open watches, grouped by key range and options, so that each batch is built once per group."""
 
     def __init__(self, state: State, read_log: ReadLog, clock: Clock) -> None:
@@ -125,7 +125,7 @@ class Hub:
 class StoreWatch:
     """One open watch of the embedded engine; read by one task."""
 
-    def __init__(self, hub: Hub, request: WatchRequest) -> None:
+    def __init__(self, hub: WatchRegistry, request: WatchRequest) -> None:
         self.interest: Interest = (
             request.key,
             request.range_end,

@@ -1,4 +1,4 @@
-"""A web server with fixed answers, which remembers what it was asked.
+"""A stub HTTP server that returns fixed responses and records the requests.
 
 ::
 
@@ -17,8 +17,8 @@ from sextant.wire.http.server import HttpServer, TCPListener
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
-    """One request."""
+class RecordedRequest:
+    """A recorded request."""
 
     method: str
     path: str
@@ -28,16 +28,16 @@ class Asked:
 
 
 @dataclass(slots=True)
-class Answers:
-    """Texts by path; what has none is answered with 404."""
+class StubServer:
+    """A stub server's response bodies by path. Other paths get 404."""
 
     texts: dict[str, str | bytes | Response]
     url: str = ""
-    requests: list[Asked] = field(default_factory=list)
+    requests: list[RecordedRequest] = field(default_factory=list)
 
     async def handle(self, request: Request) -> Response:
         body = await request.body(64 << 20)
-        self.requests.append(Asked(request.method, request.path, request.raw_query, request.headers, body))
+        self.requests.append(RecordedRequest(request.method, request.path, request.raw_query, request.headers, body))
         answer = self.texts.get(request.path)
         if answer is None:
             return Response(404, [], b"not found")
@@ -47,9 +47,9 @@ class Answers:
 
 
 @asynccontextmanager
-async def answering(texts: Mapping[str, str | bytes | Response]) -> AsyncIterator[Answers]:
+async def answering(texts: Mapping[str, str | bytes | Response]) -> AsyncIterator[StubServer]:
     """Serve on a free port of 127.0.0.1."""
-    answers = Answers(dict(texts))
+    answers = StubServer(dict(texts))
     server = HttpServer(answers.handle, [TCPListener("127.0.0.1", 0, None)], guard=None)
     async with StandaloneHost("answers") as host:
         await server.start(host)

@@ -29,7 +29,7 @@ SEXTANT = Commands(*([sys.executable, "-P", "-m", "sextant", "run", name] for na
 
 
 @dataclass(frozen=True, slots=True)
-class Started:
+class RunningApiServer:
     client: RestClient
     kubeconfig: Path
     pids: tuple[int, ...]
@@ -73,7 +73,7 @@ def admin_kubeconfig(pki: ClusterPKI, port: int) -> kubeconfig.Kubeconfig:
 
 
 @contextlib.asynccontextmanager
-async def started(commands: Commands, directory: Path, *flags: str) -> AsyncIterator[Started]:
+async def started(commands: Commands, directory: Path, *flags: str) -> AsyncIterator[RunningApiServer]:
     """Run the processes for the duration of the block, with data, keys and logs in ``directory``."""
     clock, port = SystemClock(), free_port()
     pki, (url, peers) = ClusterPKI(directory / "pki", clock), (f"http://127.0.0.1:{free_port()}" for _ in range(2))
@@ -100,7 +100,7 @@ async def started(commands: Commands, directory: Path, *flags: str) -> AsyncIter
                     raise SextantError(f"{name} did not get ready:\n{log.read_text()[-2000:]}")
                 await clock.sleep(0.05)
             pids.append(process.pid)
-        yield Started(client, directory / "kubeconfig", tuple(pids), clock.monotonic() - began)
+        yield RunningApiServer(client, directory / "kubeconfig", tuple(pids), clock.monotonic() - began)
 
 
 @contextlib.contextmanager

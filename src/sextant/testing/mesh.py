@@ -1,4 +1,4 @@
-"""Ask a real Envoy where a request goes: a mesh on loopback, without a cluster, containers or root.
+"""A test mesh with real Envoy proxies on loopback, which needs no cluster, containers or root.
 
 ::
 
@@ -59,12 +59,12 @@ _CLOCK: Final = SystemClock()
 
 
 class MeshError(SextantError):
-    """Manifests are invalid, or Envoy has refused what they became."""
+    """The manifests are invalid, or Envoy rejected the generated configuration."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A response. If a workload gave it: which one, and the path and headers that arrived there."""
+    """A response and, if it came from a workload, that workload's name and the path and headers that it received."""
 
     status: int
     headers: Headers
@@ -165,10 +165,10 @@ class LocalMesh:
         await self._proxy(ROUTER, name, name, {"istio": name, GATEWAY_NAME: name})
 
     async def apply(self, *manifests: str | JSONObject) -> None:
-        """Put these manifests in the place of those applied before, and return when every proxy follows them.
+        """Replace the applied manifests with these, and wait until every proxy uses the new configuration.
 
         Raises:
-            MeshError: the control plane or a proxy refuses them.
+            MeshError: the control plane or a proxy rejects them.
 
         """
         documents = [
@@ -284,7 +284,7 @@ class LocalMesh:
         await self.settle()
 
     async def _is_warm(self, name: str) -> bool:
-        """Whether nothing waits to come into use, and no connection is left under an old listener."""
+        """Whether the proxy has nothing warming and no connections left on a draining listener."""
         if (code := self._proxies[name].returncode) is not None:
             raise MeshError(f"the Envoy of {name} has ended with code {code}")
         admin = HttpClient(f"unix://{self._directory / name}")

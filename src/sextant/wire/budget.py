@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 
 class UploadBudget:
-    """Evicts the oldest partial requests when they exceed ``most_bytes``, so slow senders cannot block others."""
+    """Evicts the oldest partial requests when they exceed ``max_bytes``, so slow senders cannot block others."""
 
-    def __init__(self, most_bytes: int) -> None:
-        self._free = most_bytes
+    def __init__(self, max_bytes: int) -> None:
+        self._free = max_bytes
         self._held: dict[object, tuple[int, Callable[[], None]]] = {}
 
     def hold(self, request: object, size: int, evict: Callable[[], None]) -> None:

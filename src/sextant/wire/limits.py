@@ -4,7 +4,7 @@ import resource
 from dataclasses import dataclass
 
 RESERVED_FILES = 256
-MOST_OPEN_FILES = 65536
+MAX_OPEN_FILES = 65536
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,11 +95,11 @@ class Limits:
     connections_per_peer: int = 1000
     """Connections of one remote address; unix and loopback peers count only towards ``connections``."""
 
-    def most_connections(self) -> int:
+    def max_connections(self) -> int:
         if self.connections is not None:
             return self.connections
         soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        return MOST_OPEN_FILES if soft == resource.RLIM_INFINITY else max(soft - RESERVED_FILES, 16)
+        return MAX_OPEN_FILES if soft == resource.RLIM_INFINITY else max(soft - RESERVED_FILES, 16)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ class ClientLimits:
     websocket_message_bytes: int = 16 * 1024 * 1024
 
 
-def raise_open_files(wanted: int = MOST_OPEN_FILES) -> int:
+def raise_open_files(wanted: int = MAX_OPEN_FILES) -> int:
     """Raise the soft limit of open files towards ``wanted`` and return what it is now; for processes, at their start."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:

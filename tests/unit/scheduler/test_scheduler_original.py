@@ -25,7 +25,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.scheduler.config.file import API_VERSION, FILE_KIND, read_configuration
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.cycle import availability
-from sextant.scheduler.explain.cluster_snapshot import picture_of
+from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.plugins.topology_spread import ZONE
 from sextant.scheduler.podinfo import PodInfo
@@ -84,7 +84,7 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
             flags.append("--feature-gates=OpportunisticBatching=false")
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
         try:
-            async with picture_of(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
+            async with take_snapshot(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
                 yield client, picture.placer
         finally:
             process.kill()
@@ -106,7 +106,7 @@ async def test_the_original_chooses_among_our_best(seed, tmp_path):
         [maker.node(number) for number in range(40)], tmp_path, STRATEGIES[seed % len(STRATEGIES)]
     ) as (client, placer):
         columns = placer.snapshot.columns
-        while len(columns.census) < PER_CLUSTER:
+        while len(columns.pod_counts) < PER_CLUSTER:
             created = await client.create(PODS, maker.pod(0.15, wide_bans=False))
             verdicts = (await explain(created, placer)).verdicts
             found = await decided(client, created)
@@ -186,7 +186,7 @@ async def test_the_original_judges_volumes_as_we_do(tmp_path):
             volumes = [{"name": f"c{one}", "persistentVolumeClaim": {"claimName": f"c{one}"}} for one in claims]
             document = pod(f"p{number}", "100m", volumes=volumes)
             trial = await client.create(PODS, document, options=WriteOptions(dry_run=True))
-            async with picture_of(client, SchedulerConfig(configuration=configuration)) as picture:
+            async with take_snapshot(client, SchedulerConfig(configuration=configuration)) as picture:
                 verdicts = (await explain(trial, picture.placer)).verdicts
                 _, decision = await picture.placer.place(PodInfo.of(trial))
             found = await decided(client, await client.create(PODS, document))

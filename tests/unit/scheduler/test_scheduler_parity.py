@@ -21,7 +21,7 @@ from sextant.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from sextant.scheduler.plugins.topology_spread import TopologySpread
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.score_cache import Ranker
+from sextant.scheduler.score_cache import ScoreCache
 from tests.support.effort import scaled
 from tests.unit.scheduler import reference
 from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
@@ -102,7 +102,7 @@ def compare_whole(cluster: reference.Cluster, columns: Columns, pod: dict[str, A
 def test_kept_scores_choose_as_a_whole_cycle_does(seed: int) -> None:
     maker, placed = Maker(seed), []
     columns = columns_of(reference.Cluster([maker.node(number) for number in range(30)], [], NAMESPACES))
-    ranker = Ranker(columns, default_filters(), default_scores())
+    ranker = ScoreCache(columns, default_filters(), default_scores())
     templates = [PodInfo.of(maker.pod(0.1, wide_bans=False)) for _ in range(8)]
     pod = templates[0]
     for step in range(300):

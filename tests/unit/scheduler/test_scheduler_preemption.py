@@ -8,7 +8,7 @@ from sextant.scheduler.config.arguments import DefaultPreemptionArgs
 from sextant.scheduler.cycle import availability, schedule
 from sextant.scheduler.plugins import default_filters, default_scores
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.preemption import Budget, Outcome, Search
+from sextant.scheduler.preemption import DisruptionBudget, PreemptionResult, PreemptionSearch
 
 
 def node(name: str, cpu: str = "4", **labels: str) -> dict[str, Any]:
@@ -38,17 +38,19 @@ def cluster(nodes: list[dict[str, Any]], pods: dict[str, list[PodInfo]]) -> Colu
     return columns
 
 
-def displace(wanted: PodInfo, columns: Columns, *budgets: Budget) -> Outcome:
+def displace(wanted: PodInfo, columns: Columns, *budgets: DisruptionBudget) -> PreemptionResult:
     filters = default_filters()
     decision = schedule(wanted, columns, filters, default_scores(), lambda _count: 0)
     assert decision.node is None
     before = {name: column.copy() for name, column in columns.requested.items()}
-    outcome = Search(wanted, columns, filters, budgets).run(decision, lambda _count: 0, DefaultPreemptionArgs())
+    outcome = PreemptionSearch(wanted, columns, filters, budgets).run(
+        decision, lambda _count: 0, DefaultPreemptionArgs()
+    )
     assert all((columns.requested[name] == column).all() for name, column in before.items())
     return outcome
 
 
-def leaving(outcome: Outcome) -> tuple[str, list[str]]:
+def leaving(outcome: PreemptionResult) -> tuple[str, list[str]]:
     assert outcome.victims is not None
     return outcome.victims.node, [one.name for one in outcome.victims.pods]
 
@@ -89,7 +91,7 @@ def test_of_equals_the_one_that_ran_for_the_shortest_time() -> None:
 
 
 def test_budgets_are_broken_only_where_nothing_else_helps() -> None:
-    guarded = Budget("d", selector_from_set({"app": "guarded"}), allowed=0)
+    guarded = DisruptionBudget("d", selector_from_set({"app": "guarded"}), allowed=0)
     pods = {"a": [pod("guarded", 0, "4")], "b": [pod("free", 3, "4")]}
     assert leaving(displace(pod("new", 5), cluster([node("a"), node("b")], pods), guarded)) == ("b", ["free"])
     alone = displace(pod("new", 5), cluster([node("a")], {"a": [pod("guarded", 0, "4")]}), guarded)

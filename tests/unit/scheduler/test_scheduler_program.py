@@ -28,7 +28,7 @@ from sextant.client.resources import (
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.scheduler.config.file import API_VERSION, FILE_KIND, LeaderElection, read_configuration
-from sextant.scheduler.explain.cluster_snapshot import picture_of
+from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.scheduler.program.flags import kube_scheduler
 from sextant.scheduler.program.standalone import Standalone
@@ -173,7 +173,7 @@ class Chaos:
             self.broken += violations([node], self.pods.values(), undisturbed=False)
 
     async def starved(self):
-        async with picture_of(self.client) as picture:
+        async with take_snapshot(self.client) as picture:
             return [one.name for one in picture.waiting.values() if (await picture.placer.place(one)).decision.node]
 
 

@@ -2,7 +2,7 @@
 
 from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.scheduler.explain import whatif
-from sextant.scheduler.explain.cluster_snapshot import picture_of
+from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from tests.unit.scheduler.clusters import bound, pod, scheduling, until
@@ -33,14 +33,14 @@ async def test_draining_adding_and_explaining():
             pod("w4", "4"),
         ):
             await client.create(PODS, one)
-        async with picture_of(client) as picture:
+        async with take_snapshot(client) as picture:
             found = await explain(await client.get(PODS, "three", "default"), picture.placer)
             assert (found.summary, [one.reason for one in found.verdicts]) == ("is on b", ["", "Insufficient cpu"])
             assert [(one.pod.name, one.source, one.target) for one in await whatif.drain(picture, ["a"])] == [
                 ("one", "a", "b"),
                 ("two", "a", ""),
             ]
-        async with picture_of(client) as picture:
+        async with take_snapshot(client) as picture:
             assert [(one.pod.name, one.target) for one in await whatif.add_nodes(picture, 2, "a")] == [
                 ("w3", "a-new-1"),
                 ("w4", ""),
@@ -50,7 +50,7 @@ async def test_draining_adding_and_explaining():
 
 async def test_applying_counts_what_controllers_and_admission_would_make():
     async def moves(*documents):
-        async with picture_of(client) as picture:
+        async with take_snapshot(client) as picture:
             return [(one.target, one.reason) for one in await whatif.apply(picture, client, documents, "default")]
 
     async with scheduling("a", "b", controllers=("deployment-controller", "replicaset-controller")) as client:

@@ -17,7 +17,7 @@ from sextant.foundation.component import Status
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.disk.appender import ROOM_BYTES, Appender
 from sextant.store.disk.segment import OpenFile
-from sextant.store.disk.segmentlog import MOST_BEGUN_BYTES
+from sextant.store.disk.segmentlog import MAX_ASYNC_FRAME_BYTES
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.errors import LogFailedError
@@ -37,7 +37,7 @@ def writer(tmp_path):
     log.close()
     if not is_aside:
         pytest.skip(f"the system does not write by itself under {tmp_path}")
-    writer = DurableWriter(MOST_BEGUN_BYTES)
+    writer = DurableWriter(MAX_ASYNC_FRAME_BYTES)
     yield writer
     writer.close()
 

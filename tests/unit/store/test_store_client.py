@@ -34,7 +34,7 @@ from sextant.store.etcd_client import (
     PermissionType,
     UnknownOutcomeError,
 )
-from sextant.store.etcd_client.errors import is_transient, is_undone
+from sextant.store.etcd_client.errors import is_transient, is_unapplied
 from sextant.store.etcd_client.watches import MAX_QUEUED_BYTES
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.wire.grpc import GrpcError, Status
@@ -420,4 +420,4 @@ async def test_members_and_status(client, server):
 def test_a_member_that_gave_up_has_not_refused(error):
     """What it passed on to the others may still happen."""
     assert is_transient(error)
-    assert not is_undone(error)
+    assert not is_unapplied(error)

@@ -20,7 +20,7 @@ from sextant.foundation.component import Status
 from sextant.foundation.files import LockHeldError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.disk import segmentlog
-from sextant.store.disk.commit_mark import Mark
+from sextant.store.disk.commit_mark import CommitMark
 from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.segment import open_segment
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
@@ -131,7 +131,7 @@ async def test_kill_9_loses_nothing_acknowledged(open_store, tmp_path):
 
 def test_the_mark_never_goes_back(tmp_path):
     """The loop and the writer thread both note what was acknowledged: the later one may come first."""
-    mark = Mark(tmp_path / "mark")
+    mark = CommitMark(tmp_path / "mark")
     for number in (1, 3, 2):
         mark.write(number)
     mark.close()

@@ -13,7 +13,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.disk import appender, segmentlog
-from sextant.store.disk.commit_mark import Mark
+from sextant.store.disk.commit_mark import CommitMark
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
@@ -351,7 +351,7 @@ def test_the_mark_is_opened_once(tmp_path):
     before = len(list(Path("/proc/self/fd").iterdir()))
     with ThreadPoolExecutor(4) as threads:
         for _ in range(300):
-            mark = Mark(tmp_path / "mark")
+            mark = CommitMark(tmp_path / "mark")
             assert list(threads.map(mark.write, [1] * 4)) == [None] * 4
             mark.close()
     assert len(list(Path("/proc/self/fd").iterdir())) == before

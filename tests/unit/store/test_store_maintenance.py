@@ -18,7 +18,12 @@ from sextant.foundation.crc32c import checksum
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.bbolt import DatabaseError
 from sextant.store.disk import filesystems
-from sextant.store.disk.filesystems import NetworkFileSystemError, file_system_of, overwrites_aside, refuse_network
+from sextant.store.disk.filesystems import (
+    NetworkFileSystemError,
+    file_system_of,
+    refuse_network,
+    supports_async_overwrite,
+)
 from sextant.store.disk.segmentlog import Durability, FileOptions
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import (
@@ -35,7 +40,7 @@ from sextant.store.engine import (
 from sextant.store.errors import CorruptLogError, DiskFullError, LogFailedError, RefusedError
 from sextant.store.local import FileLog, local_engine
 from sextant.store.maintenance import AutoCompaction
-from sextant.store.snapshot import SnapshotError, make_log, move_on, restore
+from sextant.store.snapshot import SnapshotError, advance_revision, make_log, restore
 from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import Step
 from tests.support.waits import becomes
@@ -324,11 +329,11 @@ def test_the_system_writes_pages_by_itself_only_where_it_can(tmp_path, monkeypat
     for kind, is_able in (("ext4", True), ("xfs", True), ("ext2", False), ("overlay", False), ("tmpfs", False)):
         mounts.write_text(f"22 1 254:0 / {tmp_path} rw - {kind} /dev/sda rw\n")
         monkeypatch.setattr(filesystems, "PAGE_BYTES", os.statvfs(tmp_path).f_bsize)
-        assert overwrites_aside(tmp_path, mounts) == is_able
+        assert supports_async_overwrite(tmp_path, mounts) == is_able
         # the disk's blocks may be larger than what is written
         monkeypatch.setattr(filesystems, "PAGE_BYTES", os.statvfs(tmp_path).f_bsize - 1)
-        assert not overwrites_aside(tmp_path, mounts)
-    assert not overwrites_aside(tmp_path, tmp_path / "absent")
+        assert not supports_async_overwrite(tmp_path, mounts)
+    assert not supports_async_overwrite(tmp_path, tmp_path / "absent")
 
 
 def test_network_file_systems_are_refused(tmp_path):
@@ -409,7 +414,7 @@ async def test_half_a_restored_store_is_refused(open_store, tmp_path):
         (tmp_path / "snapshot").write_bytes(b"".join(snapshot.chunks()))
         snapshot.close()
     place = tmp_path / "restored"
-    restore(tmp_path / "snapshot", place, lambda directory: move_on(FileLog(directory), 1000))
+    restore(tmp_path / "snapshot", place, lambda directory: advance_revision(FileLog(directory), 1000))
     assert {path.name for path in place.iterdir()} == {"00000001.log", "00000002.log"}
     (place / "00000001.log").unlink()
     with pytest.raises(CorruptLogError, match="write 1 is missing"):
@@ -426,7 +431,7 @@ async def test_a_restored_store_gives_no_revision_twice(open_store, tmp_path):
         snapshot.close()
         seen = (await store.put(PutRequest(b"a", b"lost"))).revision
     await asyncio.to_thread(restore, tmp_path / "snapshot", tmp_path / "restored")
-    revision = await asyncio.to_thread(move_on, FileLog(tmp_path / "restored"), 1000)
+    revision = await asyncio.to_thread(advance_revision, FileLog(tmp_path / "restored"), 1000)
     for _ in range(2):
         async with open_store(directory=tmp_path / "restored") as store:
             assert (await store.status()).revision >= revision > seen

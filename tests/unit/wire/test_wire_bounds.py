@@ -19,7 +19,7 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.h2 import frames
 from sextant.wire.http.h2.fields import request_head
 from sextant.wire.http.messages import Response
-from sextant.wire.http.outbound import STALL_BYTES, Outbound
+from sextant.wire.http.outbound import STALL_BYTES, WriteBuffer
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import H2Limits, Limits
 from tests.support.h2_text import Reader, frame_of
@@ -89,7 +89,7 @@ def test_nothing_large_is_remembered_of_a_request():
 async def test_a_reader_of_a_few_bytes_is_a_stalled_one():
     here, there = socket.socketpair()
     transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, sock=here)
-    outbound = Outbound(transport, asyncio.get_running_loop())
+    outbound = WriteBuffer(transport, asyncio.get_running_loop())
     outbound.note_time(0.0)
     outbound.write(b"x" * 10_000_000)
     outbound.flush()

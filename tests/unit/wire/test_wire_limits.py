@@ -2,12 +2,12 @@
 
 import resource
 
-from sextant.wire.http.state import Admission
+from sextant.wire.http.state import ConnectionLimiter
 from sextant.wire.limits import Limits, raise_open_files
 
 
 def test_connections_are_counted_per_peer_and_in_all():
-    admission = Admission(Limits(connections=4, connections_per_peer=2))
+    admission = ConnectionLimiter(Limits(connections=4, connections_per_peer=2))
     first, second = admission.admit("10.0.0.1"), admission.admit("10.0.0.1")
     assert first is not None
     assert second is not None
@@ -25,9 +25,9 @@ def test_connections_are_counted_per_peer_and_in_all():
 
 def test_unbounded_connections_leave_files_for_other_uses():
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    assert Limits(connections=7).most_connections() == 7
+    assert Limits(connections=7).max_connections() == 7
     if soft != resource.RLIM_INFINITY:
-        assert Limits().most_connections() == max(soft - 256, 16)
+        assert Limits().max_connections() == max(soft - 256, 16)
 
 
 def test_open_files_are_never_lowered():

@@ -74,9 +74,9 @@ def _check_rules(rules: JSONObject, path: Path) -> Iterator[FieldError]:
         yield from _check_range(policy, "periodSeconds", 1, 1800, where)
 
 
-def _check_range(holder: JSONObject, name: str, least: int, most: float, path: Path) -> Iterator[FieldError]:
+def _check_range(holder: JSONObject, name: str, minimum: int, maximum: float, path: Path) -> Iterator[FieldError]:
     value = holder.get(name) or 0
-    if value < least:
-        yield field.invalid(path.child(name), value, f"must be greater than or equal to {least}")
-    elif value > most:
-        yield field.invalid(path.child(name), value, f"must be less than or equal to {most}")
+    if value < minimum:
+        yield field.invalid(path.child(name), value, f"must be greater than or equal to {minimum}")
+    elif value > maximum:
+        yield field.invalid(path.child(name), value, f"must be less than or equal to {maximum}")

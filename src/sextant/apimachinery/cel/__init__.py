@@ -103,9 +103,9 @@ def compile_expression(
     checker = Checker(source, variables, functions)
     try:
         found = checker.check(tree)
-        maker = Compiler(checker.chosen, unescape)
-        run, cost = maker.make(tree), estimate(tree).cost
+        compiler = Compiler(checker.chosen, unescape)
+        run, cost = compiler.make(tree), estimate(tree).cost
     except RecursionError:
         raise CompileError(source, [(0, "expression recursion limit exceeded")]) from None
-    foresee = partial(least_cost, tree, maker) if maker.looping else None
+    foresee = partial(least_cost, tree, compiler) if compiler.looping else None
     return Program(source, found, run, frozenset(checker.used & variables.keys()), cost, foresee)

@@ -36,11 +36,11 @@ class MinimumCost(NamedTuple):
         return MinimumCost(self.if_true + cost, self.if_false + cost, self.size)
 
 
-def least_cost(tree: Node, maker: Compiler, variables: Mapping[str, Any]) -> MinimumCost:
+def least_cost(tree: Node, compiler: Compiler, variables: Mapping[str, Any]) -> MinimumCost:
     """Return the minimum cost of ``tree``, compiled by ``maker``. Macro-free parts are evaluated on a small budget."""
     known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
     try:
-        return _CostBounder(maker).least(tree, known)
+        return _CostBounder(compiler).least(tree, known)
     except RecursionError:
         return MinimumCost()
 
@@ -48,12 +48,12 @@ def least_cost(tree: Node, maker: Compiler, variables: Mapping[str, Any]) -> Min
 class _CostBounder:
     """Computes cost bounds. Loop variables are unknown, so a part that evaluates without them is loop-invariant."""
 
-    def __init__(self, maker: Compiler) -> None:
-        self._maker = maker
+    def __init__(self, compiler: Compiler) -> None:
+        self._compiler = compiler
         self._budget = Budget(4 * SLICE)
 
     def least(self, node: Node | None, known: _Known) -> MinimumCost:
-        if node is not None and node not in self._maker.looping:
+        if node is not None and node not in self._compiler.looping:
             value = self._value(node, known)
             size = len(value) if type(value) in (list, dict) else 0
             return MinimumCost(math.inf if value is False else 0, math.inf if value is True else 0, size)
@@ -74,10 +74,10 @@ class _CostBounder:
                 return MinimumCost()
 
     def _value(self, node: Node, known: _Known) -> Any:
-        if node in self._maker.looping:
+        if node in self._compiler.looping:
             return _UNKNOWN
         try:
-            return self._maker.make(node)(Scope(known, self._budget))
+            return self._compiler.make(node)(Scope(known, self._budget))
         except EvaluationError:
             return _UNKNOWN
 
@@ -115,8 +115,8 @@ def _conjunction(parts: list[MinimumCost]) -> MinimumCost:
     return MinimumCost(sum(part.if_true for part in parts), min(part.if_false for part in parts))
 
 
-def _every(turns: int, step: MinimumCost) -> MinimumCost:
-    return MinimumCost(turns and turns * step.if_true, step.if_false)
+def _every(iterations: int, step: MinimumCost) -> MinimumCost:
+    return MinimumCost(iterations and iterations * step.if_true, step.if_false)
 
 
 def _without(known: _Known, *names: str) -> _Known:

@@ -297,8 +297,8 @@ class Compiler:
             if not isinstance(many, list | Mapping):
                 raise no_overload(kind, many)
             inner = Scope(dict(scope.values), scope.budget)
-            turns = _Iterations(inner, variables, many, read, cost)
-            return _MACROS[kind](turns, condition, result)
+            iterations = _Iterations(inner, variables, many, read, cost)
+            return _MACROS[kind](iterations, condition, result)
 
         return run
 
@@ -349,13 +349,13 @@ class _Iterations:
                 budget.spend(1)
 
 
-def _quantified(turns: _Iterations, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
+def _quantified(iterations: _Iterations, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
     """``all`` and ``exists``: an error counts only if no other element decides."""
     assert condition is not None, "the parser demands it"
     failure: EvaluationError | None = None
-    for _turn in turns:
+    for _turn in iterations:
         try:
-            if _truth(condition(turns.scope)) is decisive:
+            if _truth(condition(iterations.scope)) is decisive:
                 return decisive
         except CostLimitError:
             raise
@@ -366,42 +366,48 @@ def _quantified(turns: _Iterations, condition: Run | None, _: Run | None, *, dec
     return not decisive
 
 
-def _exists_one(turns: _Iterations, condition: Run | None, _: Run | None) -> bool:
+def _exists_one(iterations: _Iterations, condition: Run | None, _: Run | None) -> bool:
     assert condition is not None, "the parser demands it"
-    return sum(_truth(condition(turns.scope)) for _turn in turns) == 1
+    return sum(_truth(condition(iterations.scope)) for _turn in iterations) == 1
 
 
-def _filtered(turns: _Iterations, condition: Run | None, _: Run | None) -> list[Any]:
+def _filtered(iterations: _Iterations, condition: Run | None, _: Run | None) -> list[Any]:
     assert condition is not None, "the parser demands it"
-    return [element for _, element in turns if _truth(condition(turns.scope))]
+    return [element for _, element in iterations if _truth(condition(iterations.scope))]
 
 
 def _constant(value: Any, _scope: Scope) -> Any:
     return value
 
 
-def _mapped(turns: _Iterations, condition: Run | None, result: Run | None) -> list[Any]:
+def _mapped(iterations: _Iterations, condition: Run | None, result: Run | None) -> list[Any]:
     assert result is not None, "the parser demands it"
-    return [result(turns.scope) for _turn in turns if condition is None or _truth(condition(turns.scope))]
+    return [
+        result(iterations.scope) for _turn in iterations if condition is None or _truth(condition(iterations.scope))
+    ]
 
 
-def _sorted_by(turns: _Iterations, _: Run | None, result: Run | None) -> list[Any]:
+def _sorted_by(iterations: _Iterations, _: Run | None, result: Run | None) -> list[Any]:
     assert result is not None, "the parser demands it"
-    keyed = [(result(turns.scope), element) for _, element in turns]
+    keyed = [(result(iterations.scope), element) for _, element in iterations]
     try:
         return [element for _, element in sorted(keyed, key=lambda pair: pair[0])]
     except TypeError:
         raise EvaluationError("list elements must be comparable") from None
 
 
-def _map_transformed(turns: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
+def _map_transformed(iterations: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
     assert result is not None, "the parser demands it"
-    return {key: result(turns.scope) for key, _ in turns if condition is None or _truth(condition(turns.scope))}
+    return {
+        key: result(iterations.scope)
+        for key, _ in iterations
+        if condition is None or _truth(condition(iterations.scope))
+    }
 
 
-def _entries_transformed(turns: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
+def _entries_transformed(iterations: _Iterations, condition: Run | None, result: Run | None) -> dict[Any, Any]:
     found: dict[Any, Any] = {}
-    for entry in _mapped(turns, condition, result):
+    for entry in _mapped(iterations, condition, result):
         if found.keys() & entry.keys():
             raise EvaluationError(f"insert failed: key {next(iter(found.keys() & entry.keys()))} already exists")
         found.update(entry)

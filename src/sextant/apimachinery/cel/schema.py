@@ -58,8 +58,8 @@ def type_of_schema(schema: Mapping[str, Any], *, is_root: bool = False) -> Type:
     kind = schema.get("type")
     if kind == "array":
         items, is_unordered = schema.get("items") or {}, schema.get("x-kubernetes-list-type") in {"set", "map"}
-        most = schema.get("maxItems", (REQUEST_BYTES - 2) // (least_bytes(items) + 1))
-        return replace(list_of(type_of_schema(items)), max_size=most, is_unordered=is_unordered)
+        maximum = schema.get("maxItems", (REQUEST_BYTES - 2) // (least_bytes(items) + 1))
+        return replace(list_of(type_of_schema(items)), max_size=maximum, is_unordered=is_unordered)
     if kind == "object":
         return _object(schema, is_root=is_root or bool(schema.get("x-kubernetes-embedded-resource")))
     if kind == "string":
@@ -84,8 +84,8 @@ def _most_characters(schema: Mapping[str, Any]) -> int:
 def _object(schema: Mapping[str, Any], *, is_root: bool) -> Type:
     more = schema.get("additionalProperties")
     if isinstance(more, Mapping):
-        most = schema.get("maxProperties", (REQUEST_BYTES - 2) // (least_bytes(more) + 6))
-        return replace(map_of(STRING, type_of_schema(more)), max_size=most)
+        maximum = schema.get("maxProperties", (REQUEST_BYTES - 2) // (least_bytes(more) + 6))
+        return replace(map_of(STRING, type_of_schema(more)), max_size=maximum)
     properties = schema.get("properties") or {}
     if not properties and schema.get("x-kubernetes-preserve-unknown-fields") and not is_root:
         return DYN

@@ -19,7 +19,7 @@ NANOS: Final = 1_000_000_000
 
 
 class EvaluationError(SextantError):
-    """An expression has no value for these variables; the text is that of Go's implementation."""
+    """An expression failed at run time. The message is cel-go's."""
 
 
 class UInt(int):
@@ -72,7 +72,7 @@ class TypeValue:
 
 
 class Lazy(dict[str, Any]):
-    """Values that are found when they are first asked for."""
+    """Values that are computed on first access."""
 
     def __init__(self, makers: Mapping[str, Callable[[], Any]]) -> None:
         super().__init__()
@@ -86,7 +86,7 @@ class Lazy(dict[str, Any]):
         return name in self._makers
 
     def so_far(self) -> "Lazy":
-        """Return a copy in which the values that were not asked for yet are errors."""
+        """Return a copy in which values that are not yet computed are errors."""
         copy = Lazy(dict.fromkeys(self._makers, _not_yet))
         copy.update(self)
         return copy
@@ -166,7 +166,7 @@ _NAMES: Final[dict[type, str]] = {
 
 
 def equal(left: Any, right: Any) -> bool:
-    """Whether two values are the same: numbers by value whatever their type, other types never across."""
+    """CEL equality: numbers compare by value across types; other values of different types are unequal."""
     kind, other = type(left), type(right)
     if kind is other and kind in _PLAIN:
         return bool(left == right)

@@ -2,7 +2,7 @@
 
 from sextant.apiserver.admission.chain import AdmissionPlugin
 from sextant.apiserver.admission.config import AdmissionConfig
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.plugins import hardening
 from sextant.apiserver.admission.plugins.certificates import CertificateRequester
 from sextant.apiserver.admission.plugins.defaultclass import DefaultIngressClass, DefaultStorageClass
@@ -28,7 +28,7 @@ from sextant.foundation.clock import Clock
 
 def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[AdmissionPlugin]:
     """Create the default plug-ins. ResourceQuota is last, so that rejected requests are not charged."""
-    live = LiveObjects(registry)
+    live = ObjectLister(registry)
     return [
         NamespaceLifecycle(live),
         LimitRanger(live),
@@ -56,7 +56,7 @@ def optional_plugins(
     return [
         hardening.AlwaysPullImages(),
         hardening.DenyPrivileged(),
-        PodNodeSelector(LiveObjects(registry), config.settings.get(PodNodeSelector.name, {})),
+        PodNodeSelector(ObjectLister(registry), config.settings.get(PodNodeSelector.name, {})),
         hardening.OwnerReferencesPermissionEnforcement(registry, authorizer),
         hardening.DenyServiceExternalIPs(),
     ]

@@ -8,7 +8,7 @@ from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.jsonio import JSONObject
 
 
-class LiveObjects:
+class ObjectLister:
     """Lists objects by group and plural, in any served version. A resource that is not served is empty."""
 
     def __init__(self, registry: ResourceRegistry) -> None:

@@ -7,8 +7,8 @@ from sextant.apimachinery import status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apiserver.admission.chain import DELETE, AdmissionRequest
-from sextant.apiserver.admission.listers import LiveObjects
-from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.admission.listers import ObjectLister
+from sextant.apiserver.admission.versions import VersionConverter
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.foundation.jsonio import JSONObject
 
@@ -23,7 +23,7 @@ def is_exempt(request: AdmissionRequest) -> bool:
 class Matcher:
     """Matches requests against rules and selectors, using the current namespace labels."""
 
-    def __init__(self, live: LiveObjects, versions: Versions) -> None:
+    def __init__(self, live: ObjectLister, versions: VersionConverter) -> None:
         self._live = live
         self._versions = versions
 

@@ -2,7 +2,7 @@
 
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import AdmissionRequest
-from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.admission.versions import VersionConverter
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.body import clean, fill_defaults
 from sextant.foundation.jsonio import JSONObject
@@ -25,7 +25,7 @@ def prune_and_default(obj: JSONObject, registered: RegisteredResource) -> JSONOb
 
 
 async def replace_object(
-    request: AdmissionRequest, new: JSONObject, registered: RegisteredResource, versions: Versions
+    request: AdmissionRequest, new: JSONObject, registered: RegisteredResource, versions: VersionConverter
 ) -> None:
     """Replace the request's object with ``new``, converting it from the version ``registered``."""
     found = await versions.convert(new, registered, request.registered)

@@ -10,7 +10,7 @@ from sextant.apimachinery import status
 from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.admission.chain import AdmissionRequest
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.normalization import prune_and_default
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.persistence.encoded import copy
@@ -26,7 +26,7 @@ class RulePlugin:
     """Runs one admission rule on a copy of the object, so that a validating rule cannot mutate it."""
 
     def __init__(
-        self, factory: Factory[Any, AdmissionRule], settings: JSONObject, live: LiveObjects, clock: Clock
+        self, factory: Factory[Any, AdmissionRule], settings: JSONObject, live: ObjectLister, clock: Clock
     ) -> None:
         self.name = factory.type
         self._rule = factory.create(_configured(factory, settings), {})

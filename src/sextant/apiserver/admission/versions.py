@@ -7,7 +7,7 @@ from sextant.apiserver.persistence.encoded import Stored
 from sextant.foundation.jsonio import JSONObject
 
 
-class Versions:
+class VersionConverter:
     """Finds a resource's served versions and converts objects between them."""
 
     def __init__(self, registry: ResourceRegistry) -> None:

@@ -9,7 +9,7 @@ from sextant.apiserver.pki.credentials import FrontProxy
 from sextant.apiserver.proxy.passthrough import UnreachableError, forward, forward_upgrade
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.user import UserInfo
-from sextant.apiserver.webhooks.services import Services, UnreachableServiceError, authority
+from sextant.apiserver.webhooks.services import ServiceResolver, UnreachableServiceError, authority
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.client import HttpClient
@@ -31,7 +31,7 @@ class _Endpoint:
 class APIServiceProxy:
     """Connections to the server of one APIService ``spec``. Responds 503 at once unless ``is_available``."""
 
-    def __init__(self, spec: JSONObject, services: Services, proxy: FrontProxy, clock: Clock) -> None:
+    def __init__(self, spec: JSONObject, services: ServiceResolver, proxy: FrontProxy, clock: Clock) -> None:
         self.spec = spec
         self.is_available = False
         self._services = services

@@ -20,7 +20,7 @@ _DELAY_SECONDS = 0.5
 _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
-class LocalServices:
+class AutoRegisterController:
     def __init__(self, server: ApiServer) -> None:
         self._clock = server.clock
         self._spawn = server.spawn

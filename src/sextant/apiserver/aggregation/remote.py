@@ -13,7 +13,7 @@ from sextant.apiserver.objects.contract import WatchEvent
 from sextant.apiserver.pki.credentials import FrontProxy
 from sextant.apiserver.request.delegates import Delegate
 from sextant.apiserver.server import ApiServer
-from sextant.apiserver.webhooks.services import Services
+from sextant.apiserver.webhooks.services import ServiceResolver
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
@@ -23,10 +23,10 @@ _AVAILABLE_SECONDS, _UNAVAILABLE_SECONDS, _OPENAPI_SECONDS = 10.0, 1.0, 60.0
 _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
-class RemoteServices:
+class RemoteAvailabilityController:
     """Maintains the proxy delegate and the Available condition of each remote APIService."""
 
-    def __init__(self, server: ApiServer, services: Services, proxy: FrontProxy) -> None:
+    def __init__(self, server: ApiServer, services: ServiceResolver, proxy: FrontProxy) -> None:
         self._server = server
         self._services = services
         self._proxy = proxy

@@ -28,9 +28,9 @@ class Auditor:
     def __call__(self, context: RequestContext) -> None:
         rule = self._policy.rule_for(context.user, context.info)
         if rule is not None:
-            trail = _AuditContext(context, rule, self._log)
-            trail.record("RequestReceived")
-            context.on_reply.append(trail.follow)
+            audit_context = _AuditContext(context, rule, self._log)
+            audit_context.record("RequestReceived")
+            context.on_reply.append(audit_context.follow)
 
 
 class _AuditContext:

@@ -36,7 +36,7 @@ class TokenChain:
         return None
 
 
-class ForThisServer:
+class AudienceAgnosticTokens:
     """Restricts audience-less tokens to the API server's own audiences, so a third party's TokenReview rejects them."""
 
     def __init__(self, tokens: TokenAuthenticator, audiences: tuple[str, ...]) -> None:

@@ -12,7 +12,7 @@ CONFIGURATION_PATH = "/.well-known/openid-configuration"
 KEYS_PATH = "/openid/v1/jwks"
 
 
-class KeySet:
+class IssuerDiscovery:
     """Serves both discovery documents to subjects of the role system:service-account-issuer-discovery."""
 
     def __init__(self, issuer: str, tokens: ServiceAccountTokens) -> None:

@@ -21,7 +21,7 @@ AUTHENTICATION = "authentication.k8s.io"
 AUTHORIZATION = "authorization.k8s.io"
 
 
-class Reviews:
+class ReviewHandlers:
     """Handlers of the review resources. Reviews are never stored."""
 
     def __init__(

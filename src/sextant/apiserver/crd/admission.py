@@ -5,7 +5,7 @@ from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.status import StatusError, invalid, method_not_supported
 from sextant.apiserver.admission.chain import CREATE, DELETE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.crd import definition, validation
-from sextant.apiserver.crd.controller import CustomResources
+from sextant.apiserver.crd.controller import CRDController
 
 
 class CustomResourceAdmission(BasePlugin):
@@ -13,7 +13,7 @@ class CustomResourceAdmission(BasePlugin):
 
     name = "CustomResourceDefinition"
 
-    def __init__(self, custom: CustomResources) -> None:
+    def __init__(self, custom: CRDController) -> None:
         self._custom = custom
 
     async def mutate(self, request: AdmissionRequest) -> None:

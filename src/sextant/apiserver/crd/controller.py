@@ -18,7 +18,7 @@ from sextant.apiserver.crd.serving import CompiledVersion, register, scale_paths
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.contract import ResourceStore, WatchEvent
 from sextant.apiserver.objects.resources import ResourceRegistry
-from sextant.apiserver.webhooks.calls import WebhookCalls
+from sextant.apiserver.webhooks.calls import WebhookClient
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
@@ -29,7 +29,7 @@ _PAGE = 500
 _log = logging.getLogger("sextant.apiserver.crd")
 
 
-class CustomResources:
+class CRDController:
     """Watches all CRDs and keeps their resources registered."""
 
     def __init__(
@@ -38,7 +38,7 @@ class CustomResources:
         builder: ResourceBuilder,
         clock: Clock,
         spawn: Spawn,
-        calls: WebhookCalls | None = None,
+        calls: WebhookClient | None = None,
     ) -> None:
         """``calls`` is the client for conversion webhooks. Without it, conversion only changes ``apiVersion``."""
         self._registry = registry

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from sextant.apimachinery import status
-from sextant.apiserver.webhooks.calls import CallError, WebhookCalls
+from sextant.apiserver.webhooks.calls import CallError, WebhookClient
 from sextant.foundation.jsonio import JSONObject
 
 _GROUP: Final = "apiextensions.k8s.io"
@@ -20,7 +20,7 @@ class WebhookConverter:
 
     is_trivial = False
 
-    def __init__(self, calls: WebhookCalls, webhook: JSONObject, served: str, stored: str) -> None:
+    def __init__(self, calls: WebhookClient, webhook: JSONObject, served: str, stored: str) -> None:
         self._calls = calls
         self._webhook = webhook
         self._served = served

@@ -20,7 +20,7 @@ from sextant.apiserver.crd.ratcheting import ratcheted
 from sextant.apiserver.crd.rules import RuleNode, check, compile_rules
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.webhooks.calls import WebhookCalls
+from sextant.apiserver.webhooks.calls import WebhookClient
 from sextant.foundation.jsonio import JSONObject
 
 _VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
@@ -137,7 +137,7 @@ def needs_reading(crd: JSONObject, version: JSONObject) -> bool:
 
 
 def register(
-    builder: ResourceBuilder, crd: JSONObject, version: JSONObject, calls: WebhookCalls | None = None
+    builder: ResourceBuilder, crd: JSONObject, version: JSONObject, calls: WebhookClient | None = None
 ) -> tuple[RegisteredResource, CompiledVersion]:
     """Build the registered resource of one version; the caller adds it to the registry."""
     resource, compiled = resource_of(crd, version), CompiledVersion(version)
@@ -158,7 +158,7 @@ def register(
     return registered, compiled
 
 
-def _converter(crd: JSONObject, resource: Resource, calls: WebhookCalls | None) -> WebhookConverter | None:
+def _converter(crd: JSONObject, resource: Resource, calls: WebhookClient | None) -> WebhookConverter | None:
     conversion = definition.spec(crd).get("conversion") or {}
     if conversion.get("strategy") != "Webhook" or calls is None:
         return None

@@ -4,7 +4,7 @@ import orjson
 
 from sextant.apimachinery import meta, status
 from sextant.apiserver.handlers.cooperative import TimeSlice
-from sextant.apiserver.handlers.options import Environment, delete_options, list_options
+from sextant.apiserver.handlers.options import HandlerDependencies, delete_options, list_options
 from sextant.apiserver.handlers.read import transformed, transformed_list
 from sextant.apiserver.objects.contract import DeleteOptions, WriteResult
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -31,7 +31,7 @@ _RETURN_OBJECT = frozenset(
 )
 
 
-async def delete(ctx: RequestContext, registered: RegisteredResource, environment: Environment) -> Response:
+async def delete(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
     accepted = form_of(ctx, registered)
     options = await delete_options(ctx, registered, environment)
     written = await registered.store.delete(ctx.info.namespace, ctx.info.name, options)
@@ -42,15 +42,17 @@ async def delete(ctx: RequestContext, registered: RegisteredResource, environmen
     return transformed(ctx, registered, written.object, accepted, code)
 
 
-async def delete_collection(ctx: RequestContext, registered: RegisteredResource, environment: Environment) -> Response:
+async def delete_collection(
+    ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies
+) -> Response:
     """Delete what the selectors match, one by one; objects that vanish meanwhile are no error."""
     accepted = form_of(ctx, registered)
     options = await delete_options(ctx, registered, environment)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))
     deleted: list[JSONObject] = []
-    turns = TimeSlice(ctx.clock)
+    time_slice = TimeSlice(ctx.clock)
     for item in listed.items:
-        await turns.next()
+        await time_slice.next()
         found = orjson.loads(item.json(registered.api_version))
         written = await _delete_one(registered, found, options)
         if written is not None:

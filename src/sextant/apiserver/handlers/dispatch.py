@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from sextant.apimachinery import status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.handlers import delete, patch, read, watch, write
-from sextant.apiserver.handlers.options import Environment
+from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.path import RequestInfo
@@ -30,7 +30,7 @@ _STATUS_VERBS = frozenset({"get", "update", "patch"})
 class Dispatcher:
     """The innermost handler of the chain."""
 
-    def __init__(self, registry: ResourceRegistry, routes: Routes, environment: Environment) -> None:
+    def __init__(self, registry: ResourceRegistry, routes: Routes, environment: HandlerDependencies) -> None:
         self._registry = registry
         self._routes = routes
         self._environment = environment
@@ -39,7 +39,9 @@ class Dispatcher:
             "list": read.list_,
             "watch": watch.watch,
         }
-        self._writing: dict[str, Callable[[RequestContext, RegisteredResource, Environment], Awaitable[Reply]]] = {
+        self._writing: dict[
+            str, Callable[[RequestContext, RegisteredResource, HandlerDependencies], Awaitable[Reply]]
+        ] = {
             "create": write.create,
             "update": write.update,
             "patch": patch.patch,

@@ -24,7 +24,7 @@ _MAX_DIGITS = 18  # a number of so many digits always fits in 64 bits
 
 
 @dataclass(frozen=True, slots=True)
-class Environment:
+class HandlerDependencies:
     """Dependencies shared by the verb handlers. ``authorize`` checks verbs that a request implies, such as create."""
 
     admission: AdmissionChain
@@ -77,7 +77,7 @@ def is_dry_run(ctx: RequestContext, kind: str) -> bool:
 
 
 def write_options(
-    ctx: RequestContext, registered: RegisteredResource, environment: Environment, kind: str
+    ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies, kind: str
 ) -> WriteOptions:
     """Options of a create, update or patch; ``kind`` names them in messages ("CreateOptions")."""
     manager = ctx.param("fieldManager")
@@ -101,7 +101,7 @@ def write_options(
 
 
 async def delete_options(
-    ctx: RequestContext, registered: RegisteredResource, environment: Environment
+    ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies
 ) -> DeleteOptions:
     """DeleteOptions from the body, else from the query.
 

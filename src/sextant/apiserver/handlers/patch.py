@@ -17,7 +17,7 @@ from sextant.apimachinery.patch import merge as merge_patch
 from sextant.apimachinery.patch import strategic as strategic_patch
 from sextant.apimachinery.typed import TypedError
 from sextant.apiserver.handlers import patch_errors
-from sextant.apiserver.handlers.options import Environment, write_options
+from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
 from sextant.apiserver.objects.contract import Transform
@@ -46,7 +46,7 @@ APPLY_PATCH = "application/apply-patch+yaml"
 Patch = Callable[[JSONObject], JSONObject]
 
 
-async def patch(ctx: RequestContext, registered: RegisteredResource, environment: Environment) -> Response:
+async def patch(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "PatchOptions")
     media_type = content_type(ctx)
@@ -143,7 +143,9 @@ def _patching(
 
 
 # ---------------------------------------------------------------------------------------------------- server-side apply
-def _apply(ctx: RequestContext, registered: RegisteredResource, environment: Environment, body: bytes) -> Transform:
+def _apply(
+    ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies, body: bytes
+) -> Transform:
     is_strict = environment.strict_apply or ctx.param("fieldValidation") == "Strict"
     applied = _applied_document(ctx, registered, body, is_strict=is_strict)
     schema = registered.schema()

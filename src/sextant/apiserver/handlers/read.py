@@ -115,9 +115,9 @@ async def _long_table(
 ) -> JSONObject:
     """Build a Table of any size, yielding to the event loop between chunks of rows."""
     table = _table(ctx, registered, items[:ROWS_AT_ONCE], list_metadata, accepted)
-    turns = TimeSlice(ctx.clock)
+    time_slice = TimeSlice(ctx.clock)
     for start in range(ROWS_AT_ONCE, len(items), ROWS_AT_ONCE):
-        await turns.next()
+        await time_slice.next()
         piece = _table(ctx, registered, items[start : start + ROWS_AT_ONCE], list_metadata, accepted)
         table["rows"] += piece["rows"]
     return table

@@ -1,7 +1,7 @@
 """POST and PUT of whole objects."""
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.handlers.options import Environment, write_options
+from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -13,7 +13,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 
-async def create(ctx: RequestContext, registered: RegisteredResource, environment: Environment) -> Response:
+async def create(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "CreateOptions")
     obj = await read_resource(ctx, registered)
@@ -22,7 +22,7 @@ async def create(ctx: RequestContext, registered: RegisteredResource, environmen
     return transformed(ctx, registered, stored, accepted, 201)
 
 
-async def update(ctx: RequestContext, registered: RegisteredResource, environment: Environment) -> Response:
+async def update(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
     """PUT on the object, its status or its finalizers; creates where the kind allows it."""
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "UpdateOptions")

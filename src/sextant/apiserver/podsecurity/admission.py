@@ -10,7 +10,7 @@ import msgspec
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.configfiles import ConfigFile, Section, read_section
 from sextant.apiserver.podsecurity.pod import Pod, Violation, at, plural
 from sextant.apiserver.podsecurity.standards import LEVELS, violations
@@ -64,7 +64,7 @@ class PodSecurity(BasePlugin):
 
     name = "PodSecurity"
 
-    def __init__(self, live: LiveObjects, settings: JSONObject) -> None:
+    def __init__(self, live: ObjectLister, settings: JSONObject) -> None:
         read = read_section(settings, _Settings, "configuration of PodSecurity")
         self._live = live
         self._exempt = read.exemptions

@@ -11,10 +11,10 @@ from sextant.apiserver.admission.chain import AdmissionRequest
 from sextant.apiserver.admission.config_cache import ConfigCache
 from sextant.apiserver.admission.expressions import MatchConditions, variables_of
 from sextant.apiserver.admission.matching import Matcher
-from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.admission.versions import VersionConverter
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.policies.compiled import CompiledPolicy, PolicyCache
-from sextant.apiserver.policies.parameters import ConfigurationError, Parameters
+from sextant.apiserver.policies.parameters import ConfigurationError, ParamResolver
 from sextant.apiserver.request.authorization import Authorizer
 from sextant.foundation.jsonio import JSONObject
 
@@ -30,13 +30,13 @@ class PolicyInvocation(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Asking:
+class PolicyDispatcher:
     """The dispatcher shared by validating and mutating admission policies."""
 
     configured: Mapping[str, ConfigCache]
     matcher: Matcher
-    versions: Versions
-    parameters: Parameters
+    versions: VersionConverter
+    parameters: ParamResolver
     authorizer: Authorizer
 
     async def about(

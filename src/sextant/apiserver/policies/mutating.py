@@ -16,7 +16,7 @@ from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.policies.compiled import BUDGET, MUTATION, PolicyCache
-from sextant.apiserver.policies.dispatcher import Asking, PolicyInvocation, applies
+from sextant.apiserver.policies.dispatcher import PolicyDispatcher, PolicyInvocation, applies
 from sextant.foundation.jsonio import JSONObject
 
 _IDENTITY: Final = ("apiVersion", "kind")
@@ -27,60 +27,60 @@ class MutatingPolicies(BasePlugin):
 
     name = "MutatingAdmissionPolicy"
 
-    def __init__(self, asking: Asking) -> None:
-        self._asking = asking
+    def __init__(self, dispatcher: PolicyDispatcher) -> None:
+        self._dispatcher = dispatcher
         self._policies = PolicyCache(MUTATION)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if is_exempt(request) or request.new is None:
             return
-        rounds = ReinvocationContext.of(self.name, request)
-        async for asked in self._asking.about(request, "mutating", self._policies):
-            key = (asked.policy.name, meta.name(asked.binding or {}), meta.name(asked.parameter or {}))
-            if request.is_repeated and key not in rounds.due:
+        reinvocation = ReinvocationContext.of(self.name, request)
+        async for invocation in self._dispatcher.about(request, "mutating", self._policies):
+            key = (invocation.policy.name, meta.name(invocation.binding or {}), meta.name(invocation.parameter or {}))
+            if request.is_repeated and key not in reinvocation.due:
                 continue
             try:
-                has_changed = await self._apply(asked, request)
+                has_changed = await self._apply(invocation, request)
             except (EvaluationError, CompileError, PatchError, TypedError) as error:
-                if asked.policy.is_needed:
-                    raise _refusal(asked, str(error), request) from error
+                if invocation.policy.is_needed:
+                    raise _refusal(invocation, str(error), request) from error
                 continue
             if has_changed:
-                rounds.changed(request)
-            if asked.policy.spec.get("reinvocationPolicy") == "IfNeeded":
-                rounds.asked.add(key)
-        rounds.end(request)
+                reinvocation.changed(request)
+            if invocation.policy.spec.get("reinvocationPolicy") == "IfNeeded":
+                reinvocation.asked.add(key)
+        reinvocation.end(request)
 
-    async def _apply(self, asked: PolicyInvocation, request: AdmissionRequest) -> bool:
+    async def _apply(self, invocation: PolicyInvocation, request: AdmissionRequest) -> bool:
         """Change the object as a policy says; return whether that made a difference."""
-        if asked.problem:
-            raise EvaluationError(asked.problem)
+        if invocation.problem:
+            raise EvaluationError(invocation.problem)
         assert request.new is not None
-        before = await self._asking.versions.convert(request.new, request.registered, asked.registered)
+        before = await self._dispatcher.versions.convert(request.new, request.registered, invocation.registered)
         assert before is not None
-        variables = await self._asking.values(asked, request, before)
-        new = await run_in_slices(lambda: _after_policy(asked, before, variables))
+        variables = await self._dispatcher.values(invocation, request, before)
+        new = await run_in_slices(lambda: _after_policy(invocation, before, variables))
         if new == before:
             return False
-        await replace_object(request, new, asked.registered, self._asking.versions)
+        await replace_object(request, new, invocation.registered, self._dispatcher.versions)
         return True
 
 
-def _after_policy(asked: PolicyInvocation, obj: JSONObject, variables: dict[str, Any]) -> JSONObject:
+def _after_policy(invocation: PolicyInvocation, obj: JSONObject, variables: dict[str, Any]) -> JSONObject:
     budget = Budget(BUDGET)
-    if applies(asked.policy, asked.policy.values(variables, budget)):
-        for mutation in asked.policy.spec.get("mutations") or []:
-            values = asked.policy.values({**variables, "object": obj}, budget)
-            obj = prune_and_default(_mutated(asked, mutation, obj, values, budget), asked.registered)
+    if applies(invocation.policy, invocation.policy.values(variables, budget)):
+        for mutation in invocation.policy.spec.get("mutations") or []:
+            values = invocation.policy.values({**variables, "object": obj}, budget)
+            obj = prune_and_default(_mutated(invocation, mutation, obj, values, budget), invocation.registered)
     return obj
 
 
 def _mutated(
-    asked: PolicyInvocation, mutation: JSONObject, obj: JSONObject, values: dict[str, Any], budget: Budget
+    invocation: PolicyInvocation, mutation: JSONObject, obj: JSONObject, values: dict[str, Any], budget: Budget
 ) -> JSONObject:
     if mutation.get("patchType") == "JSONPatch":
         source = str(mutation["jsonPatch"]["expression"])
-        operations = asked.policy.program(source).evaluate(values, budget)
+        operations = invocation.policy.program(source).evaluate(values, budget)
         try:
             found = json_patch.apply(copy(obj), operations)
         except PatchError as error:
@@ -91,8 +91,8 @@ def _mutated(
             raise EvaluationError("the patch leaves no object")
         return found
     source = str(mutation["applyConfiguration"]["expression"])
-    applied = asked.policy.program(source).evaluate(values, budget)
-    return _applied(obj, applied, asked.registered)
+    applied = invocation.policy.program(source).evaluate(values, budget)
+    return _applied(obj, applied, invocation.registered)
 
 
 def _applied(obj: JSONObject, applied: Any, registered: RegisteredResource) -> JSONObject:
@@ -106,9 +106,9 @@ def _applied(obj: JSONObject, applied: Any, registered: RegisteredResource) -> J
     return found
 
 
-def _refusal(asked: PolicyInvocation, problem: str, request: AdmissionRequest) -> StatusError:
-    binding = f" with binding '{meta.name(asked.binding)}'" if asked.binding else ""
-    text = f"policy '{asked.policy.name}'{binding} denied request: {problem}"
+def _refusal(invocation: PolicyInvocation, problem: str, request: AdmissionRequest) -> StatusError:
+    binding = f" with binding '{meta.name(invocation.binding)}'" if invocation.binding else ""
+    text = f"policy '{invocation.policy.name}'{binding} denied request: {problem}"
     error = status.forbidden(request.group_resource, request.name, text)
     error.status["message"], error.status["reason"], error.status["code"] = text, "Invalid", 422
     return error

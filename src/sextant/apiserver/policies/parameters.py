@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -15,10 +15,10 @@ class ConfigurationError(SextantError):
     """A policy or its binding is misconfigured."""
 
 
-class Parameters:
+class ParamResolver:
     """Resolves a binding's paramRef among all served resources."""
 
-    def __init__(self, registry: ResourceRegistry, live: LiveObjects) -> None:
+    def __init__(self, registry: ResourceRegistry, live: ObjectLister) -> None:
         self._registry = registry
         self._live = live
 

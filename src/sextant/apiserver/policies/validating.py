@@ -12,7 +12,7 @@ from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.matching import is_exempt
 from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.policies.compiled import BUDGET, CompiledPolicy, PolicyCache, evaluate_message
-from sextant.apiserver.policies.dispatcher import Asking, PolicyInvocation, applies
+from sextant.apiserver.policies.dispatcher import PolicyDispatcher, PolicyInvocation, applies
 
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
 _LONGEST_ANNOTATION: Final = 10 * 1024
@@ -32,8 +32,8 @@ class ValidatingPolicies(BasePlugin):
 
     name = "ValidatingAdmissionPolicy"
 
-    def __init__(self, asking: Asking) -> None:
-        self._asking = asking
+    def __init__(self, dispatcher: PolicyDispatcher) -> None:
+        self._dispatcher = dispatcher
         self._policies = PolicyCache()
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -41,14 +41,14 @@ class ValidatingPolicies(BasePlugin):
             return
         refusal: StatusError | None = None
         audited: list[dict[str, Any]] = []
-        async for asked in self._asking.about(request, "validating", self._policies):
-            for finding in await self._findings(asked, request):
-                actions = asked.binding["spec"].get("validationActions") or [] if asked.binding else ["Deny"]
-                if "Warn" in actions and asked.binding:
-                    place = f"'{asked.policy.name}' with binding '{meta.name(asked.binding)}'"
+        async for invocation in self._dispatcher.about(request, "validating", self._policies):
+            for finding in await self._findings(invocation, request):
+                actions = invocation.binding["spec"].get("validationActions") or [] if invocation.binding else ["Deny"]
+                if "Warn" in actions and invocation.binding:
+                    place = f"'{invocation.policy.name}' with binding '{meta.name(invocation.binding)}'"
                     request.warn(f"Validation failed for ValidatingAdmissionPolicy {place}: {finding.message}")
-                if "Audit" in actions and asked.binding:
-                    names = {"policy": asked.policy.name, "binding": meta.name(asked.binding)}
+                if "Audit" in actions and invocation.binding:
+                    names = {"policy": invocation.policy.name, "binding": meta.name(invocation.binding)}
                     audited.append(
                         {
                             "message": finding.message,
@@ -57,19 +57,19 @@ class ValidatingPolicies(BasePlugin):
                             "validationActions": actions,
                         }
                     )
-                if refusal is None and ("Deny" in actions or asked.problem):
-                    refusal = _refusal(asked, finding, request)
+                if refusal is None and ("Deny" in actions or invocation.problem):
+                    refusal = _refusal(invocation, finding, request)
         if audited:
             request.audit_annotations[_FAILURE] = orjson.dumps(audited).decode()
         if refusal is not None:
             raise refusal
 
-    async def _findings(self, asked: PolicyInvocation, request: AdmissionRequest) -> list[PolicyViolation]:
-        policy = asked.policy
-        if asked.problem:
-            return [PolicyViolation(asked.problem)] if policy.is_needed else []
-        new = await self._asking.versions.convert(request.new, request.registered, asked.registered)
-        variables = await self._asking.values(asked, request, new)
+    async def _findings(self, invocation: PolicyInvocation, request: AdmissionRequest) -> list[PolicyViolation]:
+        policy = invocation.policy
+        if invocation.problem:
+            return [PolicyViolation(invocation.problem)] if policy.is_needed else []
+        new = await self._dispatcher.versions.convert(request.new, request.registered, invocation.registered)
+        variables = await self._dispatcher.values(invocation, request, new)
         return await run_in_slices(lambda: _judged(policy, variables, request.audit_annotations))
 
 
@@ -117,9 +117,9 @@ def _broken(policy: CompiledPolicy, values: dict[str, Any], budget: Budget) -> I
         yield PolicyViolation(text, str(rule.get("reason") or "Invalid"), position)
 
 
-def _refusal(asked: PolicyInvocation, finding: PolicyViolation, request: AdmissionRequest) -> StatusError:
-    binding = f" with binding '{meta.name(asked.binding)}'" if asked.binding else ""
-    text = f"ValidatingAdmissionPolicy '{asked.policy.name}'{binding} denied request: {finding.message}"
+def _refusal(invocation: PolicyInvocation, finding: PolicyViolation, request: AdmissionRequest) -> StatusError:
+    binding = f" with binding '{meta.name(invocation.binding)}'" if invocation.binding else ""
+    text = f"ValidatingAdmissionPolicy '{invocation.policy.name}'{binding} denied request: {finding.message}"
     error = status.forbidden(request.group_resource, request.name, text)
     error.status["reason"] = finding.reason
     error.status["code"] = _CODES.get(finding.reason, 422)

@@ -28,7 +28,7 @@ class Kubelet:
     transport: Transport
 
 
-class Kubelets:
+class KubeletClients:
     """Clients for the cluster's kubelets, with pooled connections."""
 
     def __init__(self, objects: ObjectLookup, tls: ClientTLS | None, clock: Clock) -> None:

@@ -16,7 +16,7 @@ from sextant.apimachinery.status import (
     too_many_requests,
 )
 from sextant.apiserver.admission.chain import CREATE
-from sextant.apiserver.handlers.options import Environment, is_dry_run
+from sextant.apiserver.handlers.options import HandlerDependencies, is_dry_run
 from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
 from sextant.apiserver.objects.deletion import check_preconditions
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
@@ -34,7 +34,7 @@ DISRUPTION_TARGET = "DisruptionTarget"
 class PodSubresources:
     """Handlers of pod binding and eviction."""
 
-    def __init__(self, registry: ResourceRegistry, environment: Environment) -> None:
+    def __init__(self, registry: ResourceRegistry, environment: HandlerDependencies) -> None:
         self._registry = registry
         self._environment = environment
 

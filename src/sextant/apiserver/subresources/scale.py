@@ -20,7 +20,7 @@ from sextant.apimachinery.status import StatusError, method_not_supported, page_
 from sextant.apimachinery.status import invalid as invalid_status
 from sextant.apiserver.admission.chain import UPDATE
 from sextant.apiserver.handlers import patch, write
-from sextant.apiserver.handlers.options import Environment
+from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.objects.contract import ADMIT_NOTHING, Transform, WriteOptions, WriteResult
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -57,10 +57,10 @@ class ScalePaths:
         return cls(parts("specReplicasPath"), parts("statusReplicasPath"), parts("labelSelectorPath"))
 
 
-class Scales:
+class ScaleHandlers:
     """Handlers of every scale subresource. ``custom_paths`` knows those of custom resources."""
 
-    def __init__(self, environment: Environment, custom_paths: Callable[[Resource], JSONObject | None]) -> None:
+    def __init__(self, environment: HandlerDependencies, custom_paths: Callable[[Resource], JSONObject | None]) -> None:
         self._environment = environment
         self._custom_paths = custom_paths
 
@@ -92,7 +92,7 @@ class ScaleStore:
     """A minimal store for Scale updates that reads and writes the parent object."""
 
     def __init__(
-        self, context: RequestContext, parent: RegisteredResource, paths: ScalePaths, environment: Environment
+        self, context: RequestContext, parent: RegisteredResource, paths: ScalePaths, environment: HandlerDependencies
     ) -> None:
         self._context = context
         self._parent = parent

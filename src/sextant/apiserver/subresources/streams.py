@@ -9,7 +9,7 @@ from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.status import StatusError, bad_request, method_not_supported, not_found, service_unavailable
 from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.proxy.kubelets import Kubelet, Kubelets
+from sextant.apiserver.proxy.kubelets import Kubelet, KubeletClients
 from sextant.apiserver.proxy.passthrough import forward, forward_page, forward_upgrade
 from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
 from sextant.apiserver.request.context import RequestContext
@@ -26,10 +26,10 @@ _LOG_PARAMETERS = ("follow", "previous", "sinceSeconds", "sinceTime", "timestamp
 _STREAMS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 
 
-class Streams:
+class StreamHandlers:
     """Finds the node of a pod and passes the request on to its kubelet."""
 
-    def __init__(self, objects: ObjectLookup, kubelets: Kubelets, authorizer: Authorizer) -> None:
+    def __init__(self, objects: ObjectLookup, kubelets: KubeletClients, authorizer: Authorizer) -> None:
         self._objects = objects
         self._kubelets = kubelets
         self._authorizer = authorizer

@@ -17,13 +17,13 @@ from sextant.apiserver.admission.expressions import MatchConditions, request_doc
 from sextant.apiserver.admission.matching import Matcher, is_exempt
 from sextant.apiserver.admission.normalization import prune_and_default, replace_object
 from sextant.apiserver.admission.reinvocation import ReinvocationContext
-from sextant.apiserver.admission.versions import Versions
+from sextant.apiserver.admission.versions import VersionConverter
 from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.request.authorization import Authorizer
 from sextant.apiserver.webhooks import review
-from sextant.apiserver.webhooks.calls import CallError, WebhookCalls
+from sextant.apiserver.webhooks.calls import CallError, WebhookClient
 from sextant.foundation.jsonio import JSONObject
 
 _log = logging.getLogger("sextant.apiserver.webhooks")
@@ -46,13 +46,13 @@ class Webhook(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Webhooks:
+class WebhookDispatcher:
     """The dispatcher shared by the mutating and validating webhook plug-ins."""
 
     configured: Mapping[str, ConfigCache]
     matcher: Matcher
-    versions: Versions
-    calls: WebhookCalls
+    versions: VersionConverter
+    calls: WebhookClient
     authorizer: Authorizer
 
     def of(self, plural: str) -> Iterator[Webhook]:
@@ -136,7 +136,7 @@ class ValidatingWebhooks(BasePlugin):
 
     name = "ValidatingAdmissionWebhook"
 
-    def __init__(self, webhooks: Webhooks) -> None:
+    def __init__(self, webhooks: WebhookDispatcher) -> None:
         self._webhooks = webhooks
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -158,25 +158,25 @@ class MutatingWebhooks(BasePlugin):
 
     name = "MutatingAdmissionWebhook"
 
-    def __init__(self, webhooks: Webhooks) -> None:
+    def __init__(self, webhooks: WebhookDispatcher) -> None:
         self._webhooks = webhooks
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if not self._webhooks.configured["mutatingwebhookconfigurations"].all() or is_exempt(request):
             return
-        rounds = ReinvocationContext.of(self.name, request)
+        reinvocation = ReinvocationContext.of(self.name, request)
         for hook in self._webhooks.of("mutatingwebhookconfigurations"):
             key = (hook.configuration, hook.name)
-            if request.is_repeated and key not in rounds.due:
+            if request.is_repeated and key not in reinvocation.due:
                 continue
             seen = await self._webhooks.seen_by(hook, request)
             if seen is None:
                 continue
             if await self._apply(hook, request, seen):
-                rounds.changed(request)
+                reinvocation.changed(request)
             if hook.settings.get("reinvocationPolicy") == "IfNeeded":
-                rounds.asked.add(key)
-        rounds.end(request)
+                reinvocation.asked.add(key)
+        reinvocation.end(request)
 
     async def _apply(self, hook: Webhook, request: AdmissionRequest, seen: VersionedRequest) -> bool:
         """Call a webhook and apply its patch; return whether the object changed."""

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from sextant.apiserver.webhooks.services import Services, UnreachableServiceError, authority
+from sextant.apiserver.webhooks.services import ServiceResolver, UnreachableServiceError, authority
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -27,10 +27,10 @@ class CallError(SextantError):
     """A webhook call failed or returned an invalid response."""
 
 
-class WebhookCalls:
+class WebhookClient:
     """An HTTP client for webhooks, with pooled connections."""
 
-    def __init__(self, services: Services, clock: Clock) -> None:
+    def __init__(self, services: ServiceResolver, clock: Clock) -> None:
         self._services = services
         self._clock = clock
         self._clients: OrderedDict[_Key, HttpClient] = OrderedDict()

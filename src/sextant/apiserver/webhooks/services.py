@@ -4,7 +4,7 @@ import random
 from ipaddress import ip_address
 
 from sextant.apimachinery import meta
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -18,10 +18,10 @@ class UnreachableServiceError(SextantError):
         self.reason = reason
 
 
-class Services:
+class ServiceResolver:
     """Resolves a Service on every call, so that new endpoints are used as soon as they are ready."""
 
-    def __init__(self, objects: LiveObjects, rng: random.Random) -> None:
+    def __init__(self, objects: ObjectLister, rng: random.Random) -> None:
         self._objects = objects
         self._rng = rng
 

@@ -162,9 +162,9 @@ class Operator:
     async def _run_installed(self, client: RestClient) -> None:
         informers = InformerFactory(client)
         recorder = EventRecorder(client, self.name)
-        surroundings = OperatorDependencies(self.name, client, informers, Discovery(client), recorder)
+        dependencies = OperatorDependencies(self.name, client, informers, Discovery(client), recorder)
         self.runners = {
-            registered.definition.resource.kind: self._runner(registered, surroundings)
+            registered.definition.resource.kind: self._runner(registered, dependencies)
             for registered in self._registered
         }
         async with asyncio.TaskGroup() as group:
@@ -173,12 +173,12 @@ class Operator:
             for runner in self.runners.values():
                 group.create_task(runner.run(), name=f"{self.name}.{runner.name}")
 
-    def _runner(self, one: _Registered, surroundings: OperatorDependencies) -> Runner:
-        informers = surroundings.informers
+    def _runner(self, one: _Registered, dependencies: OperatorDependencies) -> Runner:
+        informers = dependencies.informers
         primary = informers.informer(one.definition.resource, self._namespace)
         owned = [informers.informer(resource, self._namespace) for resource in one.owns]
-        work = _Work(one, surroundings, primary, owned)
-        runner = Runner(one.definition.resource.kind, work.sync, surroundings.client.clock, concurrency=one.concurrency)
+        work = _Work(one, dependencies, primary, owned)
+        runner = Runner(one.definition.resource.kind, work.sync, dependencies.client.clock, concurrency=one.concurrency)
         runner.watch(primary, when=one.when)
         for informer in owned:
             runner.watch(informer, controller_key(one.definition.resource.kind), when=resource_version_changed)
@@ -223,10 +223,10 @@ class _Work:
     """Looks up a work queue key's object and calls the reconcile function with it."""
 
     def __init__(
-        self, one: _Registered, surroundings: OperatorDependencies, primary: SharedInformer, owned: list[SharedInformer]
+        self, one: _Registered, dependencies: OperatorDependencies, primary: SharedInformer, owned: list[SharedInformer]
     ) -> None:
         self._one = one
-        self._in = surroundings
+        self._in = dependencies
         self._primary = primary
         self._owned = owned
 

@@ -36,15 +36,15 @@ class ScaleHistory:
 
     def limited(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
         """Return the replica count allowed by the bounds and rate policies, and the ``ScalingLimited`` reason."""
-        least, most = spec.get("minReplicas", 1), spec["maxReplicas"]
+        minimum, maximum = spec.get("minReplicas", 1), spec["maxReplicas"]
         floor, ceiling = 0, max(2 * current, 4)
         if spec.get("behavior"):
             floor = current - self._step(_rules(spec, "scaleDown"), current, -1, now)
             ceiling = current + self._step(_rules(spec, "scaleUp"), current, 1, now)
-        if wanted < max(least, floor):
-            return (floor, "ScaleDownLimit") if floor > least else (least, "TooFewReplicas")
-        if wanted > min(most, ceiling):
-            return (max(ceiling, least), "ScaleUpLimit") if ceiling < most else (most, "TooManyReplicas")
+        if wanted < max(minimum, floor):
+            return (floor, "ScaleDownLimit") if floor > minimum else (minimum, "TooFewReplicas")
+        if wanted > min(maximum, ceiling):
+            return (max(ceiling, minimum), "ScaleUpLimit") if ceiling < maximum else (maximum, "TooManyReplicas")
         return wanted, "DesiredWithinRange"
 
     def _step(self, rules: JSONMapping, current: int, sign: int, now: float) -> int:

@@ -93,41 +93,43 @@ class HorizontalAutoscaler:
             self._histories.pop(key, None)
             self._selectors.remove(key)
             return None
-        look = _Reconciliation(autoscaler, self._clock.now())
+        reconciliation = _Reconciliation(autoscaler, self._clock.now())
         try:
-            await self._scale(key, look)
+            await self._scale(key, reconciliation)
         except _BlockedError as blocked:
             kind, reason, detail = blocked.args
-            look.note(kind, reason, detail, holds=False)
+            reconciliation.note(kind, reason, detail, holds=False)
             self._recorder.warning(autoscaler, reason, detail)
-        if look.status != autoscaler.get("status"):
+        if reconciliation.status != autoscaler.get("status"):
             # on the newest version: a conflict would lose ScaledToZero, and with it the way back from zero
-            newest = await self._client.get(HORIZONTALPODAUTOSCALERS, look.name, look.namespace)
+            newest = await self._client.get(HORIZONTALPODAUTOSCALERS, reconciliation.name, reconciliation.namespace)
             if newest["metadata"]["uid"] == autoscaler["metadata"]["uid"]:
-                written = await self._client.update_status(HORIZONTALPODAUTOSCALERS, {**newest, "status": look.status})
+                written = await self._client.update_status(
+                    HORIZONTALPODAUTOSCALERS, {**newest, "status": reconciliation.status}
+                )
                 await self._autoscalers.wait_for(written["metadata"]["resourceVersion"])
         return Result(after=PERIOD_SECONDS)
 
-    async def _scale(self, key: str, look: _Reconciliation) -> None:
-        target, uid = look.spec["scaleTargetRef"], look.autoscaler["metadata"]["uid"]
+    async def _scale(self, key: str, reconciliation: _Reconciliation) -> None:
+        target, uid = reconciliation.spec["scaleTargetRef"], reconciliation.autoscaler["metadata"]["uid"]
         try:
-            path = (await resource_of(target, self._discovery)).path(look.namespace, target["name"], "scale")
+            path = (await resource_of(target, self._discovery)).path(reconciliation.namespace, target["name"], "scale")
             scale = await self._client.call("GET", path)
         except (StatusError, UnknownResourceError) as error:
             raise _BlockedError("AbleToScale", "FailedGetScale", str(error)) from error
-        look.note("AbleToScale", "SucceededGetScale")
-        current = look.status["currentReplicas"] = scale["spec"].get("replicas", 0)
+        reconciliation.note("AbleToScale", "SucceededGetScale")
+        current = reconciliation.status["currentReplicas"] = scale["spec"].get("replicas", 0)
         if key not in self._histories or self._histories[key].uid != uid:
-            self._histories[key] = ScaleHistory(uid, current, look.now)
-        desired, why = await self._desired(look, scale, current, self._histories[key])
+            self._histories[key] = ScaleHistory(uid, current, reconciliation.now)
+        desired, why = await self._desired(reconciliation, scale, current, self._histories[key])
         if desired != current:
             await self._resize(path, desired)
-            self._histories[key].changed(desired - current, look.now)
-            self._recorder.normal(look.autoscaler, "SuccessfulRescale", f"New size: {desired}; reason: {why}")
-            look.note("AbleToScale", "SucceededRescale", desired)
-            look.note("ScaledToZero", "NotScaledToZero" if desired else "ScaledToZero", holds=not desired)
-            look.status["lastScaleTime"] = rfc3339(look.now)
-        look.status["desiredReplicas"] = desired
+            self._histories[key].changed(desired - current, reconciliation.now)
+            self._recorder.normal(reconciliation.autoscaler, "SuccessfulRescale", f"New size: {desired}; reason: {why}")
+            reconciliation.note("AbleToScale", "SucceededRescale", desired)
+            reconciliation.note("ScaledToZero", "NotScaledToZero" if desired else "ScaledToZero", holds=not desired)
+            reconciliation.status["lastScaleTime"] = rfc3339(reconciliation.now)
+        reconciliation.status["desiredReplicas"] = desired
 
     async def _resize(self, path: str, replicas: int) -> None:
         """Set the target's replicas. The scale is read again, since it may have changed while metrics were fetched."""
@@ -140,58 +142,62 @@ class HorizontalAutoscaler:
             raise _BlockedError("AbleToScale", "FailedUpdateScale", str(error)) from error
 
     async def _desired(
-        self, look: _Reconciliation, scale: JSONObject, current: int, history: ScaleHistory
+        self, reconciliation: _Reconciliation, scale: JSONObject, current: int, history: ScaleHistory
     ) -> tuple[int, str]:
         """Return the desired replica count and the reason. A target scaled to zero by someone else is left alone."""
-        least, most = look.spec.get("minReplicas", 1), look.spec["maxReplicas"]
-        look.status.pop("currentMetrics", None)
-        if not current and not conditions.is_true(look.status["conditions"], "ScaledToZero"):
-            look.note("ScalingActive", "ScalingDisabled", holds=False)
+        minimum, maximum = reconciliation.spec.get("minReplicas", 1), reconciliation.spec["maxReplicas"]
+        reconciliation.status.pop("currentMetrics", None)
+        if not current and not conditions.is_true(reconciliation.status["conditions"], "ScaledToZero"):
+            reconciliation.note("ScalingActive", "ScalingDisabled", holds=False)
             return 0, ""
-        if current > most:
-            return most, "Current number of replicas above Spec.MaxReplicas"
-        if current < least:
-            return least, "Current number of replicas below Spec.MinReplicas"
-        highest = await self._highest(look, scale.get("status") or {}, current)
-        look.note("ScalingActive", "ValidMetricFound", highest.description)
-        stable, reason = history.stabilized(look.spec, current, highest.replicas, look.now)
-        look.note("AbleToScale", reason)
-        desired, reason = history.limited(look.spec, current, stable, look.now)
-        look.note("ScalingLimited", reason, holds=desired != stable)
+        if current > maximum:
+            return maximum, "Current number of replicas above Spec.MaxReplicas"
+        if current < minimum:
+            return minimum, "Current number of replicas below Spec.MinReplicas"
+        highest = await self._highest(reconciliation, scale.get("status") or {}, current)
+        reconciliation.note("ScalingActive", "ValidMetricFound", highest.description)
+        stable, reason = history.stabilized(reconciliation.spec, current, highest.replicas, reconciliation.now)
+        reconciliation.note("AbleToScale", reason)
+        desired, reason = history.limited(reconciliation.spec, current, stable, reconciliation.now)
+        reconciliation.note("ScalingLimited", reason, holds=desired != stable)
         return desired, f"{highest.description} above target" if desired > current else "All metrics below target"
 
-    async def _highest(self, look: _Reconciliation, observed: JSONObject, current: int) -> Proposal:
+    async def _highest(self, reconciliation: _Reconciliation, observed: JSONObject, current: int) -> Proposal:
         """The proposal with the most replicas. While a metric fails, the others may scale up but not down."""
         selector = observed.get("selector", "")
         workload = ReplicaCalculator(
-            current, observed.get("replicas", 0), self._own_pods(look, selector), tolerance_of(look.spec), look.now
+            current,
+            observed.get("replicas", 0),
+            self._own_pods(reconciliation, selector),
+            tolerance_of(reconciliation.spec),
+            reconciliation.now,
         )
-        sources = MetricSources(self._client, self._discovery, look.namespace, selector)
+        sources = MetricSources(self._client, self._discovery, reconciliation.namespace, selector)
         proposals, failures, statuses = [], [], []
-        for metric in look.spec["metrics"]:
+        for metric in reconciliation.spec["metrics"]:
             try:
                 proposals.append(await sources.propose(metric, workload))
                 statuses.append(proposals[-1].status)
             except MetricError as error:
                 failures.append((f"FailedGet{metric['type']}Metric", str(error)))
                 statuses.append({"type": ""})
-        look.status["currentMetrics"] = statuses
+        reconciliation.status["currentMetrics"] = statuses
         highest = max(proposals, key=lambda one: one.replicas, default=None)
         if highest is None or (failures and highest.replicas < current):
             raise _BlockedError("ScalingActive", *failures[0])
         for failure in failures:
-            self._recorder.warning(look.autoscaler, *failure)
+            self._recorder.warning(reconciliation.autoscaler, *failure)
         return highest
 
-    def _own_pods(self, look: _Reconciliation, text: str) -> list[JSONObject]:
+    def _own_pods(self, reconciliation: _Reconciliation, text: str) -> list[JSONObject]:
         try:
             selector = parse_selector(text)
         except SelectorError as error:
             raise _BlockedError("ScalingActive", "InvalidSelector", str(error)) from error
         if selector.empty:
             raise _BlockedError("ScalingActive", "InvalidSelector", "selector is required")
-        self._selectors.put(key_of(look.autoscaler), selector)
-        pods = self._pods.lister.list(look.namespace, selector)
+        self._selectors.put(key_of(reconciliation.autoscaler), selector)
+        pods = self._pods.lister.list(reconciliation.namespace, selector)
         claiming = [key for key in self._selectors.selecting(pods) if key in self._autoscalers.store]
         if len(claiming) > 1:
             raise _BlockedError("ScalingActive", "AmbiguousSelector", ", ".join(sorted(claiming)))

@@ -51,7 +51,7 @@ class DeploymentController:
         self._client = context.client
         self._clock = context.clock
         self._recorder = context.recorder
-        self._claimer = ControllerRefManager(context.client, DEPLOYMENTS, REPLICASETS)
+        self._ref_manager = ControllerRefManager(context.client, DEPLOYMENTS, REPLICASETS)
         deployments = context.informers.informer(DEPLOYMENTS)
         sets, pod_informer = context.informers.informer(REPLICASETS), context.informers.informer(PODS)
         self._deployments, self._sets, self._pods = deployments.store, sets.store, pod_informer.store
@@ -71,7 +71,7 @@ class DeploymentController:
         if deployment is None:
             return None
         selector = selector_from_label_selector(deployment["spec"].get("selector"))
-        owned = await self._claimer.claim(deployment, selector, candidates(self._sets, deployment, selector))
+        owned = await self._ref_manager.claim(deployment, selector, candidates(self._sets, deployment, selector))
         new = revisions.new_replica_set(deployment, owned)
         rollout = _Rollout(deployment, revisions.old_replica_sets(owned, new), new)
         if deployment["metadata"].get("deletionTimestamp"):

@@ -103,9 +103,9 @@ class GarbageCollector:
         if len(self._absent) > 500:
             self._absent.pop(next(iter(self._absent)))
 
-    def _attend(self, attention: PendingWork) -> None:
-        self._deleting.enqueue_all(attention.delete)
-        self._orphaning.enqueue_all(attention.orphan)
+    def _attend(self, work: PendingWork) -> None:
+        self._deleting.enqueue_all(work.delete)
+        self._orphaning.enqueue_all(work.orphan)
 
     async def attempt_to_delete(self, uid: str) -> Result | None:
         """Delete a graph node's object if none of its owners exists."""

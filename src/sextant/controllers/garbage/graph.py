@@ -67,33 +67,33 @@ class Graph:
 
     def upsert(self, obj: JSONObject) -> PendingWork:
         """Add or update an object in the graph."""
-        attention = PendingWork()
+        work = PendingWork()
         metadata = obj["metadata"]
         uid = metadata["uid"]
         node = self._nodes.get(uid)
         if node is None or node.is_virtual:
             node = self._realise(node, obj)
             # Who refers to it from another namespace means another object, one that is not there.
-            attention.delete += [dependent.uid for dependent in self.dependents(node) if is_foreign(node, dependent)]
+            work.delete += [dependent.uid for dependent in self.dependents(node) if is_foreign(node, dependent)]
         old_owners, node.owners = node.owners, list(metadata.get("ownerReferences") or ())
-        self._link(node, old_owners, attention)
-        self._transitions(node, metadata, attention)
-        return attention
+        self._link(node, old_owners, work)
+        self._transitions(node, metadata, work)
+        return work
 
     def remove(self, uid: str) -> PendingWork:
         """Remove an object from the graph; return its dependents and the owners that may have been waiting for it."""
-        attention = PendingWork()
+        work = PendingWork()
         node = self._nodes.pop(uid, None)
         if node is None:
-            return attention
+            return work
         for reference in node.owners:
             if owner := self._nodes.get(reference["uid"]):
                 owner.dependents.pop(uid, None)
                 self._forget_if_idle(owner)
                 if owner.is_deleting_dependents:
-                    attention.delete.append(owner.uid)
-        attention.delete += node.dependents
-        return attention
+                    work.delete.append(owner.uid)
+        work.delete += node.dependents
+        return work
 
     def _realise(self, node: Node | None, obj: JSONObject) -> Node:
         metadata = obj["metadata"]
@@ -103,7 +103,7 @@ class Graph:
         self._nodes[fresh.uid] = fresh
         return fresh
 
-    def _link(self, node: Node, old_owners: list[JSONObject], attention: PendingWork) -> None:
+    def _link(self, node: Node, old_owners: list[JSONObject], work: PendingWork) -> None:
         before = {reference["uid"]: reference for reference in old_owners}
         after = {reference["uid"]: reference for reference in node.owners}
         for uid in before.keys() - after.keys():
@@ -115,14 +115,14 @@ class Graph:
             if owner is None:
                 owner = self._add_virtual(node, reference)
                 # Nobody has seen this owner: it may be gone, or only not have been observed yet.
-                attention.delete.append(uid)
+                work.delete.append(uid)
             elif uid not in before and (owner.is_deleting_dependents or is_foreign(owner, node)):
-                attention.delete.append(node.uid)
+                work.delete.append(node.uid)
             owner.dependents[node.uid] = None
         for uid, reference in before.items():
             freed = reference.get("blockOwnerDeletion") and not after.get(uid, {}).get("blockOwnerDeletion")
             if freed and (owner := self._nodes.get(uid)) and owner.is_deleting_dependents:
-                attention.delete.append(uid)
+                work.delete.append(uid)
 
     def _add_virtual(self, dependent: Node, reference: JSONObject) -> Node:
         node = Node(
@@ -140,13 +140,13 @@ class Graph:
         if node.is_virtual and not node.dependents:
             self._nodes.pop(node.uid, None)
 
-    def _transitions(self, node: Node, metadata: JSONObject, attention: PendingWork) -> None:
+    def _transitions(self, node: Node, metadata: JSONObject, work: PendingWork) -> None:
         finalizers: list[str] = metadata.get("finalizers") or []
         node.is_deleting = bool(metadata.get("deletionTimestamp"))
         was_orphaning, node.is_orphaning = node.is_orphaning, node.is_deleting and ORPHAN in finalizers
         if node.is_orphaning and not was_orphaning:
-            attention.orphan.append(node.uid)
+            work.orphan.append(node.uid)
         was_waiting = node.is_deleting_dependents
         node.is_deleting_dependents = node.is_deleting and FOREGROUND in finalizers
         if node.is_deleting_dependents and not was_waiting:
-            attention.delete += [*node.dependents, node.uid]
+            work.delete += [*node.dependents, node.uid]

@@ -72,30 +72,30 @@ def update_counters(job: JSONObject, owned: Pods, ignored: set[str]) -> PodCount
     def is_pending(uid: str) -> bool:
         return uid in by_uid and has_finalizer(by_uid[uid])
 
-    ledger = PodCounters(status.get("succeeded") or 0, status.get("failed") or 0)
+    counters = PodCounters(status.get("succeeded") or 0, status.get("failed") or 0)
     for uid in uncounted.get("succeeded") or ():
         if is_pending(uid):
-            ledger.uncounted_succeeded.append(uid)
+            counters.uncounted_succeeded.append(uid)
         else:
-            ledger.succeeded += 1
+            counters.succeeded += 1
     for uid in uncounted.get("failed") or ():
         if is_pending(uid):
-            ledger.uncounted_failed.append(uid)
+            counters.uncounted_failed.append(uid)
         else:
-            ledger.failed += 1
-    _note_ended(job, owned, ignored, ledger)
-    return ledger
+            counters.failed += 1
+    _note_ended(job, owned, ignored, counters)
+    return counters
 
 
-def _note_ended(job: JSONObject, owned: Pods, ignored: set[str], ledger: PodCounters) -> None:
-    known = {*ledger.uncounted_succeeded, *ledger.uncounted_failed}
+def _note_ended(job: JSONObject, owned: Pods, ignored: set[str], counters: PodCounters) -> None:
+    known = {*counters.uncounted_succeeded, *counters.uncounted_failed}
     for pod in owned:
         uid = pod["metadata"]["uid"]
         if not has_finalizer(pod) or uid in known:
             continue
         if pods.phase(pod) == "Succeeded":
-            ledger.newly_succeeded.append(pod)
-            ledger.uncounted_succeeded.append(uid)
+            counters.newly_succeeded.append(pod)
+            counters.uncounted_succeeded.append(uid)
         elif is_failed(job, pod) and uid not in ignored:
-            ledger.newly_failed.append(pod)
-            ledger.uncounted_failed.append(uid)
+            counters.newly_failed.append(pod)
+            counters.uncounted_failed.append(uid)

@@ -84,13 +84,13 @@ class JobController:
             return Result(after=RETRY_SECONDS)
         owned, is_current = await self._control.claim(job)
         self.runner.pace(key, len(owned))
-        look = self._look(job, owned)
-        wait = await self._manage(look) if is_current else 0.0
-        job = await self._write_status(key, look)
-        await self._free_counted(job, look)
-        return Result(after=_earliest(wait, seconds_to_deadline(job, look.now)))
+        sync = self._sync_context(job, owned)
+        wait = await self._manage(sync) if is_current else 0.0
+        job = await self._write_status(key, sync)
+        await self._free_counted(job, sync)
+        return Result(after=_earliest(wait, seconds_to_deadline(job, sync.now)))
 
-    def _look(self, job: JSONObject, owned: Pods) -> _SyncContext:
+    def _sync_context(self, job: JSONObject, owned: Pods) -> _SyncContext:
         active = [pod for pod in owned if pods.is_active(pod)]
         policy = apply_policy(job, owned)
         done = planning.completed_indexes(job, [pod for pod in owned if pods.phase(pod) == "Succeeded"])
@@ -98,63 +98,63 @@ class JobController:
             job, [pod for pod in owned if has_finalizer(pod) or pods.is_active(pod)], done
         )
         now = self._clock.now()
-        ledger = update_counters(job, owned, policy.ignored)
+        counters = update_counters(job, owned, policy.ignored)
         ending = (
             planning.noted_ending(job)
             or policy.ending
-            or ending_of(job, active, ledger, now)
+            or ending_of(job, active, counters, now)
             or perindex.ending_of(job, failures, done)
             or success.ending_of(job, done)
         )
-        if ending is None and planning.is_complete(job, active, ledger, done):
+        if ending is None and planning.is_complete(job, active, counters, done):
             ending = planning.COMPLETIONS_REACHED
         if ending is not None:
             # nothing will be replaced any more: no pod waits for that
             failures = replace(failures, held={})
         elif failures.held:
-            ledger = update_counters(job, owned, policy.ignored | failures.held_uids)
-        return _SyncContext(job, owned, active, ledger, done, failures, policy.ignored, ending, now)
+            counters = update_counters(job, owned, policy.ignored | failures.held_uids)
+        return _SyncContext(job, owned, active, counters, done, failures, policy.ignored, ending, now)
 
-    async def _manage(self, look: _SyncContext) -> float:
+    async def _manage(self, sync: _SyncContext) -> float:
         """Create or delete pods. Returns how long to wait before failed pods may be replaced."""
-        if look.ending is not None:
-            if look.ending.is_success:  # those that are no longer needed have not failed
-                await asyncio.gather(*(self._free(pod) for pod in look.active))
-            await self._control.delete(look.job, look.active)
+        if sync.ending is not None:
+            if sync.ending.is_success:  # those that are no longer needed have not failed
+                await asyncio.gather(*(self._free(pod) for pod in sync.active))
+            await self._control.delete(sync.job, sync.active)
             return 0.0
-        wanted = planning.wanted_active(look.job, look.active, look.ledger, look.done)
-        doomed = planning.surplus(look.job, look.active, wanted, look.now, look.done)
+        wanted = planning.wanted_active(sync.job, sync.active, sync.ledger, sync.done)
+        doomed = planning.surplus(sync.job, sync.active, wanted, sync.now, sync.done)
         if doomed:
             # Pods that a suspension or a lower parallelism ends have not failed: without finalizers they are not
             # counted.
             await asyncio.gather(*(self._free(pod) for pod in doomed))
-            await self._control.delete(look.job, doomed)
+            await self._control.delete(sync.job, doomed)
             return 0.0
-        terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in look.owned)
-        count = min(planning.replaceable(look.job, terminating, wanted - len(look.active)), BURST)
+        terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in sync.owned)
+        count = min(planning.replaceable(sync.job, terminating, wanted - len(sync.active)), BURST)
         if count <= 0:
             return 0.0
         numbers: list[int | None] = [None] * count
-        if planning.is_indexed(look.job):
-            free = planning.free_indexes(look.job, look.owned, look.done | look.failures.failed, count)
-            free, wait = perindex.ready_again(free, look.failures, look.now)
+        if planning.is_indexed(sync.job):
+            free = planning.free_indexes(sync.job, sync.owned, sync.done | sync.failures.failed, count)
+            free, wait = perindex.ready_again(free, sync.failures, sync.now)
             numbers = [*free]
-        if not perindex.is_per_index(look.job):
-            wait = backoff_left(look.job, look.owned, look.now)
+        if not perindex.is_per_index(sync.job):
+            wait = backoff_left(sync.job, sync.owned, sync.now)
         if wait == 0 and numbers:
-            await self._control.create(look.job, numbers, look.pod_for)
+            await self._control.create(sync.job, numbers, sync.pod_for)
         return wait
 
-    async def _write_status(self, key: str, look: _SyncContext) -> JSONObject:
-        job = look.job
-        status = planning.next_status(job, look.owned, look.ledger, look.done, look.now, look.failures.failed)
-        status = planning.with_suspension(job, status, look.now)
-        if look.ending is not None:
+    async def _write_status(self, key: str, sync: _SyncContext) -> JSONObject:
+        job = sync.job
+        status = planning.next_status(job, sync.owned, sync.ledger, sync.done, sync.now, sync.failures.failed)
+        status = planning.with_suspension(job, status, sync.now)
+        if sync.ending is not None:
             # The last word waits until nothing runs and everything is counted.
-            is_over = look.ledger.is_settled and not any(not pods.is_finished(pod) for pod in look.owned)
-            status = planning.with_ending(status, look.ending, is_over=is_over, now=look.now)
+            is_over = sync.ledger.is_settled and not any(not pods.is_finished(pod) for pod in sync.owned)
+            status = planning.with_ending(status, sync.ending, is_over=is_over, now=sync.now)
             if is_over:
-                self._tell(job, look.ending)
+                self._tell(job, sync.ending)
         if status == (job.get("status") or {}):
             return job
         written = await self._client.update_status(JOBS, {**job, "status": status})
@@ -167,13 +167,13 @@ class JobController:
         else:
             self._recorder.warning(job, ending.reason, ending.message)
 
-    async def _free_counted(self, job: JSONObject, look: _SyncContext) -> None:
+    async def _free_counted(self, job: JSONObject, sync: _SyncContext) -> None:
         """Remove the tracking finalizer from pods recorded in the written status, and from ignored pods."""
         uncounted = (job.get("status") or {}).get("uncountedTerminatedPods") or {}
-        noted = {*(uncounted.get("succeeded") or ()), *(uncounted.get("failed") or ()), *look.ignored}
-        noted -= look.failures.held_uids
+        noted = {*(uncounted.get("succeeded") or ()), *(uncounted.get("failed") or ()), *sync.ignored}
+        noted -= sync.failures.held_uids
         await asyncio.gather(
-            *(self._free(pod) for pod in look.owned if pod["metadata"]["uid"] in noted and has_finalizer(pod))
+            *(self._free(pod) for pod in sync.owned if pod["metadata"]["uid"] in noted and has_finalizer(pod))
         )
 
     async def _free_orphans(self, key: str, job: JSONObject | None) -> None:

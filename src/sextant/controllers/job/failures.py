@@ -62,11 +62,11 @@ def matching_rule(job: JSONObject, pod: JSONObject) -> MatchingRule | None:
     return None
 
 
-def ending_of(job: JSONObject, active: Pods, ledger: PodCounters, now: float) -> FinishedCondition | None:
+def ending_of(job: JSONObject, active: Pods, counters: PodCounters, now: float) -> FinishedCondition | None:
     """Return why the job must end as failed, by its limits."""
     spec = job["spec"]
     limit = spec.get("backoffLimit", 6)
-    if ledger.total_failed > limit or _restarts_exceed(job, active, limit):
+    if counters.total_failed > limit or _restarts_exceed(job, active, limit):
         return FinishedCondition("BackoffLimitExceeded", "Job has reached the specified backoff limit")
     if seconds_to_deadline(job, now) == 0:
         return FinishedCondition("DeadlineExceeded", "Job was active longer than specified deadline")

@@ -62,8 +62,8 @@ def index_failures(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailure
 def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> FinishedCondition | None:
     """Why failed indexes end the job, if they do."""
     spec, count = job["spec"], len(failures.failed)
-    most = spec.get("maxFailedIndexes")
-    if most is not None and count > most:
+    maximum = spec.get("maxFailedIndexes")
+    if maximum is not None and count > maximum:
         text = "Job has exceeded the specified maximal number of failed indexes"
         return FinishedCondition("MaxFailedIndexesExceeded", text)
     if count and count + len(done) >= (spec.get("completions") or 0):

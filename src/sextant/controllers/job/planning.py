@@ -37,18 +37,18 @@ def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
     return {index for index in known | fresh if index < limit}
 
 
-def is_complete(job: JSONObject, active: Pods, ledger: PodCounters, done: set[int]) -> bool:
+def is_complete(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> bool:
     """Whether the job has reached its goal."""
     completions = job["spec"].get("completions")
     if is_indexed(job):
         return len(done) >= (completions or 0)
     if completions is None:
         # A work queue: one pod that succeeded has found it empty; the others finish what they have.
-        return ledger.total_succeeded > 0 and not active
-    return bool(ledger.total_succeeded >= completions)
+        return counters.total_succeeded > 0 and not active
+    return bool(counters.total_succeeded >= completions)
 
 
-def wanted_active(job: JSONObject, active: Pods, ledger: PodCounters, done: set[int]) -> int:
+def wanted_active(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> int:
     """Return how many pods should run now."""
     spec = job["spec"]
     parallelism: int = spec.get("parallelism", 1)
@@ -56,8 +56,8 @@ def wanted_active(job: JSONObject, active: Pods, ledger: PodCounters, done: set[
     if spec.get("suspend"):
         return 0
     if completions is None:
-        return min(len(active), parallelism) if ledger.total_succeeded > 0 else parallelism
-    succeeded = len(done) if is_indexed(job) else ledger.total_succeeded
+        return min(len(active), parallelism) if counters.total_succeeded > 0 else parallelism
+    succeeded = len(done) if is_indexed(job) else counters.total_succeeded
     return min(parallelism, max(0, int(completions) - succeeded))
 
 
@@ -127,14 +127,14 @@ def _give_index(pod: JSONObject, job_name: str, index: int) -> None:
 
 
 def next_status(
-    job: JSONObject, owned: Pods, ledger: PodCounters, done: set[int], now: float, failed: set[int] | None = None
+    job: JSONObject, owned: Pods, counters: PodCounters, done: set[int], now: float, failed: set[int] | None = None
 ) -> JSONObject:
     """Return the status with its counts; conditions stay as they were."""
     old = job.get("status") or {}
     active = [pod for pod in owned if pods.is_active(pod)]
     terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in owned)
     status: JSONObject = {key: old[key] for key in ("conditions", "startTime", "completionTime") if key in old}
-    status |= ledger.status_fields()
+    status |= counters.status_fields()
     if active:
         status["active"] = len(active)
     status["ready"] = sum(pods.is_ready(pod) for pod in active)

@@ -35,7 +35,7 @@ class StatefulSetController:
         self._client = context.client
         self._clock = context.clock
         self._recorder = context.recorder
-        self._claimer = ControllerRefManager(context.client, STATEFULSETS, PODS)
+        self._ref_manager = ControllerRefManager(context.client, STATEFULSETS, PODS)
         informers = context.informers
         sets, pod_informer = informers.informer(STATEFULSETS), informers.informer(PODS)
         revisions = informers.informer(CONTROLLERREVISIONS)
@@ -65,7 +65,7 @@ class StatefulSetController:
         found = [
             pod for pod in candidates(self._pods, stateful_set, selector) if ordinal(stateful_set, pod) is not None
         ]
-        owned = await self._claimer.claim(stateful_set, selector, found)
+        owned = await self._ref_manager.claim(stateful_set, selector, found)
         self.runner.pace(key, len(owned))
         update = await self._history.current(stateful_set)
         at = StatefulSetState(

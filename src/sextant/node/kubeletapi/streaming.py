@@ -73,19 +73,19 @@ async def relay_spdy(request: Request, url: str) -> Reply:
     async with _dialing(url) as (client, target):
         headers, stream = await client.upgrade("POST", target, headers=spdy_transports.upgrade_headers(*offered))
 
-    async def relay(near: spdy_transports.Carrier) -> None:
-        await _closing(client, _splice(near, spdy_transports.RawCarrier(stream)))
+    async def relay(near: spdy_transports.SpdyTransport) -> None:
+        await _closing(client, _splice(near, spdy_transports.RawSpdyTransport(stream)))
 
     if request.is_websocket:
         return WebSocketResponse(
-            lambda near: relay(spdy_transports.WebSocketCarrier(near)), spdy_transports.TUNNEL_PROTOCOL
+            lambda near: relay(spdy_transports.WebSocketSpdyTransport(near)), spdy_transports.TUNNEL_PROTOCOL
         )
     chosen = spdy_transports.upgrade_headers(headers.get(spdy_transports.VERSION_HEADER))
-    return UpgradeResponse(lambda near: relay(spdy_transports.RawCarrier(near)), chosen)
+    return UpgradeResponse(lambda near: relay(spdy_transports.RawSpdyTransport(near)), chosen)
 
 
-async def _splice(near: spdy_transports.Carrier, far: spdy_transports.Carrier) -> None:
-    async def copy(source: spdy_transports.Carrier, target: spdy_transports.Carrier) -> None:
+async def _splice(near: spdy_transports.SpdyTransport, far: spdy_transports.SpdyTransport) -> None:
+    async def copy(source: spdy_transports.SpdyTransport, target: spdy_transports.SpdyTransport) -> None:
         try:
             while data := await source.receive():
                 with suppress(ConnectionError):  # as in _one_way

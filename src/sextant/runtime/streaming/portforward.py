@@ -10,7 +10,7 @@ import logging
 import socket
 from collections.abc import Awaitable, Callable
 
-from sextant.cri.spdy_transports import Carrier
+from sextant.cri.spdy_transports import SpdyTransport
 from sextant.foundation.tasks import TaskSet
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
@@ -32,7 +32,7 @@ class SpdyForwarder:
         self._tasks = TaskSet(lambda error: logger.error("a forwarded connection failed", exc_info=error))
         self._sending = asyncio.Lock()
 
-    async def run(self, carrier: Carrier) -> None:
+    async def run(self, carrier: SpdyTransport) -> None:
         """Serve until the client goes."""
         try:
             while data := await carrier.receive():
@@ -45,12 +45,12 @@ class SpdyForwarder:
             await self._tasks.cancel()
             await carrier.close()
 
-    async def _flush(self, carrier: Carrier) -> None:
+    async def _flush(self, carrier: SpdyTransport) -> None:
         async with self._sending:
             if data := self._spdy.take():
                 await carrier.send(data)
 
-    async def _on_event(self, event: Event, carrier: Carrier) -> None:
+    async def _on_event(self, event: Event, carrier: SpdyTransport) -> None:
         match event:
             case StreamOpened(stream, headers):
                 self._spdy.reply(stream)
@@ -65,7 +65,7 @@ class SpdyForwarder:
             case GoneAway():
                 await carrier.close()
 
-    def _open(self, stream: int, headers: dict[str, str], carrier: Carrier) -> None:
+    def _open(self, stream: int, headers: dict[str, str], carrier: SpdyTransport) -> None:
         """The error stream of a connection comes first; its data stream starts the connection."""
         request = headers.get("requestid", "")
         if headers.get("streamtype") == "error":
@@ -75,7 +75,7 @@ class SpdyForwarder:
         self._inbox[stream] = asyncio.Queue(MAX_PENDING)
         self._tasks.spawn(self._connect(stream, self._errors.pop(request, 0), port, carrier), name=f"port {port}")
 
-    async def _connect(self, stream: int, error_stream: int, port: str, carrier: Carrier) -> None:
+    async def _connect(self, stream: int, error_stream: int, port: str, carrier: SpdyTransport) -> None:
         """One connection into the pod, from its start to its end; what goes wrong is told on the error stream."""
         try:
             await self._forward(stream, int(port), carrier)
@@ -92,7 +92,7 @@ class SpdyForwarder:
         self._spdy.forget(error_stream)
         await self._flush(carrier)
 
-    async def _forward(self, stream: int, port: int, carrier: Carrier) -> None:
+    async def _forward(self, stream: int, port: int, carrier: SpdyTransport) -> None:
         with await self._dial(port) as connection:
             sender = self._tasks.create(self._send_in(stream, connection), name=f"into port {port}")
             try:

@@ -94,17 +94,17 @@ class StreamingServer:
         del self._tokens[token]
         if not request.is_websocket:
             return UpgradeResponse(
-                lambda stream: self._over_spdy(kind, message, spdy_transports.RawCarrier(stream)),
+                lambda stream: self._over_spdy(kind, message, spdy_transports.RawSpdyTransport(stream)),
                 spdy_transports.upgrade_headers(protocol),
             )
         if protocol == spdy_transports.TUNNEL_PROTOCOL:
             return WebSocketResponse(
-                lambda tunnel: self._over_spdy(kind, message, spdy_transports.WebSocketCarrier(tunnel)), protocol
+                lambda tunnel: self._over_spdy(kind, message, spdy_transports.WebSocketSpdyTransport(tunnel)), protocol
             )
         ports = [int(p) for key in ("port", "ports") for text in request.query().get(key, []) for p in text.split(",")]
         return WebSocketResponse(partial(self._over_channels, kind, {**message, "queryPorts": ports}), protocol)
 
-    async def _over_spdy(self, kind: str, message: Message, carrier: spdy_transports.Carrier) -> None:
+    async def _over_spdy(self, kind: str, message: Message, carrier: spdy_transports.SpdyTransport) -> None:
         if kind == "portforward":
             sandbox = self._state.sandbox(str(message["podSandboxId"]))
             await SpdyForwarder(partial(self._connect, sandbox), sandbox.id).run(carrier)

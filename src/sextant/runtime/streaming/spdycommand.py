@@ -5,7 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
-from sextant.cri.spdy_transports import COMMAND_PROTOCOL, Carrier
+from sextant.cri.spdy_transports import COMMAND_PROTOCOL, SpdyTransport
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.messages import WebSocket
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
@@ -25,7 +25,7 @@ class SpdyCommand:
 
     subprotocol = COMMAND_PROTOCOL
 
-    def __init__(self, wanted: set[str], carrier: Carrier, clock: Clock) -> None:
+    def __init__(self, wanted: set[str], carrier: SpdyTransport, clock: Clock) -> None:
         self._wanted = {_CHANNELS[name] for name in ("error", *wanted)}
         self._carrier = carrier
         self._clock = clock

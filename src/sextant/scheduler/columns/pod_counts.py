@@ -11,13 +11,13 @@ from typing import Generic, NamedTuple, TypeVar
 import numpy as np
 
 from sextant.apimachinery.labels import Selector
-from sextant.scheduler.columns.sparse_sums import Numbers, Tally
+from sextant.scheduler.columns.sparse_sums import Numbers, SparseSums
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import AffinityTerm, PodTerm
 
 T = TypeVar("T")
 
-MAX_QUESTIONS = 512
+MAX_CACHED_QUERIES = 512
 """The maximum number of cached pod counts. Each takes one number per node."""
 
 
@@ -52,7 +52,7 @@ def _demanded(selector: Selector) -> set[tuple[str, str]]:
     return set()
 
 
-class Question(NamedTuple):
+class PodQuery(NamedTuple):
     """A pod query: pods that match every (namespaces, selector) part. Namespaces of None means all."""
 
     parts: tuple[tuple[frozenset[str] | None, Selector], ...]
@@ -74,31 +74,31 @@ class TermKind(NamedTuple):
     is_required: bool
 
 
-class _Carried(NamedTuple):
+class _ExistingTerm(NamedTuple):
     kind: TermKind
     term: AffinityTerm
 
 
-class Census:
+class PodCounts:
     """Incremental per-node pod counts. ``Columns`` notifies it of every added and removed pod."""
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
         self._pods: dict[str, tuple[PodInfo, int]] = {}
-        self._answers: OrderedDict[Question, Numbers] = OrderedDict()
-        self._questions: SelectorIndex[Question] = SelectorIndex()
+        self._answers: OrderedDict[PodQuery, Numbers] = OrderedDict()
+        self._questions: SelectorIndex[PodQuery] = SelectorIndex()
         self._labelled: dict[tuple[str, str], set[str]] = {}
-        self._owners = Tally(capacity)
+        self._owners = SparseSums(capacity)
         self.terms_version = 0
         """Incremented when a pod adds an affinity term that no other pod has."""
-        self._carried: SelectorIndex[_Carried] = SelectorIndex()
+        self._carried: SelectorIndex[_ExistingTerm] = SelectorIndex()
 
     def __len__(self) -> int:
         return len(self._pods)
 
-    def fork(self) -> "Census":
+    def fork(self) -> "PodCounts":
         """Return a copy with the same pods and no cached counts."""
-        twin = Census(self._capacity)
+        twin = PodCounts(self._capacity)
         for pod, slot in self._pods.values():
             twin.add(pod, slot)
         return twin
@@ -107,8 +107,8 @@ class Census:
         self._owners.grow(capacity)
         added = capacity - self._capacity
         self._capacity = capacity
-        for question, counts in self._answers.items():
-            self._answers[question] = np.concatenate([counts, np.zeros(added)])
+        for query, counts in self._answers.items():
+            self._answers[query] = np.concatenate([counts, np.zeros(added)])
 
     def find(self, uid: str) -> tuple[PodInfo, int] | None:
         """A pod and its slot."""
@@ -135,9 +135,9 @@ class Census:
         self._count(pod, slot, -1)
 
     def _count(self, pod: PodInfo, slot: int, sign: int) -> None:
-        for question in self._questions.matching(pod.labels):
-            if question.matches(pod):
-                self._answers[question][slot] += sign
+        for query in self._questions.matching(pod.labels):
+            if query.matches(pod):
+                self._answers[query][slot] += sign
         for carried in _carried_by(pod):
             if carried not in self._owners:
                 self._carried.add(carried.term.pods.selector, carried)
@@ -146,21 +146,21 @@ class Census:
             if carried not in self._owners:
                 self._carried.discard(carried.term.pods.selector, carried)
 
-    def per_node(self, question: Question) -> Numbers:
+    def per_node(self, query: PodQuery) -> Numbers:
         """Return the number of matching pods on each node. Do not modify the result."""
-        counts = self._answers.get(question)
+        counts = self._answers.get(query)
         if counts is not None:
-            self._answers.move_to_end(question)
+            self._answers.move_to_end(query)
             return counts
         counts = np.zeros(self._capacity)
-        pairs = _demanded(question.parts[0][1])
+        pairs = _demanded(query.parts[0][1])
         for uid in (uid for pair in pairs for uid in self._labelled.get(pair, ())) if pairs else self._pods:
             pod, slot = self._pods[uid]
-            if question.matches(pod):
+            if query.matches(pod):
                 counts[slot] += 1
-        self._answers[question] = counts
-        self._questions.add(question.parts[0][1], question)
-        if len(self._answers) > MAX_QUESTIONS:
+        self._answers[query] = counts
+        self._questions.add(query.parts[0][1], query)
+        if len(self._answers) > MAX_CACHED_QUERIES:
             oldest, _ = self._answers.popitem(last=False)
             self._questions.discard(oldest.parts[0][1], oldest)
         return counts
@@ -174,7 +174,7 @@ class Census:
                 yield carried.kind, carried.term, self._owners.per_node(carried)
 
 
-def _carried_by(pod: PodInfo) -> Iterable[_Carried]:
+def _carried_by(pod: PodInfo) -> Iterable[_ExistingTerm]:
     if not pod.has_pod_affinity:
         return
     for kind, terms in (
@@ -184,10 +184,10 @@ def _carried_by(pod: PodInfo) -> Iterable[_Carried]:
         (TermKind(is_near=False, is_required=False), pod.rather_away),
     ):
         for term in terms:
-            yield _Carried(kind, term)
+            yield _ExistingTerm(kind, term)
 
 
-def question_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
+def query_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
     """Return the (namespaces, selector) query part for an affinity term of the incoming pod."""
     if term.other_namespaces.empty:
         return None, term.selector

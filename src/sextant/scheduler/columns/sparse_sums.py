@@ -11,7 +11,7 @@ DENSE_FROM = 32
 """A key present on at least this many slots keeps its dense array once it has been requested."""
 
 
-class Tally:
+class SparseSums:
     """Sparse sums; a key whose sums are all zero takes no memory."""
 
     def __init__(self, capacity: int) -> None:
@@ -54,7 +54,7 @@ class Tally:
         self._capacity = capacity
         self._dense.clear()
 
-    def fork(self) -> "Tally":
-        twin = Tally(self._capacity)
+    def fork(self) -> "SparseSums":
+        twin = SparseSums(self._capacity)
         twin._sparse = {key: dict(sums) for key, sums in self._sparse.items()}
         return twin

@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 from sextant.apimachinery.labels import Requirement
 from sextant.foundation.jsonio import JSONMapping
 from sextant.scheduler.columns.nodelabels import LabelColumn, ValueColumn, satisfying
-from sextant.scheduler.columns.pod_counts import Census, NamespaceFinder
-from sextant.scheduler.columns.sparse_sums import Numbers, Tally
+from sextant.scheduler.columns.pod_counts import NamespaceFinder, PodCounts
+from sextant.scheduler.columns.sparse_sums import Numbers, SparseSums
 from sextant.scheduler.fields import values_at
 from sextant.scheduler.podinfo import HostPort, PodInfo, amount
 from sextant.scheduler.selectors import NodeTerm, Taint
@@ -77,15 +77,15 @@ class Columns:
         self.features: ValueColumn[frozenset[str]] = ValueColumn(FIRST_CAPACITY, frozenset())
         self.volume_limits: ValueColumn[tuple[tuple[str, float], ...]] = ValueColumn(FIRST_CAPACITY, ())
         self.lowest_priority: Numbers = np.full(FIRST_CAPACITY, np.inf)
-        self.images = Tally(FIRST_CAPACITY)
+        self.images = SparseSums(FIRST_CAPACITY)
         """Image size in bytes per node, by image name."""
-        self.held = Tally(FIRST_CAPACITY)
+        self.held = SparseSums(FIRST_CAPACITY)
         """Per-node usage counts of exclusive resources.
 
         The keys ``HostPort``, ``("port", protocol, port)``, ``("claim", namespace, name)``, ``("group", key)``,
         ``Disk`` and ``CsiVolume`` count pods; ``("driver", name)`` counts distinct volumes.
         """
-        self.census = Census(FIRST_CAPACITY)
+        self.pod_counts = PodCounts(FIRST_CAPACITY)
         self.revision = 0
         """Incremented whenever a pod is added or removed."""
         self._node_fields = node_fields
@@ -104,7 +104,7 @@ class Columns:
     @property
     def version(self) -> int:
         """Increases when a node or namespace changes or a new affinity term appears, invalidating cached results."""
-        return self._node_version + self.namespaces.version + self.census.terms_version
+        return self._node_version + self.namespaces.version + self.pod_counts.terms_version
 
     def changed_since(self, revision: int) -> list[int] | None:
         """Return the slots whose pods changed after ``revision``, or None if that is no longer known."""
@@ -117,7 +117,7 @@ class Columns:
         twin.capacity, twin.slot_of, twin.namespaces = self.capacity, dict(self.slot_of), deepcopy(self.namespaces)
         for name in ("live", "cordoned", "lowest_priority", "allocatable", "requested", "nonzero"):
             setattr(twin, name, deepcopy(getattr(self, name)))
-        for name in ("taints", "features", "volume_limits", "images", "held", "census"):
+        for name in ("taints", "features", "volume_limits", "images", "held", "pod_counts"):
             setattr(twin, name, getattr(self, name).fork())
         twin.slots = [slot and replace(slot, ports=list(slot.ports), pods=dict(slot.pods)) for slot in self.slots]
         twin._waiting = {node: dict(pods) for node, pods in self._waiting.items()}
@@ -238,18 +238,18 @@ class Columns:
 
     def refresh_pod(self, pod: PodInfo) -> None:
         """Update an added pod whose ``footprint`` has not changed."""
-        self.node(self.census.refresh(pod)).pods[pod.uid] = pod
+        self.node(self.pod_counts.refresh(pod)).pods[pod.uid] = pod
 
     def remove_pod(self, uid: str) -> None:
         if (node := self._waits_at.pop(uid, None)) is not None:
             del self._waiting[node][uid]
             if not self._waiting[node]:
                 del self._waiting[node]
-        entry = self.census.find(uid)
+        entry = self.pod_counts.find(uid)
         if entry is None:
             return
         pod, index = entry
-        self.census.remove(uid)
+        self.pod_counts.remove(uid)
         self._charge(pod, index, sign=-1)
         slot = self.node(index)
         del slot.pods[uid]
@@ -261,7 +261,7 @@ class Columns:
     def trying(self, added: Iterable[tuple[PodInfo, str]] = (), removed: Iterable[PodInfo] = ()) -> Iterator[None]:
         """Temporarily add and remove pods for the duration of the block, which must not await."""
         guests = [(pod, node) for pod, node in added if self.pod(pod.uid) is None]
-        absent = [entry for pod in removed if (entry := self.census.find(pod.uid))]
+        absent = [entry for pod in removed if (entry := self.pod_counts.find(pod.uid))]
         for pod, _ in absent:
             self.remove_pod(pod.uid)
         for pod, node in guests:
@@ -276,7 +276,7 @@ class Columns:
 
     def pod(self, uid: str) -> PodInfo | None:
         """Return an added pod by UID, or None."""
-        entry = self.census.find(uid)
+        entry = self.pod_counts.find(uid)
         return None if entry is None else entry[0]
 
     # ---------------------------------------------------------------------------------------------------------- columns
@@ -304,7 +304,7 @@ class Columns:
         self._waits_at[pod.uid] = node
 
     def _count(self, pod: PodInfo, index: int) -> None:
-        self.census.add(pod, index)
+        self.pod_counts.add(pod, index)
         self._charge(pod, index, sign=1)
         slot = self.node(index)
         slot.pods[pod.uid] = pod
@@ -365,7 +365,7 @@ class Columns:
         for table in (self.allocatable, self.requested, self.nonzero):
             for resource, numbers in table.items():
                 table[resource] = np.concatenate([numbers, np.zeros(added)])
-        for counts in (self.census, self.images, self.held):
+        for counts in (self.pod_counts, self.images, self.held):
             counts.grow(self.capacity)
 
 

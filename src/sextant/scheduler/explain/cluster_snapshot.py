@@ -14,7 +14,7 @@ from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.profiles import profiles_of
 
 
-class Picture:
+class ClusterSnapshot:
     def __init__(self, client: RestClient, config: SchedulerConfig) -> None:
         # reserving may have effects outside the scheduler
         profiles = {name: replace(one, reservers=()) for name, one in profiles_of(config, client).items()}
@@ -39,16 +39,16 @@ class Picture:
 
 
 @asynccontextmanager
-async def picture_of(client: RestClient, config: SchedulerConfig | None = None) -> AsyncIterator[Picture]:
+async def take_snapshot(client: RestClient, config: SchedulerConfig | None = None) -> AsyncIterator[ClusterSnapshot]:
     """Take a snapshot of the cluster. It is not updated afterwards."""
     for resource in (NODES, PODS):
         await client.list(resource, limit=1)  # informers would try a refusing or absent server again and again
-    picture = Picture(client, config or SchedulerConfig())
+    cluster = ClusterSnapshot(client, config or SchedulerConfig())
     async with asyncio.TaskGroup() as group:
-        following = group.create_task(picture.snapshot.informers.run())
-        await picture.snapshot.fill()
+        following = group.create_task(cluster.snapshot.informers.run())
+        await cluster.snapshot.fill()
         following.cancel()
     try:
-        yield picture
+        yield cluster
     finally:
-        await picture.placer.close()
+        await cluster.placer.close()

@@ -57,7 +57,7 @@ _DAEMON_TOLERATIONS = [
 ]
 
 
-class Rehearsal:
+class PodSimulator:
     """Creates objects as dry runs, for validation, defaults and admission, and adds them to ``snapshot``."""
 
     def __init__(self, snapshot: Snapshot, client: RestClient, namespace: str) -> None:

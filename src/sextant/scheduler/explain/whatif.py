@@ -8,8 +8,8 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import CsiState
-from sextant.scheduler.explain.cluster_snapshot import Picture
-from sextant.scheduler.explain.simulated_pods import Rehearsal
+from sextant.scheduler.explain.cluster_snapshot import ClusterSnapshot
+from sextant.scheduler.explain.simulated_pods import PodSimulator
 from sextant.scheduler.live.placer import Placer
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.scheduler.podinfo import PodInfo
@@ -30,12 +30,12 @@ class Move:
     reason: str = ""
 
 
-async def drain(picture: Picture, names: Sequence[str]) -> list[Move]:
+async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
     """Cordon the nodes and place their pods again; those of daemon sets and static pods stay."""
-    snapshot = picture.snapshot
+    snapshot = cluster.snapshot
     leaving: list[PodInfo] = []
     for name in dict.fromkeys(names):
-        node = _node(picture, name)
+        node = _node(cluster, name)
         snapshot.columns.set_node({**node, "spec": {**node.get("spec", {}), "unschedulable": True}})
         there = snapshot.columns.node(snapshot.columns.slot_of[name]).pods.values()
         leaving += (pod for pod in there if pod.controller[0] not in ("DaemonSet", "Node") and not pod.is_leaving)
@@ -44,14 +44,14 @@ async def drain(picture: Picture, names: Sequence[str]) -> list[Move]:
         snapshot.pods.put({**document, "spec": {**document["spec"], "nodeName": ""}})
         snapshot.columns.remove_pod(pod.uid)
     sources = {pod.uid: pod.node_name for pod in leaving}
-    moves = await place_all(picture, [replace(pod, node_name="") for pod in leaving])
+    moves = await place_all(cluster, [replace(pod, node_name="") for pod in leaving])
     return [replace(move, source=sources[move.pod.uid]) for move in moves]
 
 
-async def add_nodes(picture: Picture, count: int, like: str = "") -> list[Move]:
+async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> list[Move]:
     """Add copies of a node, each with the pods of its daemon sets, and place the waiting pods."""
-    columns = picture.snapshot.columns
-    model = _node(picture, like or min(columns.slot_of, default=""))
+    columns = cluster.snapshot.columns
+    model = _node(cluster, like or min(columns.slot_of, default=""))
     slot = columns.node(columns.slot_of[key_of(model)])
     taints = [
         taint for taint in model.get("spec", {}).get("taints", ()) if not taint["key"].startswith("node.kubernetes.io/")
@@ -62,30 +62,32 @@ async def add_nodes(picture: Picture, count: int, like: str = "") -> list[Move]:
             "metadata": {**model["metadata"], "name": name, "labels": {**slot.labels, HOSTNAME: name}},
             "spec": {"taints": taints},
         }
-        picture.snapshot.nodes.put(node)
+        cluster.snapshot.nodes.put(node)
         columns.set_node(node, CsiState(slot.csi.limits))
         for pod in slot.pods.values():
             if pod.controller[0] == "DaemonSet":
                 columns.add_pod(replace(pod, uid=f"{pod.uid}@{name}"), name)
-    return await place_all(picture, picture.waiting.values())
+    return await place_all(cluster, cluster.waiting.values())
 
 
-async def apply(picture: Picture, client: RestClient, documents: Sequence[JSONObject], namespace: str) -> list[Move]:
+async def apply(
+    cluster: ClusterSnapshot, client: RestClient, documents: Sequence[JSONObject], namespace: str
+) -> list[Move]:
     """Place the pods of manifests. They replace the pods that a workload of the same name has now."""
-    return await place_all(picture, await Rehearsal(picture.snapshot, client, namespace).pods_of(documents))
+    return await place_all(cluster, await PodSimulator(cluster.snapshot, client, namespace).pods_of(documents))
 
 
-async def place_all(picture: Picture, pods: Iterable[PodInfo]) -> list[Move]:
+async def place_all(cluster: ClusterSnapshot, pods: Iterable[PodInfo]) -> list[Move]:
     """Place pods as the scheduler would: the most important first, gangs together, with preemption."""
     moves: list[Move] = []
     units: dict[str, list[PodInfo]] = {}
     for pod in sorted(pods, key=lambda one: -one.priority):
-        if why := _held_back(picture, pod):
+        if why := _held_back(cluster, pod):
             moves.append(Move(pod, "", "", why))
         else:
             units.setdefault(pod.group or pod.uid, []).append(pod)
     for unit in units.values():
-        moves += await _place(picture.placer, unit)
+        moves += await _place(cluster.placer, unit)
     return moves
 
 
@@ -110,15 +112,15 @@ async def _place(placer: Placer, pods: Sequence[PodInfo]) -> list[Move]:
     return list(moves.values())
 
 
-def _held_back(picture: Picture, pod: PodInfo) -> str:
-    if pod.scheduler not in picture.placer.profiles:
+def _held_back(cluster: ClusterSnapshot, pod: PodInfo) -> str:
+    if pod.scheduler not in cluster.placer.profiles:
         return f'no profile is called "{pod.scheduler}"'
-    if pod.group and not picture.snapshot.group(pod.group):
+    if pod.group and not cluster.snapshot.group(pod.group):
         return f'pod group "{pod.group}" not found'
     return f"waiting for scheduling gates: {', '.join(pod.gates)}" if pod.gates else ""
 
 
-def _node(picture: Picture, name: str) -> JSONObject:
-    if node := picture.snapshot.nodes.get(name):
+def _node(cluster: ClusterSnapshot, name: str) -> JSONObject:
+    if node := cluster.snapshot.nodes.get(name):
         return node
     raise WhatIfError(f'nodes "{name}" not found')

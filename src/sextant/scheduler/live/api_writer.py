@@ -25,7 +25,7 @@ MAX_CONFLICTS = 5
 GROUP_SCHEDULED = "PodGroupInitiallyScheduled"
 
 
-class Report(NamedTuple):
+class SchedulingCondition(NamedTuple):
     """A scheduling condition of a pod or PodGroup: why it is pending, or that it no longer is."""
 
     reason: str
@@ -33,7 +33,7 @@ class Report(NamedTuple):
     nominated_node: str = ""
 
 
-class Writer:
+class ApiWriter:
     """Writes with bounded concurrency, so that the store can commit many bindings at once."""
 
     def __init__(
@@ -42,7 +42,7 @@ class Writer:
         self._client, self._host, self._tasks = client, host, tasks
         self._events = {name: EventRecorder(client, name) for name in profiles}
         self._binds, self._reporters = asyncio.Semaphore(concurrent_binds), asyncio.Semaphore(CONCURRENT_REPORTS)
-        self._reports: dict[str, Report] = {}
+        self._reports: dict[str, SchedulingCondition] = {}
 
     def start(self) -> None:
         for recorder in self._events.values():
@@ -75,12 +75,12 @@ class Writer:
             else:
                 return str(found["spec"].get("nodeName", "")) if found["metadata"]["uid"] == pod.uid else ""
 
-    def explain(self, pod: PodInfo, document: JSONObject, report: Report) -> None:
+    def explain(self, pod: PodInfo, document: JSONObject, report: SchedulingCondition) -> None:
         """Report an unschedulable pod with a FailedScheduling event and the PodScheduled condition."""
         self._events[pod.scheduler].warning(_reference(pod), "FailedScheduling", report.message)
         self.report(PODS, document, report)
 
-    def report(self, resource: ResourceType, document: JSONObject, report: Report) -> None:
+    def report(self, resource: ResourceType, document: JSONObject, report: SchedulingCondition) -> None:
         """Queue a condition update. Of several queued updates of an object, only the last is written."""
         uid = document["metadata"]["uid"]
         if uid not in self._reports:
@@ -112,7 +112,7 @@ class Writer:
         finally:
             del self._reports[uid]
 
-    def _news(self, resource: ResourceType, document: JSONObject, report: Report) -> JSONObject:
+    def _news(self, resource: ResourceType, document: JSONObject, report: SchedulingCondition) -> JSONObject:
         """Return the status changes for a report. A scheduled object never reverts to unscheduled."""
         kind, status = "PodScheduled" if resource is PODS else GROUP_SCHEDULED, document.get("status") or {}
         old: JSONObject = next(

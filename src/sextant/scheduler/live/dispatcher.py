@@ -22,7 +22,7 @@ from sextant.scheduler.cycle import Decision, availability
 from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.gangs import PodGroup, placed_count, placed_members
 from sextant.scheduler.live import metrics
-from sextant.scheduler.live.api_writer import API_ERRORS, Report, Writer
+from sextant.scheduler.live.api_writer import API_ERRORS, ApiWriter, SchedulingCondition
 from sextant.scheduler.live.extenders import ExtenderError
 from sextant.scheduler.live.placer import Placement, Placer
 from sextant.scheduler.plugins.volume_binding import VolumeBinding
@@ -53,7 +53,7 @@ class Dispatcher:
             events[plugin.name] = events.get(plugin.name, frozenset()) | plugin.events
         backoff = BackoffPolicy(file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds, FREE_ATTEMPTS)
         self._queue = SchedulingQueue(events, backoff, metrics.entered)
-        self._writer = Writer(client, host, tasks, profiles, config.concurrent_binds)
+        self._writer = ApiWriter(client, host, tasks, profiles, config.concurrent_binds)
         self._volumes = VolumeBinder(client, self._snapshot.storage, self._columns)
         self._wake = asyncio.Event()
         self._gated: set[str] = set()
@@ -145,7 +145,7 @@ class Dispatcher:
         for labels, count in self._queue.refusals.items():
             metrics.UNSCHEDULABLE.set(count, *labels)
         metrics.CACHE_SIZE.set(self._columns.node_count, "nodes")
-        metrics.CACHE_SIZE.set(len(self._columns.census), "pods")
+        metrics.CACHE_SIZE.set(len(self._columns.pod_counts), "pods")
         metrics.CACHE_SIZE.set(len(self._assumed), "assumed_pods")
 
     async def _attempt(self, queued: QueuedPod, began: float) -> None:
@@ -202,7 +202,9 @@ class Dispatcher:
             self._writer.report(
                 PODGROUPS,
                 document,
-                Report("Scheduled", "") if is_placed else Report("Unschedulable", left[0].decision.message),
+                SchedulingCondition("Scheduled", "")
+                if is_placed
+                else SchedulingCondition("Unschedulable", left[0].decision.message),
             )
 
     def _refused(self, queued: QueuedPod, plugins: frozenset[str], message: str, began: float) -> None:
@@ -218,7 +220,9 @@ class Dispatcher:
     def _explain(self, pod: PodInfo, reason: str, message: str) -> None:
         if pod.uid in self._queue:
             self._writer.explain(
-                pod, self._snapshot.document(pod), Report(reason, message, self._nominations.node_of(pod.uid))
+                pod,
+                self._snapshot.document(pod),
+                SchedulingCondition(reason, message, self._nominations.node_of(pod.uid)),
             )
 
     # ------------------------------------------------------------------------------------------------------- preemption

@@ -147,7 +147,7 @@ def _result(answer: Any) -> JSONObject:
     return result
 
 
-class Answer(Plugin):
+class ExtenderResult(Plugin):
     """Wraps an extender's results for one pod as a plug-in. Nodes are keyed by name, since slots may have changed."""
 
     def __init__(self, name: str, asked: Collection[str]) -> None:
@@ -168,9 +168,9 @@ class Answer(Plugin):
         return np.array([self.scores.get(slot.name, 0) if slot else 0 for slot in columns.slots], dtype=np.float64)
 
 
-async def ask(extenders: Sequence[Extender], pod: JSONObject, nodes: Mapping[str, JSONObject]) -> list[Answer]:
+async def ask(extenders: Sequence[Extender], pod: JSONObject, nodes: Mapping[str, JSONObject]) -> list[ExtenderResult]:
     """Filter with each extender in turn, then score what is left. As upstream, a failure to score is only logged."""
-    answers = {extender: Answer(extender.name, nodes) for extender in extenders}
+    answers = {extender: ExtenderResult(extender.name, nodes) for extender in extenders}
     for extender, answer in answers.items():
         if nodes and extender.config.filter_verb:
             with tolerating(extender.config.ignorable):

@@ -13,15 +13,15 @@ from sextant.apimachinery.meta import key_of
 from sextant.client.rest import RestClient
 from sextant.scheduler.config.file import ExtenderConfig
 from sextant.scheduler.cycle import Decision, TieBreak, begin, run_filters, schedule
-from sextant.scheduler.gangs import PodGroup, confinements, make_room, placed_count
-from sextant.scheduler.live.extenders import Answer, Extender, ask, tolerating
+from sextant.scheduler.gangs import PodGroup, domain_candidates, make_room, placed_count
+from sextant.scheduler.live.extenders import Extender, ExtenderResult, ask, tolerating
 from sextant.scheduler.live.nominations import Nominations
 from sextant.scheduler.live.snapshot import Listener, Snapshot
 from sextant.scheduler.plugins.node_affinity import NodeAffinity
 from sextant.scheduler.podinfo import PodInfo
-from sextant.scheduler.preemption import Outcome, Search, Victims, importance
+from sextant.scheduler.preemption import PreemptionResult, PreemptionSearch, Victims, importance
 from sextant.scheduler.profiles import Profile
-from sextant.scheduler.score_cache import Ranker
+from sextant.scheduler.score_cache import ScoreCache
 from sextant.scheduler.thirdparty import PluginError
 
 _log = logging.getLogger("sextant.scheduler")
@@ -47,7 +47,7 @@ class Placer:
         self.snapshot = Snapshot(client, listener, self.plugins, whole=bool(extenders))
         self.nominations = Nominations(listener.happened)
         self._columns, self._tie_break = self.snapshot.columns, tie_break
-        self._rankers = {name: Ranker(self._columns, one.filters, one.scores) for name, one in profiles.items()}
+        self._rankers = {name: ScoreCache(self._columns, one.filters, one.scores) for name, one in profiles.items()}
 
     async def close(self) -> None:
         for extender in self.extenders:
@@ -96,7 +96,7 @@ class Placer:
         refusal = f'no node has a suitable label "{group.topology_key}"'
         plugins = {NodeAffinity.name}
         tried: list[Placement] = []
-        for confined in confinements(pods, group.topology_key, self._columns):
+        for confined in domain_candidates(pods, group.topology_key, self._columns):
             with ExitStack() as undo:
                 tried = []
                 for pod in confined:
@@ -118,7 +118,7 @@ class Placer:
             for pod in pods
         ]
 
-    async def consult(self, pod: PodInfo) -> list[Answer]:
+    async def consult(self, pod: PodInfo) -> list[ExtenderResult]:
         """Ask the extenders, in order, about the nodes that the filters and the earlier extenders leave."""
         extenders = [
             extender
@@ -136,7 +136,7 @@ class Placer:
         }
         return await ask(extenders, self.snapshot.document(pod), nodes)
 
-    async def victims(self, pod: PodInfo, decision: Decision) -> Outcome:
+    async def victims(self, pod: PodInfo, decision: Decision) -> PreemptionResult:
         """Find preemption victims for a pod that failed with ``decision``."""
         outcome = self._preempt(pod, decision)
         for extender in self.extenders:
@@ -157,7 +157,7 @@ class Placer:
         if any(extender.is_interested(pod) for extender in self.extenders for pod in pods):
             return []
         needed = group.min_count - placed_count(pods[0].group, self._columns)
-        for confined in confinements(pods, group.topology_key, self._columns):
+        for confined in domain_candidates(pods, group.topology_key, self._columns):
             found = make_room(map(self.complete, confined), needed, self._columns, self._room_for)
             if any(victims.pods for _, victims in found):
                 return found
@@ -167,11 +167,13 @@ class Placer:
         decision = self._rankers[pod.scheduler].decide(pod, self._tie_break, self.nominations.by_node)
         return Victims(decision.node, (), 0) if decision.node else self._preempt(pod, decision).victims
 
-    def _preempt(self, pod: PodInfo, decision: Decision) -> Outcome:
+    def _preempt(self, pod: PodInfo, decision: Decision) -> PreemptionResult:
         profile = self.profiles[pod.scheduler]
-        search = Search(pod, self._columns, profile.filters, self.snapshot.budgets(), self.nominations.by_node)
+        search = PreemptionSearch(
+            pod, self._columns, profile.filters, self.snapshot.budgets(), self.nominations.by_node
+        )
         return search.run(decision, self._tie_break, profile.preemption)
 
     def _counted(self, uids: Iterable[str], node: str) -> tuple[PodInfo, ...]:
-        found = filter(None, map(self._columns.census.find, uids))
+        found = filter(None, map(self._columns.pod_counts.find, uids))
         return tuple(sorted((pod for pod, slot in found if slot == self._columns.slot_of.get(node)), key=importance))

@@ -36,10 +36,10 @@ from sextant.scheduler.framework import Change, Event, Plugin
 from sextant.scheduler.gangs import PodGroup
 from sextant.scheduler.plugins.volume_binding import volumes_on
 from sextant.scheduler.podinfo import PodInfo, is_final
-from sextant.scheduler.preemption import Budget
+from sextant.scheduler.preemption import DisruptionBudget
 from sextant.scheduler.selectors import label_selector
 from sextant.scheduler.volume_requirements import VolumeNeeds
-from sextant.scheduler.volumes.storage import Promise, Storage, claim_of
+from sextant.scheduler.volumes.storage import AssumedBinding, Storage, claim_of
 
 SPREAD_OWNERS = {
     "ReplicaSet": REPLICASETS,
@@ -130,7 +130,7 @@ class Snapshot:
         if pod.volumes.unbound:
             chosen = volumes_on(node, pod, self.columns).items()
             self.storage.promises[pod.uid] = {
-                f"{pod.namespace}/{claim}": Promise(volume, node) for claim, volume in chosen
+                f"{pod.namespace}/{claim}": AssumedBinding(volume, node) for claim, volume in chosen
             }
         self.columns.add_pod(pod, node)
 
@@ -144,10 +144,10 @@ class Snapshot:
         document = self.groups.get(key)
         return PodGroup.of(document) if document else None
 
-    def budgets(self) -> Iterator[Budget]:
+    def budgets(self) -> Iterator[DisruptionBudget]:
         for budget in self._budgets.list():
             status = budget.get("status") or {}
-            yield Budget(
+            yield DisruptionBudget(
                 budget["metadata"]["namespace"],
                 label_selector(budget["spec"].get("selector")),
                 status.get("disruptionsAllowed") or 0,
@@ -185,7 +185,7 @@ class Snapshot:
             self._listener.waits(pod)
 
     def _recount(self, uid: str, pod: PodInfo | None) -> None:
-        before, slot = self.columns.census.find(uid) or (None, 0)
+        before, slot = self.columns.pod_counts.find(uid) or (None, 0)
         node = self.columns.node(slot).name if before else ""
         self._listener.settled(uid, pod.node_name if pod else "")
         if self.storage.promises.pop(uid, None):

@@ -8,7 +8,7 @@ from sextant.scheduler.podinfo import PodInfo
 
 MEBIBYTE = 1024 * 1024
 LEAST_BYTES = 23 * MEBIBYTE
-MOST_BYTES = 1000 * MEBIBYTE
+MAX_BYTES = 1000 * MEBIBYTE
 
 
 class ImageLocality(Plugin):
@@ -23,5 +23,5 @@ class ImageLocality(Plugin):
         for image in pod.images:
             if nodes := len(columns.images.slots(image)):
                 present += np.floor(columns.images.per_node(image) * (nodes / columns.node_count))
-        most = MOST_BYTES * max(len(pod.images), 1)
-        return np.floor(MAX_NODE_SCORE * (present.clip(LEAST_BYTES, most) - LEAST_BYTES) / (most - LEAST_BYTES))
+        maximum = MAX_BYTES * max(len(pod.images), 1)
+        return np.floor(MAX_NODE_SCORE * (present.clip(LEAST_BYTES, maximum) - LEAST_BYTES) / (maximum - LEAST_BYTES))

@@ -10,7 +10,7 @@ import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.columns.nodelabels import MISSING
-from sextant.scheduler.columns.pod_counts import Question, question_of
+from sextant.scheduler.columns.pod_counts import PodQuery, query_of
 from sextant.scheduler.config.arguments import InterPodAffinityArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.podinfo import PodInfo
@@ -72,7 +72,7 @@ class InterPodAffinity(Plugin):
         for sign, terms in ((1, pod.rather_near), (-1, pod.rather_away)):
             for term in terms:
                 yield sign * term.weight, term.topology_key, _matching((term,), columns)
-        for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
+        for kind, term, owners in columns.pod_counts.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
             if not kind.is_required:
                 yield term.weight if kind.is_near else -term.weight, term.topology_key, owners
             elif kind.is_near:
@@ -81,7 +81,7 @@ class InterPodAffinity(Plugin):
 
 def _bans(pod: PodInfo, columns: Columns) -> Iterator[tuple[str, Numbers]]:
     """Yield topology key and pods per node of other pods' required anti-affinity to this one."""
-    for kind, term, owners in columns.census.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
+    for kind, term, owners in columns.pod_counts.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
         if kind.is_required and not kind.is_near:
             yield term.topology_key, owners
 
@@ -112,8 +112,8 @@ def _far_from_friends(pod: PodInfo, columns: Columns) -> Mask:
 
 def _matching(terms: Sequence[AffinityTerm], columns: Columns) -> Numbers:
     """Return the number of pods on each node that match all ``terms``."""
-    parts = tuple(question_of(term.pods, columns.namespaces) for term in terms)
-    return columns.census.per_node(Question(parts, counts_leaving=True))
+    parts = tuple(query_of(term.pods, columns.namespaces) for term in terms)
+    return columns.pod_counts.per_node(PodQuery(parts, counts_leaving=True))
 
 
 def _spread_out(counts: Numbers, key: str, columns: Columns) -> Numbers:

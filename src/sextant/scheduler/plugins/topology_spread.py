@@ -13,7 +13,7 @@ import numpy as np
 from sextant.apimachinery.labels import Selector
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.columns.nodelabels import MISSING
-from sextant.scheduler.columns.pod_counts import Question
+from sextant.scheduler.columns.pod_counts import PodQuery
 from sextant.scheduler.config.arguments import DefaultConstraint, PodTopologySpreadArgs
 from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.node_affinity import eligible
@@ -130,4 +130,4 @@ def _included(constraint: SpreadConstraint, pod: PodInfo, columns: Columns) -> M
 def _matching(selector: Selector, pod: PodInfo, columns: Columns) -> Numbers:
     if selector.empty or selector.nothing:
         return np.zeros(columns.capacity)
-    return columns.census.per_node(Question(((frozenset({pod.namespace}), selector),), counts_leaving=False))
+    return columns.pod_counts.per_node(PodQuery(((frozenset({pod.namespace}), selector),), counts_leaving=False))

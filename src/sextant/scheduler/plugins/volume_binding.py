@@ -11,9 +11,9 @@ from sextant.scheduler.framework import Event, Plugin, Rejection, Scope
 from sextant.scheduler.plugins.scoring import shape_table, utilization
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.selectors import node_terms
-from sextant.scheduler.volume_requirements import Offer, UnboundClaim
+from sextant.scheduler.volume_requirements import UnboundClaim, VolumeCandidate
 
-MOST_ROOM_LEFT = (ShapePoint(0, 10), ShapePoint(100, 0))
+MAX_ROOM_LEFT = (ShapePoint(0, 10), ShapePoint(100, 0))
 NO_OFFER = -1
 
 
@@ -23,7 +23,7 @@ class VolumeBinding(Plugin):
 
     def __init__(self, args: VolumeBindingArgs | None = None) -> None:
         self.args = args or VolumeBindingArgs()
-        self._shape = shape_table(self.args.shape or MOST_ROOM_LEFT)
+        self._shape = shape_table(self.args.shape or MAX_ROOM_LEFT)
 
     def refuse(self, pod: PodInfo) -> str:
         return pod.volumes.refusal
@@ -87,7 +87,7 @@ def _match(pod: PodInfo, columns: Columns) -> list[tuple[UnboundClaim, NDArray[n
     return [(claim, _first_offer(claim.volumes, columns, taken)) for claim in claims]
 
 
-def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
+def _first_offer(offers: Sequence[VolumeCandidate], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
     """Return the index of the first offer accessible from each node. ``taken`` tracks where an offer is used up."""
     chosen = np.full(columns.capacity, NO_OFFER, dtype=np.intp)
     unserved = columns.live.copy()
@@ -102,6 +102,6 @@ def _first_offer(offers: Sequence[Offer], columns: Columns, taken: dict[str, lis
     return chosen
 
 
-def _sizes(offers: Sequence[Offer]) -> Numbers:
+def _sizes(offers: Sequence[VolumeCandidate]) -> Numbers:
     """Return the offers' sizes by index, with a final 0 for ``NO_OFFER``."""
     return np.array([*(offer.size for offer in offers), 0], dtype=np.float64)

@@ -11,7 +11,7 @@ import msgspec
 import orjson
 
 from sextant.client.kubeconfig import ClientConfig, in_cluster, load_file
-from sextant.extension.secure import Listening
+from sextant.extension.secure import SecureServingOptions
 from sextant.foundation import yamlio
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
@@ -123,7 +123,9 @@ def _standalone(flags: argparse.Namespace, file: KubeSchedulerConfiguration) -> 
     if bool(flags.tls_cert_file) != bool(flags.tls_private_key_file):
         raise ConfigError("--tls-cert-file and --tls-private-key-file belong together")
     connection = _connection(file.client_connection.kubeconfig, flags.master)
-    listening = Listening(flags.bind_address, flags.secure_port, flags.tls_cert_file, flags.tls_private_key_file)
+    listening = SecureServingOptions(
+        flags.bind_address, flags.secure_port, flags.tls_cert_file, flags.tls_private_key_file
+    )
     scheduler = SchedulerConfig(configuration=file, leader_elect=file.leader_election.leader_elect)
     return StandaloneConfig(
         connection,

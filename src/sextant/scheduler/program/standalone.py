@@ -7,7 +7,7 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, load_client_config
 from sextant.client.rest import RestClient
 from sextant.extension.reviews import DelegatedReviews
-from sextant.extension.secure import Listening, SecureServer
+from sextant.extension.secure import SecureServer, SecureServingOptions
 from sextant.extension.serving import GroupHandler
 from sextant.foundation.component import Host
 from sextant.foundation.instruments import PROCESS
@@ -21,7 +21,7 @@ from sextant.wire.http.pages import StatusPages
 class StandaloneConfig:
     connection: ClientConfig
     scheduler: SchedulerConfig
-    listening: Listening | None
+    listening: SecureServingOptions | None
     reviewer: ClientConfig
     """The cluster that authenticates and authorizes the port's callers."""
 
@@ -47,7 +47,7 @@ class Standalone:
         self._stack.push_async_callback(client.close)
         return client
 
-    async def _serve(self, scheduler: Scheduler, listening: Listening, host: Host) -> None:
+    async def _serve(self, scheduler: Scheduler, listening: SecureServingOptions, host: Host) -> None:
         client, pages = self._connect(self._config.reviewer), StatusPages(metrics=PROCESS.lines)
         handler = GroupHandler(scheduler.api, DelegatedReviews(client), host)
         for path in ("/healthz", "/livez", "/readyz", "/metrics"):

@@ -11,7 +11,14 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import Columns
 from sextant.scheduler.selectors import node_terms
-from sextant.scheduler.volumes.storage import SELECTED_NODE, Promise, Storage, claim_of, is_bound, node_affinity_of
+from sextant.scheduler.volumes.storage import (
+    SELECTED_NODE,
+    AssumedBinding,
+    Storage,
+    claim_of,
+    is_bound,
+    node_affinity_of,
+)
 
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
@@ -30,12 +37,12 @@ class VolumeBinder:
         self._changed.set()
         self._changed.clear()
 
-    async def bind(self, promises: Mapping[str, Promise], clock: Clock, seconds: float) -> None:
+    async def bind(self, promises: Mapping[str, AssumedBinding], clock: Clock, seconds: float) -> None:
         try:
             async with timeout(clock, seconds):
-                for key, promise in promises.items():
-                    await self._write(self._claim(key), promise)
-                while sum(self._is_kept(self._claim(key), promise) for key, promise in promises.items()) < len(
+                for key, binding in promises.items():
+                    await self._write(self._claim(key), binding)
+                while sum(self._is_kept(self._claim(key), binding) for key, binding in promises.items()) < len(
                     promises
                 ):
                     await self._changed.wait()
@@ -47,38 +54,38 @@ class VolumeBinder:
             return claim
         raise VolumeError(f'binding volumes: persistentvolumeclaim "{key}" not found')
 
-    async def _write(self, claim: JSONObject, promise: Promise) -> None:
+    async def _write(self, claim: JSONObject, binding: AssumedBinding) -> None:
         """Write a claim's binding and wait for the caches. The write is conditional, to respect other schedulers."""
         claims, volumes, *_ = self._storage.informers
-        volume = volumes.store.get(promise.volume)
+        volume = volumes.store.get(binding.volume)
         if volume and not claim_of(volume):
             named = {key: claim["metadata"][key] for key in ("namespace", "name", "uid")}
             reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **named}
             await self._update(
                 volumes, {**volume, "spec": {**volume["spec"], "claimRef": reference}}, {BOUND_BY_CONTROLLER: "yes"}
             )
-        elif not promise.volume and SELECTED_NODE not in annotations(claim):
-            await self._update(claims, claim, {SELECTED_NODE: promise.node})
+        elif not binding.volume and SELECTED_NODE not in annotations(claim):
+            await self._update(claims, claim, {SELECTED_NODE: binding.node})
 
     async def _update(self, informer: SharedInformer, document: JSONObject, marks: dict[str, str]) -> None:
         metadata = {**document["metadata"], "annotations": annotations(document) | marks}
         written = await self._client.update(informer.resource, {**document, "metadata": metadata})
         await informer.wait_for(written["metadata"]["resourceVersion"])
 
-    def _is_kept(self, claim: JSONObject, promise: Promise) -> bool:
-        slot, name = self._columns.slot_of.get(promise.node), claim["metadata"]["name"]
+    def _is_kept(self, claim: JSONObject, binding: AssumedBinding) -> bool:
+        slot, name = self._columns.slot_of.get(binding.node), claim["metadata"]["name"]
         if slot is None:
-            raise VolumeError(f'binding volumes: node "{promise.node}" not found')
+            raise VolumeError(f'binding volumes: node "{binding.node}" not found')
         if volume := self._storage.volumes.get(claim["spec"].get("volumeName", "")):
             if not self._columns.matching(node_terms(node_affinity_of(volume)))[slot]:
                 raise VolumeError(
-                    f'binding volumes: pv "{key_of(volume)}" node affinity doesn\'t match node "{promise.node}"'
+                    f'binding volumes: pv "{key_of(volume)}" node affinity doesn\'t match node "{binding.node}"'
                 )
             return is_bound(claim)
-        if promise.volume:
-            volume = self._storage.volumes.get(promise.volume)
+        if binding.volume:
+            volume = self._storage.volumes.get(binding.volume)
             if volume is None or claim_of(volume) != key_of(claim):
-                raise VolumeError(f'binding volumes: ClaimRef got reset for pv "{promise.volume}"')
-        elif annotations(claim).get(SELECTED_NODE) != promise.node:
+                raise VolumeError(f'binding volumes: ClaimRef got reset for pv "{binding.volume}"')
+        elif annotations(claim).get(SELECTED_NODE) != binding.node:
             raise VolumeError(f'binding volumes: provisioning failed for PVC "{name}"')
         return False

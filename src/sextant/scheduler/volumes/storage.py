@@ -19,7 +19,7 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.requests import amount
 from sextant.scheduler.selectors import NodeTerm, label_selector, node_terms
-from sextant.scheduler.volume_requirements import CsiVolume, Offer, Place, UnboundClaim, VolumeNeeds
+from sextant.scheduler.volume_requirements import CsiVolume, Place, UnboundClaim, VolumeCandidate, VolumeNeeds
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -35,14 +35,14 @@ _WITHOUT_ZONE = NodeTerm(tuple(Requirement(key, "!") for key in ZONE_LABELS), ()
 _EVERY_NODE = (Requirement("metadata.name", "notin"),)
 
 
-class Promise(NamedTuple):
+class AssumedBinding(NamedTuple):
     """An assumed binding of a claim: to an existing volume, or to one to be provisioned for ``node``."""
 
     volume: str
     node: str
 
 
-class _NotNowError(Exception):
+class _UnschedulableError(Exception):
     """The pod is currently unschedulable on any node; the message says why."""
 
 
@@ -62,7 +62,7 @@ class Storage:
             informer.store for informer in self.informers
         )
         self.volumes.add_index("claim", lambda volume: [claim_of(volume)])
-        self.promises: dict[str, dict[str, Promise]] = {}
+        self.promises: dict[str, dict[str, AssumedBinding]] = {}
         """The assumed bindings, by pod UID and claim key."""
 
     def complete(self, pod: PodInfo) -> PodInfo:
@@ -71,7 +71,7 @@ class Storage:
             claims = [self._usable(pod, name) for name in dict.fromkeys(pod.claims)]
             volumes = [self._volume_of(claim) for claim in claims if is_bound(claim)]
             unbound = tuple(self._unbound(claim) for claim in claims if not is_bound(claim))
-        except _NotNowError as why:
+        except _UnschedulableError as why:
             return replace(pod, volumes=VolumeNeeds(refusal=str(why)))
         attached = self.attached(pod)
         needs = VolumeNeeds(
@@ -109,29 +109,31 @@ class Storage:
     def _usable(self, pod: PodInfo, name: str) -> JSONObject:
         claim, is_ephemeral = self.claims.get(f"{pod.namespace}/{name}"), name in pod.ephemeral_claims
         if claim is None and is_ephemeral:
-            raise _NotNowError(f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"')
+            raise _UnschedulableError(
+                f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'
+            )
         if claim is None:
-            raise _NotNowError(f'persistentvolumeclaim "{name}" not found')
+            raise _UnschedulableError(f'persistentvolumeclaim "{name}" not found')
         if "deletionTimestamp" in claim["metadata"]:
-            raise _NotNowError(f'persistentvolumeclaim "{name}" is being deleted')
+            raise _UnschedulableError(f'persistentvolumeclaim "{name}" is being deleted')
         if is_ephemeral and (controller_of(claim) or {}).get("uid") != pod.uid:
-            raise _NotNowError(f"PVC {key_of(claim)} was not created for pod {pod.key} (pod is not owner)")
+            raise _UnschedulableError(f"PVC {key_of(claim)} was not created for pod {pod.key} (pod is not owner)")
         return claim
 
     def _volume_of(self, claim: JSONObject) -> JSONObject:
         name, wanted = claim["metadata"]["name"], claim["spec"]["volumeName"]
         if _phase(claim) != "Lost" and (volume := self.volumes.get(wanted)):
             return volume
-        raise _NotNowError(f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{wanted}"')
+        raise _UnschedulableError(f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{wanted}"')
 
     def _unbound(self, claim: JSONObject) -> UnboundClaim:
         storage_class = self._classes.get(_class_of(claim)) or {}
         if claim["spec"].get("volumeName") or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
-            raise _NotNowError("pod has unbound immediate PersistentVolumeClaims")
+            raise _UnschedulableError("pod has unbound immediate PersistentVolumeClaims")
         key, size = key_of(claim), _wanted_size(claim)
         unbound = partial(UnboundClaim, claim["metadata"]["name"], _class_of(claim), size)
         promised = {name: one for promises in self.promises.values() for name, one in promises.items()}
-        own = promised.get(key) or Promise("", annotations(claim).get(SELECTED_NODE, ""))
+        own = promised.get(key) or AssumedBinding("", annotations(claim).get(SELECTED_NODE, ""))
         if own.node and not own.volume:
             return unbound((), (NodeTerm((), (Requirement("metadata.name", "in", (own.node,)),)),), None)
         reserved = [
@@ -141,7 +143,7 @@ class Storage:
         ]
         if reserved:
             return unbound(_offers(reserved[:1]), (), None)
-        taken = {promise.volume for promise in promised.values()}
+        taken = {binding.volume for binding in promised.values()}
         free = (
             volume
             for volume in self.volumes.by_index("claim", "")
@@ -149,11 +151,11 @@ class Storage:
         )
         return unbound(_offers(free), _provisionable(storage_class), self._pools_of(storage_class, size))
 
-    def _pools_of(self, storage_class: JSONObject, size: int) -> tuple[Offer, ...] | None:
+    def _pools_of(self, storage_class: JSONObject, size: int) -> tuple[VolumeCandidate, ...] | None:
         if not self._driver(storage_class["provisioner"]).get("storageCapacity"):
             return None
         return tuple(
-            Offer(
+            VolumeCandidate(
                 key_of(capacity),
                 amount("storage", capacity.get("capacity", 0)),
                 (NodeTerm(label_selector(capacity["nodeTopology"]).requirements, _EVERY_NODE),),
@@ -220,9 +222,9 @@ def _wanted_size(claim: JSONObject) -> int:
     return amount("storage", claim["spec"].get("resources", {}).get("requests", {}).get("storage", 0))
 
 
-def _offers(volumes: Iterable[JSONObject]) -> tuple[Offer, ...]:
+def _offers(volumes: Iterable[JSONObject]) -> tuple[VolumeCandidate, ...]:
     return tuple(
-        Offer(key_of(volume), _size(volume), node_terms(node_affinity_of(volume)))
+        VolumeCandidate(key_of(volume), _size(volume), node_terms(node_affinity_of(volume)))
         for volume in sorted(volumes, key=_size)
     )
 

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from sextant.foundation.clock import Clock
-from sextant.store.auth.directory import NOBODYS_PASSWORD, Directory, is_password
-from sextant.store.auth.permissions import Permitted
+from sextant.store.auth.directory import DUMMY_PASSWORD_HASH, UsersAndRoles, is_password
+from sextant.store.auth.permissions import UserPermissions
 from sextant.store.engine import DeleteRangeRequest, Operation, PutRequest, RangeRequest, TxnRequest
 from sextant.store.errors import Reason, RefusedError
 
@@ -25,23 +25,25 @@ class Caller:
     common_name: str = ""
 
 
-class Access:
+class AuthStore:
     """The auth store: the active users and roles, and the issued tokens. Tokens do not survive a restart."""
 
-    def __init__(self, clock: Clock, directory: Directory | None = None, token_seconds: float = TOKEN_SECONDS) -> None:
+    def __init__(
+        self, clock: Clock, directory: UsersAndRoles | None = None, token_seconds: float = TOKEN_SECONDS
+    ) -> None:
         self._clock = clock
         self._token_seconds = token_seconds
-        self.directory = directory or Directory()
+        self.directory = directory or UsersAndRoles()
         self._tokens: dict[str, tuple[str, float]] = {}
         self._count = 0
-        self._permitted: dict[str, Permitted] = {}
+        self._permitted: dict[str, UserPermissions] = {}
         self._permitted_at = 0
 
     @property
     def is_enabled(self) -> bool:
         return self.directory.is_enabled
 
-    def replace(self, directory: Directory) -> None:
+    def replace(self, directory: UsersAndRoles) -> None:
         """Activate changed users and roles, revoking the tokens of deleted users and of those with a new password."""
         before, self.directory = self.directory, directory
         for token, (name, _) in list(self._tokens.items()):
@@ -58,7 +60,7 @@ class Access:
         while True:
             user, revision = self.directory.users.get(name), self.directory.revision
             # an unknown user costs as much time as a wrong password
-            kept = user.password if user is not None and user.password else NOBODYS_PASSWORD
+            kept = user.password if user is not None and user.password else DUMMY_PASSWORD_HASH
             is_right = await asyncio.to_thread(is_password, password, kept)
             if user is None or not user.password or not is_right:
                 raise RefusedError(Reason.AUTH_FAILED)
@@ -159,7 +161,7 @@ class Access:
         if not ranges.contains(key, range_end):
             raise RefusedError(Reason.PERMISSION_DENIED)
 
-    def _permitted_to(self, name: str) -> Permitted:
+    def _permitted_to(self, name: str) -> UserPermissions:
         if self._permitted_at != self.directory.revision:
             self._permitted.clear()
             self._permitted_at = self.directory.revision

@@ -10,15 +10,15 @@ from typing import Any
 import bcrypt
 import orjson
 
-from sextant.store.auth.permissions import Permission, PermissionType, Permitted, is_valid
+from sextant.store.auth.permissions import Permission, PermissionType, UserPermissions, is_valid
 from sextant.store.errors import Code, CodedError, Reason, RefusedError
 
 ROOT = "root"
 _COST = 10
 """The bcrypt cost, as in etcd. A hash takes about 50 ms."""
-MOST_PASSWORD_BYTES = 72
+MAX_PASSWORD_BYTES = 72
 """The maximum password length; bcrypt ignores anything beyond it."""
-NOBODYS_PASSWORD = b"$2b$%d$%b" % (_COST, b"." * 53)
+DUMMY_PASSWORD_HASH = b"$2b$%d$%b" % (_COST, b"." * 53)
 """A dummy hash that matches no password but takes as long to check as a real one."""
 _SCRYPT = {"n": 2**14, "r": 8, "p": 1}
 _SCRYPT_SALT_BYTES = 16
@@ -33,7 +33,7 @@ class User:
 
 
 @dataclass(slots=True)
-class Directory:
+class UsersAndRoles:
     """Users and roles by name. As in etcd, each change increments the auth ``revision``."""
 
     is_enabled: bool = False
@@ -154,10 +154,10 @@ class Directory:
         user = self.users.get(name)
         return user is not None and ROOT in user.roles
 
-    def permitted(self, name: str) -> Permitted:
+    def permitted(self, name: str) -> UserPermissions:
         user = self.users.get(name)
         roles = [] if user is None else user.roles
-        return Permitted(permission for role in roles for permission in self.roles.get(role, ()))
+        return UserPermissions(permission for role in roles for permission in self.roles.get(role, ()))
 
     # storing
 
@@ -174,7 +174,7 @@ class Directory:
         return orjson.dumps(document)
 
     @classmethod
-    def load(cls, data: bytes) -> "Directory":
+    def load(cls, data: bytes) -> "UsersAndRoles":
         document: dict[str, Any] = orjson.loads(data)
         return cls(
             document["enabled"],
@@ -190,9 +190,9 @@ class Directory:
 def hash_password(password: str) -> bytes:
     """Return a password's bcrypt hash. It takes tens of milliseconds, so do not call it on the event loop."""
     data = password.encode()
-    if len(data) > MOST_PASSWORD_BYTES:
+    if len(data) > MAX_PASSWORD_BYTES:
         raise CodedError(
-            Code.INVALID_ARGUMENT, f"sextant: the password has {len(data)} bytes; {MOST_PASSWORD_BYTES} are allowed"
+            Code.INVALID_ARGUMENT, f"sextant: the password has {len(data)} bytes; {MAX_PASSWORD_BYTES} are allowed"
         )
     return bcrypt.hashpw(data, bcrypt.gensalt(_COST))
 
@@ -201,7 +201,7 @@ def is_password(password: str, kept: bytes) -> bool:
     """Whether the password matches the hash ``kept``. As slow as ``hash_password``."""
     data = password.encode()
     if kept.startswith(b"$2"):
-        return bcrypt.checkpw(data[:MOST_PASSWORD_BYTES], kept)
+        return bcrypt.checkpw(data[:MAX_PASSWORD_BYTES], kept)
     # of a store that was made before there was bcrypt
     salt, expected = kept[:_SCRYPT_SALT_BYTES], kept[_SCRYPT_SALT_BYTES:]
     return hmac.compare_digest(hashlib.scrypt(data, salt=salt, **_SCRYPT), expected)

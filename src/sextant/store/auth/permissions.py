@@ -25,7 +25,7 @@ def is_valid(permission: Permission) -> bool:
     return bool(key) and (not range_end or range_end == TO_THE_END or key < range_end)
 
 
-class Permitted:
+class UserPermissions:
     """The key ranges that one user may read and write."""
 
     def __init__(self, permissions: Iterable[Permission]) -> None:

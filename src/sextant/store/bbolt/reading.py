@@ -21,7 +21,7 @@ from sextant.store.bbolt.pages import (
 )
 
 _PAGE_SIZES: Final = tuple(1 << bits for bits in range(9, 17))
-_MOST_LEVELS: Final = 40
+_MAX_LEVELS: Final = 40
 
 
 class DatabaseError(SextantError):
@@ -86,7 +86,7 @@ class Database:
     def _elements(self, root: int) -> Iterator[tuple[bytes, bytes, int]]:
         """Yield key, value and flags of everything below a page."""
         last = None
-        for element in self._below(root, _MOST_LEVELS):
+        for element in self._below(root, _MAX_LEVELS):
             # pages that lead in a circle would go on for ever
             if last is not None and element[0] <= last:
                 raise self._damaged(f"key {element[0]!r} comes after {last!r}")

@@ -14,7 +14,7 @@ from struct import Struct
 _MARK = Struct("<Q")
 
 
-class Mark:
+class CommitMark:
     """The commit mark file at ``path``. Deleting it only disables that check."""
 
     def __init__(self, path: Path) -> None:

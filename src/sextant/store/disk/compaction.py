@@ -16,7 +16,7 @@ NO_ROW = (1 << 63) - 1
 """A sentinel greater than every row id."""
 
 
-class Part(NamedTuple):
+class SegmentView(NamedTuple):
     """A point-in-time view of a segment's live rows.
 
     Only tombstones before the row ``forgets`` are dropped, because a later one may still hide a row in an earlier
@@ -37,9 +37,9 @@ class Part(NamedTuple):
             yield [row for row in rows if next(needed) or (row.kind == TOMBSTONE and row.id >= self.forgets)]
 
 
-def part_of(segment: Segment, forgets: int = NO_ROW) -> Part:
+def view_of(segment: Segment, forgets: int = NO_ROW) -> SegmentView:
     """Take a point-in-time view of ``segment``. It must be quick, because it blocks the writer."""
-    return Part(segment, segment.size, segment.needed(), forgets)
+    return SegmentView(segment, segment.size, segment.needed(), forgets)
 
 
 class SealedFile:
@@ -77,7 +77,7 @@ class SealedFile:
         os.fsync(self._file.descriptor)
 
 
-def rewrite(parts: Sequence[Part], following: int, swept: int, path: Path) -> Segment:
+def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path) -> Segment:
     """Merge the live rows of adjacent segments into a new segment at ``path``; return it, with its rows indexed.
 
     ``following`` is the next frame number. All obsolete rows before the row ``swept`` have been dropped.

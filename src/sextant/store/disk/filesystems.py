@@ -53,7 +53,7 @@ def file_system_of(directory: Path, mounts: str) -> str:
     return kind
 
 
-def overwrites_aside(directory: Path, mountinfo: Path = MOUNTINFO) -> bool:
+def supports_async_overwrite(directory: Path, mountinfo: Path = MOUNTINFO) -> bool:
     """Whether the directory's file system supports non-blocking asynchronous overwrites."""
     # of larger blocks a page is a part, which some disks refuse
     if not mountinfo.exists() or os.statvfs(directory).f_bsize > PAGE_BYTES:

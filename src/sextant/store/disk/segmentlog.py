@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
 from sextant.store.disk.appender import FULL_DISK, Appender, settle_tail
-from sextant.store.disk.commit_mark import Mark
-from sextant.store.disk.compaction import NO_ROW, part_of, rewrite
-from sextant.store.disk.filesystems import overwrites_aside, refuse_network
+from sextant.store.disk.commit_mark import CommitMark
+from sextant.store.disk.compaction import NO_ROW, rewrite, view_of
+from sextant.store.disk.filesystems import refuse_network, supports_async_overwrite
 from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity
 from sextant.store.disk.segment import (
@@ -43,7 +43,7 @@ from sextant.store.ranges import is_in_range
 
 SEGMENT_BYTES: Final = 16 << 20
 """The segment size beyond which a new segment is started."""
-MOST_BEGUN_BYTES: Final = 4 << 20
+MAX_ASYNC_FRAME_BYTES: Final = 4 << 20
 """The largest frame written with asynchronous I/O. Larger ones go to the writer thread."""
 
 
@@ -65,7 +65,7 @@ class FileOptions:
     allow_network_file_system: bool = False
 
 
-class Begun(NamedTuple):
+class PendingWrite(NamedTuple):
     """A frame whose asynchronous write is in progress, and its rows."""
 
     frame: bytearray
@@ -79,7 +79,7 @@ class SegmentLog:
         self._directory = directory
         self._options = options or FileOptions()
         self._lock = LockFile(directory / "lock", locks_folder=True)
-        self._mark = Mark(directory / "mark")
+        self._mark = CommitMark(directory / "mark")
         self._writer: DurableWriter | None = None
         # device and number of the directory since it was opened first
         self._place: tuple[int, int] | None = None
@@ -98,7 +98,7 @@ class SegmentLog:
         # of the newest file
         self._appender: Appender | None = None
         # what the system is writing by itself
-        self._begun = Begun(bytearray(), ())
+        self._begun = PendingWrite(bytearray(), ())
         # where the newest file ends and the next one begins
         self._limit = 0
         # what was dead before this row was written has been dropped
@@ -122,7 +122,7 @@ class SegmentLog:
             self._remove_unfinished()
             self._open_files()
             self._measure()
-            if self._is_full and overwrites_aside(self._directory):
+            if self._is_full and supports_async_overwrite(self._directory):
                 self._writer = durable_writer()
         except BaseException as exc:
             self.close()
@@ -295,7 +295,7 @@ class SegmentLog:
                 pass
         change = change_of(batch)
         if batch.rows or change is not None:
-            with disk_full_told(self._directory):
+            with translate_disk_full(self._directory):
                 self._append(batch.rows, change)
         if batch.deleted_rows:
             self._drop(sorted(batch.deleted_rows))
@@ -333,13 +333,13 @@ class SegmentLog:
             return False
         assert self._appender is not None
         frame = encode_frame(newest.header.salt, self._next, batch.rows)
-        self._begun = Begun(frame, batch.rows)
+        self._begun = PendingWrite(frame, batch.rows)
         return self._appender.begin(self._writer, frame)
 
     def finish(self) -> LogSize:
         assert self._writer is not None
         assert self._appender is not None
-        with disk_full_told(self._directory):
+        with translate_disk_full(self._directory):
             self._writer.finish()
         self._appender.wrote(self._begun.frame)
         self._note(*self._begun)
@@ -415,14 +415,14 @@ class SegmentLog:
         """Compact one segment that is less than half live, merging it with neighbours that fit into one file."""
         with self._rewriting:
             closed = self._segments[:-1] if self._is_read else []
-            wasteful = most_wasteful(closed, self._swept)
+            wasteful = compaction_candidate(closed, self._swept)
             if wasteful is not None:
                 self._replace(neighbours(closed, wasteful))
         return wasteful is not None
 
     def defragment(self) -> LogSize:
         """Rewrite the log without its obsolete rows. A crash leaves either the old or the new segments intact."""
-        with self._rewriting, disk_full_told(self._directory):
+        with self._rewriting, translate_disk_full(self._directory):
             self._begin_segment(self._segments[-1].number + 1, self._segments[-1].header.store)
             at = 0
             while at < len(self._segments) - 1:
@@ -434,7 +434,7 @@ class SegmentLog:
     def contents(self) -> Contents:
         with self._files:
             self._check_open()
-            parts = [part_of(segment) for segment in self._segments]
+            parts = [view_of(segment) for segment in self._segments]
             ledger = self._ledger
 
             def rows() -> Iterator[Row]:
@@ -449,7 +449,7 @@ class SegmentLog:
             at = self._segments.index(run[0])
             following = self._segments[at + len(run)].header.first
             forgets = min((segment.header.swept for segment in self._segments[:at]), default=NO_ROW)
-            parts = [part_of(segment, forgets) for segment in run]
+            parts = [view_of(segment, forgets) for segment in run]
             swept = max(self._swept, min(segment.header.swept for segment in run))
             self._dropped.clear()
         # rows are only dropped because of others, which must not be lost after them
@@ -475,7 +475,7 @@ class SegmentLog:
 
 def durable_writer() -> DurableWriter | None:
     try:
-        return DurableWriter(MOST_BEGUN_BYTES)
+        return DurableWriter(MAX_ASYNC_FRAME_BYTES)
     except OSError:
         # a thread can do it everywhere
         return None
@@ -487,7 +487,7 @@ def holds_store(directory: Path) -> bool:
 
 
 @contextmanager
-def disk_full_told(directory: Path) -> Iterator[None]:
+def translate_disk_full(directory: Path) -> Iterator[None]:
     try:
         yield
     except OSError as exc:
@@ -511,7 +511,7 @@ def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
             raise CorruptLogError(f"{other.path} is older than {segment.path}: an old copy was put in its place")
 
 
-def most_wasteful(segments: Sequence[Segment], swept: int) -> int | None:
+def compaction_candidate(segments: Sequence[Segment], swept: int) -> int | None:
     """Return the index of a segment worth compacting: half obsolete, or blocking the compaction of others."""
     for at, segment in enumerate(segments):
         if segment.size - HEADER_BYTES - segment.held_bytes > 2 * segment.live_bytes:

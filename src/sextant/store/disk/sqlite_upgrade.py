@@ -35,7 +35,7 @@ _ROW_HEADER: Final = struct.Struct("<qqqqqq")
 _MARK: Final = struct.Struct("<qqI")
 
 
-def take_over(database: Path) -> None:
+def upgrade_sqlite(database: Path) -> None:
     """Convert ``database`` to the first segment of a log beside it, and rename the database.
 
     Raises:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from sextant.store.auth.access import DOCUMENT, Caller
-from sextant.store.auth.directory import Directory, hash_password
+from sextant.store.auth.directory import UsersAndRoles, hash_password
 from sextant.store.auth.permissions import Permission, PermissionType
 from sextant.store.etcd_api.context import Answer, Api, Unary
 from sextant.wire.proto.codec import Fields
@@ -37,25 +37,25 @@ class Authentication:
         }
 
     @property
-    def _directory(self) -> Directory:
+    def _directory(self) -> UsersAndRoles:
         return self._api.access.directory
 
-    async def _change(self, caller: Caller, change: Callable[[Directory], None]) -> Answer:
+    async def _change(self, caller: Caller, change: Callable[[UsersAndRoles], None]) -> Answer:
         self._api.access.require_admin(caller)
         async with self._api.changing_access:
             # again: it may have been somebody else's turn before
             self._api.access.require_admin(caller)
-            changed = Directory.load(self._directory.dump())
+            changed = UsersAndRoles.load(self._directory.dump())
             change(changed)
             await self._api.engine.put_document(DOCUMENT, changed.dump())
             self._api.access.replace(changed)
         return {"header": self._api.header()}
 
     async def enable(self, caller: Caller, _: Fields) -> Answer:
-        return await self._change(caller, Directory.enable)
+        return await self._change(caller, UsersAndRoles.enable)
 
     async def disable(self, caller: Caller, _: Fields) -> Answer:
-        return await self._change(caller, Directory.disable)
+        return await self._change(caller, UsersAndRoles.disable)
 
     async def status(self, caller: Caller, _: Fields) -> Answer:
         self._api.access.require_admin(caller)

@@ -24,7 +24,7 @@ class Locks:
         """Wait until the caller holds the lock. Cancellation removes the caller from the queue."""
         key, own, owner, revision = await join(self._api, caller, fields, b"")
         prefix = fields.get("name", b"") + b"/"
-        async with _Place(self._api, key, own.create_revision):
+        async with _Waiter(self._api, key, own.create_revision):
             if owner.create_revision != own.create_revision:
                 await wait_queue.wait_for_older(self._api.engine, prefix, own.create_revision)
                 found = await self._api.engine.range(RangeRequest(key))
@@ -53,7 +53,7 @@ class Elections:
         """Wait until the caller is the leader. Cancellation removes the caller from the queue."""
         name, value = fields.get("name", b""), fields.get("value", b"")
         key, own, _, revision = await join(self._api, caller, fields, value)
-        async with _Place(self._api, key, own.create_revision):
+        async with _Waiter(self._api, key, own.create_revision):
             if own.value != value:
                 revision = await self._proclaim(caller, key, own.create_revision, own.lease, value)
             await wait_queue.wait_for_older(self._api.engine, name + b"/", own.create_revision)
@@ -151,7 +151,7 @@ def _leader_of(fields: Fields) -> Fields:
     return known
 
 
-class _Place:
+class _Waiter:
     """A position in the wait queue, released if the block fails or is cancelled."""
 
     def __init__(self, api: Api, key: bytes, create_revision: int) -> None:

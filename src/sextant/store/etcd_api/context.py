@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 
 from sextant.foundation.component import Host
-from sextant.store.auth.access import DOCUMENT, TOKEN_SECONDS, Access, Caller
-from sextant.store.auth.directory import Directory
+from sextant.store.auth.access import DOCUMENT, TOKEN_SECONDS, AuthStore, Caller
+from sextant.store.auth.directory import UsersAndRoles
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import Operation
 from sextant.store.etcd_proto.convert import Reply
@@ -23,7 +23,7 @@ class Api:
     """The context of the API's services: the member's engine, auth state and identity."""
 
     engine: EmbeddedEngine
-    access: Access
+    access: AuthStore
     host: Host
     headers: Headers
     name: str = "sextant"
@@ -37,7 +37,7 @@ class Api:
     def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "Api":
         """Serve an engine that has been started."""
         stored = engine.documents.get(DOCUMENT)
-        access = Access(host.clock, Directory.load(stored) if stored else None, token_seconds)
+        access = AuthStore(host.clock, UsersAndRoles.load(stored) if stored else None, token_seconds)
         return cls(engine, access, host, Headers(*engine.identity, RAFT_TERM))
 
     def header(self, revision: int | None = None) -> Fields:

@@ -19,7 +19,7 @@ from sextant.wire.proto.codec import ProtoError
 _RANGE: Final = SCHEMA["RangeRequest"]
 
 
-class QuickCalls:
+class FastPath:
     """Fast-path handlers for KV/Put, KV/Range and KV/Txn, used while authentication is disabled."""
 
     def __init__(self, api: Api) -> None:

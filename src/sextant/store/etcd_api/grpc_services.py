@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable
 from sextant.store.auth.access import Caller
 from sextant.store.engine import StoreError
 from sextant.store.etcd_api.context import Api, Unary
-from sextant.store.etcd_api.fast_path import QuickCalls
+from sextant.store.etcd_api.fast_path import FastPath
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.etcd_api.status import status_of
 from sextant.store.etcd_proto.encode import reply
@@ -29,7 +29,7 @@ class GrpcServices:
         self._methods = methods
         self._api: Api = methods.api
         self.services = Services(message_bytes=MAX_REQUEST_BYTES + OVERHEAD_BYTES)
-        quick = QuickCalls(methods.api)
+        quick = FastPath(methods.api)
         for path, handler in methods.unary.items():
             general = self._unary(handler, *messages_of(path))
             self.services.unary(f"/{path}", quick.handler(path, general))

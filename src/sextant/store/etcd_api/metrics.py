@@ -47,13 +47,13 @@ async def _database(api: Api) -> list[str]:
 
 
 def _operations(api: Api) -> list[str]:
-    measures = api.engine.measures
+    stats = api.engine.measures
     return [
-        *family("etcd_mvcc_put_total", "counter", "Puts asked for.", measures.puts),
-        *family("etcd_mvcc_range_total", "counter", "Ranges asked for.", measures.ranges),
-        *family("etcd_mvcc_delete_total", "counter", "Deletions asked for.", measures.deletes),
-        *family("etcd_mvcc_txn_total", "counter", "Transactions of several operations.", measures.transactions),
-        *family("etcd_server_slow_apply_total", "counter", "Batches that took more than 100 ms.", measures.slow),
+        *family("etcd_mvcc_put_total", "counter", "Puts asked for.", stats.puts),
+        *family("etcd_mvcc_range_total", "counter", "Ranges asked for.", stats.ranges),
+        *family("etcd_mvcc_delete_total", "counter", "Deletions asked for.", stats.deletes),
+        *family("etcd_mvcc_txn_total", "counter", "Transactions of several operations.", stats.transactions),
+        *family("etcd_server_slow_apply_total", "counter", "Batches that took more than 100 ms.", stats.slow),
     ]
 
 
@@ -66,13 +66,13 @@ def _files() -> list[str]:
 
 
 def _writes(api: Api) -> list[str]:
-    measures, queued = api.engine.measures, api.engine.queued_writes
-    seconds = measures.commit_seconds
+    stats, queued = api.engine.measures, api.engine.queued_writes
+    seconds = stats.commit_seconds
     return [
-        *family("etcd_server_proposals_committed_total", "gauge", "Writes made durable.", measures.committed),
-        *family("etcd_server_proposals_applied_total", "gauge", "Writes made visible.", measures.committed),
+        *family("etcd_server_proposals_committed_total", "gauge", "Writes made durable.", stats.committed),
+        *family("etcd_server_proposals_applied_total", "gauge", "Writes made visible.", stats.committed),
         *family("etcd_server_proposals_pending", "gauge", "Writes that wait for the disk.", queued),
-        *family("etcd_server_proposals_failed_total", "counter", "Writes the disk did not take.", measures.failed),
+        *family("etcd_server_proposals_failed_total", "counter", "Writes the disk did not take.", stats.failed),
         *seconds.lines("etcd_disk_wal_fsync_duration_seconds", "How long a batch took to become durable."),
         *seconds.lines("etcd_disk_backend_commit_duration_seconds", "The same: the log is the database."),
     ]

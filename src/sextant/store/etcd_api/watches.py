@@ -112,7 +112,7 @@ class WatchStream:
         self._call = call
         self._caller = caller
         self._encode = encode
-        self._watches: dict[int, OneWatch] = {}
+        self._watches: dict[int, ServerWatch] = {}
         self._next_id = 0
         self._owes_progress = False
         self._room: asyncio.Event | None = None
@@ -213,7 +213,7 @@ class WatchStream:
         watch = self._api.engine.open_watch(convert.watch_request(fields))
         # first: whatever the watch tells comes after
         self.send(watch_id, created=True)
-        one = self._watches[watch_id] = OneWatch(self, watch_id, watch, in_fragments=fields.get("fragment", False))
+        one = self._watches[watch_id] = ServerWatch(self, watch_id, watch, in_fragments=fields.get("fragment", False))
         watch.feed(one)
         if not watch.is_synced:
             one.start_catching_up()
@@ -231,7 +231,7 @@ class WatchStream:
             self.send(watch_id, canceled=True)
 
 
-class OneWatch:
+class ServerWatch:
     """One watch of a stream. Events are pushed while it is synced; otherwise a task catches it up."""
 
     def __init__(self, stream: WatchStream, watch_id: int, watch: StoreWatch, *, in_fragments: bool) -> None:

@@ -13,7 +13,7 @@ from sextant.store.etcd_client.errors import (
     ClientClosedError,
     UnknownOutcomeError,
     is_transient,
-    is_undone,
+    is_unapplied,
     store_error,
     unavailable,
     wants_token,
@@ -39,7 +39,7 @@ class Credentials:
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class Timeouts:
     """Request timeouts in seconds: per attempt, in total, and in total before any member has ever responded."""
 
     attempt_seconds: float
@@ -47,11 +47,11 @@ class Patience:
     connect_seconds: float
 
 
-class Calls:
+class RetryingCaller:
     """Sends RPCs to the cluster, with failover, retries and authentication."""
 
     def __init__(
-        self, endpoints: Endpoints, clock: Clock, credentials: Credentials | None, patience: Patience, spawn: Spawn
+        self, endpoints: Endpoints, clock: Clock, credentials: Credentials | None, patience: Timeouts, spawn: Spawn
     ) -> None:
         self.endpoints = endpoints
         self._failover = Failover(endpoints, clock, spawn)
@@ -146,7 +146,7 @@ class Calls:
             raise store_error(error) from error
         if not self._is_closed:
             self._failover.failed(member, asked_at)
-        if not is_read and not is_undone(error):
+        if not is_read and not is_unapplied(error):
             raise UnknownOutcomeError(f"{member.target}: {error}") from error
 
     # who the client is

@@ -21,14 +21,14 @@ from sextant.store.engine import (
 )
 from sextant.store.etcd_api import wait_queue
 from sextant.store.etcd_client.administration import Administration
-from sextant.store.etcd_client.calls import Calls, Credentials, Patience
+from sextant.store.etcd_client.calls import Credentials, RetryingCaller, Timeouts
 from sextant.store.etcd_client.concurrency import TTL, Leadership, Lock, observe
 from sextant.store.etcd_client.endpoints import Endpoints
 from sextant.store.etcd_client.errors import store_error
 from sextant.store.etcd_client.keys import Keys
-from sextant.store.etcd_client.leases import Granter, KeepAlives, Lease
+from sextant.store.etcd_client.leases import KeepAlives, Lease, LeaseClient
 from sextant.store.etcd_client.mirror import Mirror
-from sextant.store.etcd_client.watches import WATCHES_PER_STREAM, ClientWatch, Opening, WatchSession
+from sextant.store.etcd_client.watches import WATCHES_PER_STREAM, ClientWatch, WatchOpener, WatchSession
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.wire.grpc import GrpcError
 from sextant.wire.proto.codec import Fields
@@ -76,7 +76,7 @@ class EtcdOptions:
     credentials: Credentials | None = None
 
 
-class EtcdClient(Granter, Keys, Administration):
+class EtcdClient(LeaseClient, Keys, Administration):
     """A client of one cluster, for one event loop; an ``async with`` block closes it."""
 
     def __init__(
@@ -88,9 +88,9 @@ class EtcdClient(Granter, Keys, Administration):
         if isinstance(endpoints, str):
             endpoints = [part.strip() for part in endpoints.split(",") if part.strip()]
         known = Endpoints(endpoints, self._options.tls, self._options.dial_seconds, self._clock)
-        patience = Patience(self._options.attempt_seconds, self._options.total_seconds, self._options.connect_seconds)
+        timeouts = Timeouts(self._options.attempt_seconds, self._options.total_seconds, self._options.connect_seconds)
         self._tasks = TaskSet(self._task_failed)
-        self._calls = Calls(known, self._clock, self._options.credentials, patience, self._tasks.spawn)
+        self._calls = RetryingCaller(known, self._clock, self._options.credentials, timeouts, self._tasks.spawn)
         self._keep_alives = KeepAlives(self._calls, self._tasks.spawn)
         self._sessions: list[WatchSession] = []
 
@@ -137,19 +137,19 @@ class EtcdClient(Granter, Keys, Administration):
     # watches
 
     @overload
-    def watch(self, request: WatchRequest) -> Opening: ...
+    def watch(self, request: WatchRequest) -> WatchOpener: ...
 
     @overload
-    def watch(self, request: bytes, *, prefix: bool = False, start_revision: int = 0) -> Opening: ...
+    def watch(self, request: bytes, *, prefix: bool = False, start_revision: int = 0) -> WatchOpener: ...
 
-    def watch(self, request: WatchRequest | bytes, *, prefix: bool = False, start_revision: int = 0) -> Opening:
+    def watch(self, request: WatchRequest | bytes, *, prefix: bool = False, start_revision: int = 0) -> WatchOpener:
         """Watch a key or a prefix: ``async with client.watch(b"a/", prefix=True) as watch``.
 
         ``start_revision`` 0 starts after the store's current revision.
         """
         if not isinstance(request, WatchRequest):
             request = WatchRequest(request or b"\0", prefix_end(request) if prefix else b"", start_revision)
-        return Opening(self._open(request))
+        return WatchOpener(self._open(request))
 
     def mirror(self, prefix: bytes) -> Mirror:
         """Return a local mirror of the keys under ``prefix``, kept up to date inside an ``async with`` block."""

@@ -45,7 +45,7 @@ class Store(Engine, Protocol):
     def lease(self, ttl: int) -> Lease: ...
 
 
-class Place:
+class Waiter:
     """A waiter's key in the wait queue of a lock or election. The oldest key is the owner."""
 
     def __init__(self, store: Store, name: bytes, lease: Lease) -> None:
@@ -100,7 +100,7 @@ class Place:
             _LOGGER.warning("%r stays in the queue until its lease ends: %s", self.key, one_sentence(error))
 
 
-class Guard:
+class LeaseGuard:
     """Cancels a block when its lease is lost, as ``asyncio.timeout`` does on a timeout."""
 
     def __init__(self, lease: Lease) -> None:
@@ -124,7 +124,7 @@ class Guard:
             self._lease.check()
 
 
-class Holding:
+class LeasedOwnership:
     """Base class of locks and leaderships, held under a lease in an ``async with`` block.
 
     It grants its own lease if none is given. If the lease is lost, the block is cancelled and raises LeaseLostError.
@@ -135,11 +135,11 @@ class Holding:
         self._name = name
         self._own_lease = store.lease(ttl) if lease is None else None
         self._lease = lease
-        self._place: Place | None = None
-        self._guard: Guard | None = None
+        self._place: Waiter | None = None
+        self._guard: LeaseGuard | None = None
 
     @property
-    def place(self) -> Place:
+    def place(self) -> Waiter:
         if self._place is None:
             raise RuntimeError(f"{self._name!r} is not held: that begins with `async with`, or with its result")
         return self._place
@@ -173,7 +173,7 @@ class Holding:
             await self._end_lease()
             raise
         assert self._lease is not None
-        self._guard = Guard(self._lease)
+        self._guard = LeaseGuard(self._lease)
         return self
 
     async def __aexit__(
@@ -193,7 +193,7 @@ class Holding:
             await self._own_lease.__aexit__(None, None, None)
 
 
-class Lock(Holding):
+class Lock(LeasedOwnership):
     """A lock by name."""
 
     _turn: asyncio.Lock | None = None
@@ -213,7 +213,7 @@ class Lock(Holding):
         turn = self._lease.turns.setdefault(self._name, asyncio.Lock())
         await turn.acquire()
         try:
-            self._place = Place(self._store, self._name, self._lease)
+            self._place = Waiter(self._store, self._name, self._lease)
             await self._place.take(b"")
             await self._wait()
         except BaseException:
@@ -237,7 +237,7 @@ class Lock(Holding):
                 turn.release()
 
 
-class Leadership(Holding):
+class Leadership(LeasedOwnership):
     """The leadership of an election. Observers see its ``value``."""
 
     def __init__(self, store: Store, name: bytes, value: bytes, lease: Lease | None = None, ttl: int = TTL) -> None:
@@ -269,7 +269,7 @@ class Leadership(Holding):
     async def _take(self) -> None:
         if self._lease is None:
             raise RuntimeError("a campaign without a lease is led by `async with`")
-        self._place = Place(self._store, self._name, self._lease)
+        self._place = Waiter(self._store, self._name, self._lease)
         own = await self._place.take(self._value)
         try:
             if own.value != self._value:

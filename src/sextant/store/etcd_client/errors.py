@@ -68,7 +68,7 @@ def is_transient(error: GrpcError) -> bool:
     return error.code in _LOST or error.message in _NOT_DONE | _GAVE_UP
 
 
-def is_undone(error: GrpcError) -> bool:
+def is_unapplied(error: GrpcError) -> bool:
     """Whether the server certainly did not apply the request."""
     return error.is_unprocessed or error.message in _NOT_DONE
 

@@ -14,7 +14,7 @@ from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.store.engine import LeaseStatus, StoreError
 from sextant.store.errors import Code, Reason, RefusedError
-from sextant.store.etcd_client.calls import Calls
+from sextant.store.etcd_client.calls import RetryingCaller
 from sextant.store.etcd_client.errors import ClientClosedError, LeaseLostError, UnavailableError, store_error
 from sextant.store.etcd_client.tasks import Spawn, finish
 from sextant.store.etcd_proto.messages import SCHEMA
@@ -32,7 +32,7 @@ _LOGGER = logging.getLogger("sextant.store.client")
 class KeepAlives:
     """The shared keep-alive stream. Renewal is idempotent, so a broken stream only causes a delay."""
 
-    def __init__(self, calls: Calls, spawn: Spawn) -> None:
+    def __init__(self, calls: RetryingCaller, spawn: Spawn) -> None:
         self._calls = calls
         self._spawn = spawn
         self._waiting: dict[int, deque[asyncio.Future[int]]] = {}
@@ -57,13 +57,13 @@ class KeepAlives:
         if not self._is_running:
             self._is_running = True
             self._spawn(self._run(), name="etcd keep-alive")
-        patience = self._calls.patience
+        timeouts = self._calls.patience
         try:
-            async with timeout(self._calls.clock, patience.total_seconds):
+            async with timeout(self._calls.clock, timeouts.total_seconds):
                 while not future.done():
                     call = self._call
                     with suppress(TimeoutError):
-                        async with timeout(self._calls.clock, attempt_seconds or patience.attempt_seconds):
+                        async with timeout(self._calls.clock, attempt_seconds or timeouts.attempt_seconds):
                             await asyncio.wait([future])
                     if not future.done() and call is not None and call is self._call:
                         call.cancel()
@@ -148,7 +148,7 @@ class KeepAlives:
             future.set_result(fields.get("TTL", 0))
 
 
-class Granter:
+class LeaseClient:
     """The client methods that a lease needs."""
 
     async def lease_grant(self, ttl: int, lease_id: int = 0) -> LeaseStatus:
@@ -165,7 +165,9 @@ class Lease:
     ``check`` raises.
     """
 
-    def __init__(self, granter: Granter, keep_alives: KeepAlives, clock: Clock, ttl: int, lease_id: int = 0) -> None:
+    def __init__(
+        self, granter: LeaseClient, keep_alives: KeepAlives, clock: Clock, ttl: int, lease_id: int = 0
+    ) -> None:
         self._granter = granter
         self._keep_alives = keep_alives
         self._clock = clock

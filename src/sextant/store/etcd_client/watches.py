@@ -21,7 +21,7 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.store.engine import CompactedError, Event, StoreError, WatchBatch, WatchClosedError, WatchRequest
 from sextant.store.errors import Code, CodedError, Reason
-from sextant.store.etcd_client.calls import Calls
+from sextant.store.etcd_client.calls import RetryingCaller
 from sextant.store.etcd_client.errors import UnavailableError, is_transient, store_error
 from sextant.store.etcd_client.tasks import Spawn
 from sextant.store.etcd_proto import convert
@@ -180,7 +180,7 @@ class ClientWatch:
         self._wake.set()
 
 
-class Opening(Coroutine[Any, Any, ClientWatch]):
+class WatchOpener(Coroutine[Any, Any, ClientWatch]):
     """A watch to be opened: ``async with`` opens it and cancels it on exit; ``await`` only opens it."""
 
     def __init__(self, opening: Coroutine[Any, Any, ClientWatch]) -> None:
@@ -213,7 +213,7 @@ class Opening(Coroutine[Any, Any, ClientWatch]):
 class WatchSession:
     """One watch stream and its watches. It reconnects, with failover, until the last watch is cancelled."""
 
-    def __init__(self, calls: Calls, spawn: Spawn) -> None:
+    def __init__(self, calls: RetryingCaller, spawn: Spawn) -> None:
         self._calls = calls
         self._spawn = spawn
         self._watches: dict[int, ClientWatch] = {}

@@ -19,7 +19,7 @@ from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.stream import LOW_WATER, Stream
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Headers, Peer
-from sextant.wire.http.observer import Served
+from sextant.wire.http.observer import RequestRecord
 from sextant.wire.http.stream_handlers import StreamHost
 
 HEAD_FIELDS: Final[list[Field]] = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -225,7 +225,7 @@ class ServerCall:
         if self._host.is_observed:
             seconds = self._host.clock.monotonic() - self._stream.opened_at
             headers = headers_of(self.head.fields)
-            self._host.observe(Served("gRPC", "POST", self.method, 200, code, seconds, self._host.peer, headers))
+            self._host.observe(RequestRecord("gRPC", "POST", self.method, 200, code, seconds, self._host.peer, headers))
         if self._deadlines is not None:
             self._deadlines.remove(self._deadline_slot, self._on_deadline)
 

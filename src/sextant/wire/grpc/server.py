@@ -32,7 +32,7 @@ from sextant.wire.http.h2.stream import NOBODY, Stream
 from sextant.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant.wire.http.hpack import Field, encode_plain
 from sextant.wire.http.messages import Handler, Reply, Request
-from sextant.wire.http.observer import Observer, Served
+from sextant.wire.http.observer import Observer, RequestRecord
 from sextant.wire.http.server import HttpServer
 from sextant.wire.http.stream_handlers import StreamHost, StreamSink
 from sextant.wire.limits import H2Limits, Limits
@@ -227,7 +227,7 @@ def _refuse(stream: Stream, trailers: list[Field]) -> StreamSink:
 def _observe_refusal(host: StreamHost, head: RequestHead, code: int) -> None:
     if host.is_observed:
         method, path = head.method.decode("latin-1"), head.path.decode("latin-1")
-        host.observe(Served("gRPC", method, path, 200, code, 0.0, host.peer, headers_of(head.fields)))
+        host.observe(RequestRecord("gRPC", method, path, 200, code, 0.0, host.peer, headers_of(head.fields)))
 
 
 def _error_fields(code: Status, message: str) -> list[Field]:

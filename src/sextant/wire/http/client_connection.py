@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import cast
 
 from sextant.wire.http.h1 import END, End, ProtocolError, ResponseHead, ResponseParser
-from sextant.wire.http.outbound import Outbound
+from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.sockets import keep_alive
 from sextant.wire.limits import ClientLimits
@@ -30,7 +30,7 @@ class ClientConnection(asyncio.Protocol):
         self._is_at_end = True
         self._ended = asyncio.Event()
         self._transport: asyncio.Transport
-        self._outbound: Outbound
+        self._outbound: WriteBuffer
         self.idle_since = 0.0
         self.has_received = False
         """Whether anything of the reply to the last request has arrived."""
@@ -93,7 +93,7 @@ class ClientConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not registered as one
-        self._outbound = Outbound(self._transport, self._loop)
+        self._outbound = WriteBuffer(self._transport, self._loop)
         keep_alive(transport)
 
     def data_received(self, data: bytes) -> None:

@@ -13,7 +13,7 @@ from sextant.wire.http.h1 import END, End, ProtocolError, RequestHead, RequestPa
 from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.h2_server import H2ServerConnection
 from sextant.wire.http.messages import BodyReadError, Peer
-from sextant.wire.http.outbound import Outbound
+from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.sockets import chosen_protocol, keep_alive, peer_of
 from sextant.wire.http.state import ServerState
@@ -49,7 +49,7 @@ class Connection(asyncio.Protocol):
     a disconnect is still noticed and cancels the handler.
     """
 
-    outbound: Outbound
+    outbound: WriteBuffer
     peer: Peer
 
     def __init__(self, state: ServerState, release: Callable[[], None]) -> None:
@@ -84,7 +84,7 @@ class Connection(asyncio.Protocol):
             return
         if protocol is not None:
             self._opening = None
-        self.outbound = Outbound(transport, self.state.loop)
+        self.outbound = WriteBuffer(transport, self.state.loop)
         self.outbound.note_time(self.state.clock.monotonic())
         self.peer = peer_of(transport)
         keep_alive(transport)

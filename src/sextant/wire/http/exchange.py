@@ -27,7 +27,7 @@ from sextant.wire.http.messages import (
     UpgradeResponse,
     WebSocketResponse,
 )
-from sextant.wire.http.outbound import SLICE_BYTES, Outbound
+from sextant.wire.http.outbound import SLICE_BYTES, WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.state import ServerState
 from sextant.wire.http.streams import H1BodyStream
@@ -36,11 +36,11 @@ _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _OWN_FIELDS: Final = frozenset({"connection", "keep-alive", "transfer-encoding", "content-length", "upgrade"})
 
 
-class Carrier(Protocol):
+class ExchangeConnection(Protocol):
     """The connection methods that an exchange needs."""
 
     state: ServerState
-    outbound: Outbound
+    outbound: WriteBuffer
     peer: Peer
 
     def next_body_event(self) -> bytes | End | None: ...
@@ -60,7 +60,7 @@ class Exchange:
     """Runs the handler for one request and sends what it returns."""
 
     __slots__ = (
-        "_carrier",
+        "_connection",
         "_head",
         "_input",
         "_owes_continue",
@@ -75,9 +75,9 @@ class Exchange:
         "task",
     )
 
-    def __init__(self, carrier: Carrier, head: RequestHead) -> None:
+    def __init__(self, carrier: ExchangeConnection, head: RequestHead) -> None:
         path, _, query = head.target.partition("?")
-        self._carrier = carrier
+        self._connection = carrier
         self._head = head
         self._input: asyncio.Future[None] | None = None
         self._owes_continue = head.expects_continue and head.has_body
@@ -120,7 +120,7 @@ class Exchange:
             self.task.cancel()
 
     async def run(self) -> None:
-        carrier = self._carrier
+        carrier = self._connection
         state = carrier.state
         try:
             try:
@@ -148,10 +148,10 @@ class Exchange:
                 self._over()
 
     def _over(self) -> None:
-        self._carrier.state.served("HTTP/1.1", self.request, self._status, self._since)
+        self._connection.state.served("HTTP/1.1", self.request, self._status, self._since)
 
     def _failed(self, message: str, error: BaseException) -> None:
-        state = self._carrier.state
+        state = self._connection.state
         state.stats.handler_errors += 1
         failure_log(state.logger, self.request)(message, error)
 
@@ -159,7 +159,7 @@ class Exchange:
         """Return what comes next of the request's body, None at its end."""
         while not self.body_ended:
             try:
-                event = self._carrier.next_body_event()
+                event = self._connection.next_body_event()
             except ProtocolError as error:
                 self.keep_alive = False
                 raise BodyReadError(str(error), error.status) from error
@@ -175,10 +175,10 @@ class Exchange:
     async def _await_input(self) -> None:
         if self._owes_continue:
             self._owes_continue = False
-            self._carrier.outbound.write(_CONTINUE)
-            self._carrier.outbound.flush()
-        self._input = self._carrier.state.loop.create_future()
-        self._carrier.await_body()
+            self._connection.outbound.write(_CONTINUE)
+            self._connection.outbound.flush()
+        self._input = self._connection.state.loop.create_future()
+        self._connection.await_body()
         try:
             await self._input
         finally:
@@ -188,7 +188,7 @@ class Exchange:
         match reply:
             case Response(body=bytes() as body):
                 self._send_whole(reply, body)
-                await self._carrier.outbound.drain()
+                await self._connection.outbound.drain()
             case Response():
                 assert not isinstance(reply.body, bytes)
                 await self._send_pieces(reply, reply.body)
@@ -212,19 +212,19 @@ class Exchange:
                 size = -1
             body = b""
         lines.append(b"content-length: %d\r\n\r\n" % size if size >= 0 else b"\r\n")
-        outbound = self._carrier.outbound
+        outbound = self._connection.outbound
         if size <= SLICE_BYTES:
             lines.append(body)
             outbound.write(b"".join(lines))
         else:
             outbound.write(b"".join(lines))
             outbound.write(body)
-        self._carrier.state.mark_dirty(outbound)
+        self._connection.state.mark_dirty(outbound)
 
     async def _send_pieces(self, reply: Response, body: AsyncIterator[bytes]) -> None:
-        outbound = self._carrier.outbound
+        outbound = self._connection.outbound
         has_body, is_chunked, given = self._begin(reply.status, reply.headers)
-        self._carrier.state.mark_dirty(outbound)  # the head must not wait for a first piece, which may never come
+        self._connection.state.mark_dirty(outbound)  # the head must not wait for a first piece, which may never come
         if has_body:
             await send_pieces(body, given, self._send_chunk if is_chunked else self._send_piece)
             if is_chunked:
@@ -235,11 +235,11 @@ class Exchange:
         await self._send_piece(frame(piece))
 
     async def _send_piece(self, piece: bytes) -> None:
-        self._carrier.outbound.write(piece)
-        await self._carrier.outbound.drain()
+        self._connection.outbound.write(piece)
+        await self._connection.outbound.drain()
 
     def _start_stream(self, reply: StreamingResponse) -> None:
-        carrier = self._carrier
+        carrier = self._connection
         has_body, is_chunked, _ = self._begin(reply.status, reply.headers)
         if not has_body:
             carrier.outbound.flush()
@@ -271,7 +271,7 @@ class Exchange:
         elif is_chunked and status not in {204, 304}:
             lines.append(b"transfer-encoding: chunked\r\n")
         lines.append(b"\r\n")
-        self._carrier.outbound.write(b"".join(lines))
+        self._connection.outbound.write(b"".join(lines))
         return has_body, is_chunked, given
 
     def _lines(self, status: int, headers: list[tuple[str, str]]) -> tuple[list[bytes], int | None]:
@@ -279,7 +279,7 @@ class Exchange:
         if status < 200:
             raise ValueError(f"{status} is no status for a reply: return an UpgradeResponse")
         self._status = status
-        state = self._carrier.state
+        state = self._connection.state
         lines = [heads.status_line(status)]
         length: int | None = None
         has_date = False
@@ -323,7 +323,7 @@ class Exchange:
             return
         raw = await self._switch(fields)
         if raw is not None:
-            await serve_websocket(reply, raw, self._carrier.state.limits.websocket_message_bytes, self._failed)
+            await serve_websocket(reply, raw, self._connection.state.limits.websocket_message_bytes, self._failed)
 
     async def _serve_raw(self, reply: UpgradeResponse) -> None:
         raw = await self._switch(list(reply.headers))
@@ -338,12 +338,12 @@ class Exchange:
             await self._send(plain(400, "upgrade request required"))
             return None
         async for _ in self.request.body_stream:
-            if self.body_received > self._carrier.state.limits.discarded_body_bytes:
+            if self.body_received > self._connection.state.limits.discarded_body_bytes:
                 raise ValueError("an upgrade request has too large a body")
         if not any(name.lower() == "connection" for name, _ in fields):
             fields.append(("connection", "Upgrade"))
         self._status = 101
-        self._carrier.outbound.write(heads.reply_head(101, fields))
-        self._carrier.outbound.flush()
-        self.raw = self._carrier.take_over()
+        self._connection.outbound.write(heads.reply_head(101, fields))
+        self._connection.outbound.flush()
+        self.raw = self._connection.take_over()
         return self.raw

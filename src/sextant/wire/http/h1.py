@@ -13,7 +13,7 @@ from typing import Final
 import httptools
 
 from sextant.wire.http.chunked import END, Body, ChunkedBody, End, FixedBody, ProtocolError, UntilCloseBody
-from sextant.wire.http.head_cache import KeptFields
+from sextant.wire.http.head_cache import CachedHead
 from sextant.wire.http.heads import may_have_body
 from sextant.wire.http.messages import Headers
 from sextant.wire.limits import HeadLimits
@@ -24,7 +24,7 @@ _FRAMING: Final = frozenset({"host", "content-length", "transfer-encoding", "con
 _HOST: Final = re.compile(r"[A-Za-z0-9\-._~!$&'()*+,;=:%\[\]]*")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
 _REQUEST_LINE: Final = re.compile(rb"[A-Z-]+ [!-~]+ HTTP/[0-9]\.[0-9]\r\n")
-_MOST_INTERIM_REPLIES: Final = 16
+_MAX_INTERIM_REPLIES: Final = 16
 _NO_BODY: Final = FixedBody(0)
 
 
@@ -278,7 +278,7 @@ class RequestParser(_Parser):
     def __init__(self, limits: HeadLimits) -> None:
         super().__init__(limits)
         self._line: bytes | None = None
-        self._kept: KeptFields | None = None
+        self._kept: CachedHead | None = None
 
     def next_event(self) -> RequestHead | bytes | End | None:
         """Return the next event; None asks for more input.
@@ -307,7 +307,7 @@ class RequestParser(_Parser):
             return None
         head = self._request(collector)
         if not (head.has_body or head.upgrade or head.expects_continue):
-            self._kept = KeptFields.of(self._data[start : self._position], head.headers, keep_alive=head.keep_alive)
+            self._kept = CachedHead.of(self._data[start : self._position], head.headers, keep_alive=head.keep_alive)
         return head
 
     def skip_end(self) -> None:
@@ -389,7 +389,7 @@ class ResponseParser(_Parser):
             if status >= 200 or status == 101:
                 return self._response(status, collector)
             self._interim += 1
-            if self._interim > _MOST_INTERIM_REPLIES:
+            if self._interim > _MAX_INTERIM_REPLIES:
                 raise ProtocolError("too many interim replies")
         if self._eof:
             raise ProtocolError("connection closed before a reply")

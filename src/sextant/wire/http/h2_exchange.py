@@ -31,7 +31,7 @@ _OWN_FIELDS: Final = frozenset(
 )
 
 
-class Carrier(Protocol):
+class H2ExchangeConnection(Protocol):
     """The connection methods that an exchange needs."""
 
     state: ServerState
@@ -48,7 +48,7 @@ class H2Exchange:
 
     __slots__ = (
         "_body_received",
-        "_carrier",
+        "_connection",
         "_drain",
         "_failure",
         "_has_begun",
@@ -66,9 +66,9 @@ class H2Exchange:
         "waits_until",
     )
 
-    def __init__(self, carrier: Carrier, stream: Stream, head: RequestHead, *, is_end: bool) -> None:
+    def __init__(self, carrier: H2ExchangeConnection, stream: Stream, head: RequestHead, *, is_end: bool) -> None:
         path, _, query = head.path.decode("latin-1").partition("?")
-        self._carrier = carrier
+        self._connection = carrier
         self._stream = stream
         self._pieces: deque[bytes] = deque()
         self._is_end = is_end
@@ -95,7 +95,7 @@ class H2Exchange:
         )
 
     def start(self) -> None:
-        task = self._carrier.state.tasks.run(self._run())
+        task = self._connection.state.tasks.run(self._run())
         if task is not None:
             self.task = task
             task.set_name(f"http {self.request.method} {self.request.path}")
@@ -150,18 +150,18 @@ class H2Exchange:
             await self._await_input()
 
     async def _await_input(self) -> None:
-        state = self._carrier.state
+        state = self._connection.state
         self._input = state.loop.create_future()
         self._waits_since = state.clock.monotonic()
         allowed = state.limits.body_seconds + self._body_received / BODY_BYTES_PER_SECOND
         self.waits_until = self._waits_since + allowed - self._waited
-        self._carrier.await_body(self, self.waits_until)
+        self._connection.await_body(self, self.waits_until)
         try:
             await self._input
         finally:
             self._input = None
             self._waited += state.clock.monotonic() - self._waits_since
-            self._carrier.waiting.discard(self)
+            self._connection.waiting.discard(self)
 
     def _wake_reader(self) -> None:
         if self._input is not None and not self._input.done():
@@ -170,7 +170,7 @@ class H2Exchange:
     def check(self, now: float) -> None:
         """Fail the request if its body has timed out."""
         if now >= self.waits_until and self._failure is None:
-            self._carrier.state.stats.timeouts += 1
+            self._connection.state.stats.timeouts += 1
             self._failure = BodyReadError("the request's body does not arrive in time", 408)
             self._wake_reader()
 
@@ -179,7 +179,7 @@ class H2Exchange:
     async def _run(self) -> None:
         self._has_begun = True
         try:
-            await self._send(await call(self._carrier.state.handler, self.request, self._failed))
+            await self._send(await call(self._connection.state.handler, self.request, self._failed))
         except asyncio.CancelledError:
             self._stream.reset(ErrorCode.CANCEL)
             self._stream.release()
@@ -197,10 +197,10 @@ class H2Exchange:
         self._over()
 
     def _over(self) -> None:
-        self._carrier.state.served("HTTP/2", self.request, self._status, self._since)
+        self._connection.state.served("HTTP/2", self.request, self._status, self._since)
 
     def _failed(self, message: str, error: BaseException) -> None:
-        state = self._carrier.state
+        state = self._connection.state
         state.stats.handler_errors += 1
         failure_log(state.logger, self.request)(message, error)
 
@@ -240,7 +240,7 @@ class H2Exchange:
         has_body, _ = self._begin(reply.status, reply.headers)
         if not has_body:
             return
-        state = self._carrier.state
+        state = self._connection.state
         self.body_stream = H2BodyStream(state, self._stream, self.drain)
         self.body_stream.on_closed(self._over)
         reply.start(self.body_stream)
@@ -253,7 +253,7 @@ class H2Exchange:
         while stream.queued > LOW_WATER:
             stream.is_watched = True
             if self._drain is None or self._drain.done():
-                self._drain = self._carrier.state.loop.create_future()
+                self._drain = self._connection.state.loop.create_future()
             await asyncio.shield(self._drain)
 
     def _begin(self, status: int, headers: list[tuple[str, str]]) -> tuple[bool, int | None]:
@@ -282,7 +282,7 @@ class H2Exchange:
             elif key == "content-length":
                 length = int(value)
         if not has_date:
-            fields.append((b"date", self._carrier.state.date().encode()))
+            fields.append((b"date", self._connection.state.date().encode()))
         return fields, length
 
 

@@ -13,7 +13,7 @@ from sextant.wire.http.h2_exchange import H2Exchange
 from sextant.wire.http.h2_protocol import H2Protocol
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.messages import Peer
-from sextant.wire.http.observer import Served
+from sextant.wire.http.observer import RequestRecord
 from sextant.wire.http.sockets import keep_alive, peer_of
 from sextant.wire.http.state import ServerState
 
@@ -78,7 +78,7 @@ class H2ServerConnection(H2Protocol):
     def is_observed(self) -> bool:
         return self.state.observer is not None
 
-    def observe(self, served: Served) -> None:
+    def observe(self, served: RequestRecord) -> None:
         self.state.observe(served)
 
     def schedule_flush(self) -> None:

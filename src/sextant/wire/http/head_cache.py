@@ -13,7 +13,7 @@ _PLAIN_LINE: Final = re.compile(
 )
 
 
-class KeptFields:
+class CachedHead:
     """The raw and the parsed header section of a bodiless request.
 
     It is reused when identical bytes follow an unambiguous request line. Probes, scrapes and polls often repeat the

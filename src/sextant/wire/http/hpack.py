@@ -16,7 +16,7 @@ __all__ = ["Decoder", "Encoder", "Field", "HeaderListTooLargeError", "HpackError
 DEFAULT_TABLE_BYTES: Final = 4096
 ENTRY_OVERHEAD: Final = 32
 _STATIC_COUNT: Final = len(STATIC)  # one more than the entries: the first dynamic index
-_MOST_SHIFT: Final = 28  # five octets after the prefix
+_MAX_SHIFT: Final = 28  # five octets after the prefix
 _REMEMBERED_BYTES: Final = 128
 _SECRET: Final = frozenset({b"authorization", b"proxy-authorization", b"cookie", b"set-cookie"})
 _VOLATILE: Final = frozenset(
@@ -81,7 +81,7 @@ def _read_integer(block: bytes, position: int, mask: int) -> tuple[int, int]:
         return value, position
     shift = 0
     while True:
-        if shift > _MOST_SHIFT:
+        if shift > _MAX_SHIFT:
             raise HpackError("integer is too long")
         octet = block[position]
         position += 1
@@ -122,9 +122,9 @@ class Decoder:
         "_is_same_table",
         "_last_block",
         "_last_fields",
-        "_most_bytes",
-        "_most_capacity",
-        "_most_fields",
+        "_max_bytes",
+        "_max_capacity",
+        "_max_fields",
         "_size",
         "is_repeated",
         "is_truncated",
@@ -138,10 +138,10 @@ class Decoder:
         bomb_bytes: int = 1024 * 1024,
         table_bytes: int = DEFAULT_TABLE_BYTES,
     ) -> None:
-        self._most_bytes = list_bytes
-        self._most_fields = list_fields
+        self._max_bytes = list_bytes
+        self._max_fields = list_fields
         self._bomb = max(bomb_bytes, list_bytes)
-        self._most_capacity = table_bytes
+        self._max_capacity = table_bytes
         self._capacity = table_bytes
         self._entries: list[Field] = []  # the oldest first
         self._costs: list[int] = []
@@ -191,7 +191,7 @@ class Decoder:
     def _decode(self, block: bytes) -> list[Field]:
         fields: list[Field] = []
         size = 0
-        most = self._most_bytes
+        maximum = self._max_bytes
         self.is_truncated = False
         position = self._resize(block) if block and block[0] & 0xE0 == 0x20 else 0
         end = len(block)
@@ -217,13 +217,13 @@ class Decoder:
                 field, position = self._literal(block, position, octet)
                 cost = len(field[0]) + len(field[1]) + ENTRY_OVERHEAD
             size += cost
-            if size <= most:
+            if size <= maximum:
                 fields.append(field)
             else:
                 self.is_truncated = True
                 if size > self._bomb:
                     raise HeaderListTooLargeError(f"header list is larger than {self._bomb} bytes")
-        if len(fields) > self._most_fields:
+        if len(fields) > self._max_fields:
             self.is_truncated = True
         return fields
 
@@ -273,8 +273,8 @@ class Decoder:
         position = 0
         while position < len(block) and block[position] & 0xE0 == 0x20:
             capacity, position = _read_integer(block, position, 0x1F)
-            if capacity > self._most_capacity:
-                raise HpackError(f"table size {capacity} is over the limit of {self._most_capacity}")
+            if capacity > self._max_capacity:
+                raise HpackError(f"table size {capacity} is over the limit of {self._max_capacity}")
             self._capacity = capacity
             self._evict()
         return position

@@ -15,7 +15,7 @@ class Traffic:
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class RequestRecord:
     """The record of a completed request. ``headers`` are the request's, including traceparent.
 
     ``status`` is the HTTP status, or 0 if the client disconnected first. ``grpc_status`` is None for plain HTTP.
@@ -31,4 +31,4 @@ class Served:
     headers: Headers
 
 
-Observer = Callable[[Served], None]
+Observer = Callable[[RequestRecord], None]

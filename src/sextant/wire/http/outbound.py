@@ -16,7 +16,7 @@ TURN_BYTES: Final = 1024 * 1024
 Callback = Callable[[], None]
 
 
-class Outbound:
+class WriteBuffer:
     """The write buffer of one connection.
 
     ``write`` only queues; ``flush`` writes as much as the peer accepts, without copying large bodies. Data waits here

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from sextant.wire.http.outbound import Outbound
+from sextant.wire.http.outbound import WriteBuffer
 
 READ_AHEAD_BYTES = 256 * 1024
 
@@ -17,7 +17,7 @@ class RawConnection(asyncio.Protocol):
     def __init__(
         self,
         transport: asyncio.Transport,
-        outbound: Outbound,
+        outbound: WriteBuffer,
         early: bytes,
         on_lost: Callable[[Exception | None], None],
     ) -> None:

@@ -10,7 +10,7 @@ from sextant.wire.http.accept import Acceptor, SocketFile, TCPListener, UnixList
 from sextant.wire.http.host_guard import DEFAULT_GUARD, HostGuard
 from sextant.wire.http.messages import Handler
 from sextant.wire.http.observer import Observer
-from sextant.wire.http.state import Admission, ServerState, Stats
+from sextant.wire.http.state import ConnectionLimiter, ServerState, Stats
 from sextant.wire.http.stream_handlers import StreamHandler
 from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import Limits
@@ -65,7 +65,7 @@ class HttpServer:
             loop=asyncio.get_running_loop(),
             logger=self._logger,
             wheel=TimerWheel(self._limits.resolution_seconds),
-            admission=Admission(self._limits),
+            admission=ConnectionLimiter(self._limits),
             stats=self.stats,
             stream_handler=self._streams,
             observer=self._observer,

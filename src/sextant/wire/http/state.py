@@ -10,7 +10,7 @@ from typing import Final, Protocol
 from sextant.foundation.clock import Clock
 from sextant.foundation.exposition import family
 from sextant.wire.http.messages import Handler, Request
-from sextant.wire.http.observer import Observer, Served, Traffic
+from sextant.wire.http.observer import Observer, RequestRecord, Traffic
 from sextant.wire.http.stream_handlers import StreamHandler
 from sextant.wire.http.tasks import WorkerTasks
 from sextant.wire.http.timers import TimerWheel
@@ -77,12 +77,12 @@ class Flushable(Protocol):
     def flush(self) -> None: ...
 
 
-class Admission:
+class ConnectionLimiter:
     """Limits the number of connections, in total and per remote address."""
 
     def __init__(self, limits: Limits) -> None:
-        self._most = limits.most_connections()
-        self._most_per_peer = limits.connections_per_peer
+        self._max_connections = limits.max_connections()
+        self._max_per_peer = limits.connections_per_peer
         self._open = 0
         self._per_peer: dict[str, int] = {}
 
@@ -92,7 +92,7 @@ class Admission:
         ``address`` is the remote IP address, or empty for a peer that counts only towards the total.
         """
         count = self._per_peer.get(address, 0)
-        if self._open >= self._most or (address and count >= self._most_per_peer):
+        if self._open >= self._max_connections or (address and count >= self._max_per_peer):
             return None
         self._open += 1
         if address:
@@ -119,7 +119,7 @@ class ServerState:
     loop: asyncio.AbstractEventLoop
     logger: logging.Logger
     wheel: TimerWheel
-    admission: Admission
+    admission: ConnectionLimiter
     stats: Stats
     stream_handler: StreamHandler | None = None
     observer: Observer | None = None
@@ -158,10 +158,12 @@ class ServerState:
         if self.observer is not None:
             seconds = self.clock.monotonic() - since
             self.observe(
-                Served(protocol, request.method, request.path, status, None, seconds, request.peer, request.headers)
+                RequestRecord(
+                    protocol, request.method, request.path, status, None, seconds, request.peer, request.headers
+                )
             )
 
-    def observe(self, served: Served) -> None:
+    def observe(self, served: RequestRecord) -> None:
         if self.observer is not None:
             try:
                 self.observer(served)

@@ -8,7 +8,7 @@ from sextant.wire.http.h2.fields import RequestHead
 from sextant.wire.http.h2.stream import Stream
 from sextant.wire.http.hpack import Field
 from sextant.wire.http.messages import Peer
-from sextant.wire.http.observer import Served
+from sextant.wire.http.observer import RequestRecord
 
 
 class StreamSink(Protocol):
@@ -56,7 +56,7 @@ class StreamHost(Protocol):
         """Whether the server has a request observer."""
         ...
 
-    def observe(self, served: Served) -> None: ...
+    def observe(self, served: RequestRecord) -> None: ...
 
 
 class StreamHandler(Protocol):

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from sextant.wire.http.chunked import LAST_CHUNK, frame
 from sextant.wire.http.messages import SharedChunk
-from sextant.wire.http.outbound import Outbound
+from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.state import ServerState
 
 
@@ -20,7 +20,7 @@ class H1BodyStream:
     def __init__(
         self,
         state: ServerState,
-        outbound: Outbound,
+        outbound: WriteBuffer,
         *,
         is_chunked: bool,
         finish: Callable[[], None],

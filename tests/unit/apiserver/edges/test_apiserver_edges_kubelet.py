@@ -6,7 +6,7 @@ import pytest
 
 from sextant.apiserver.assembly import Edges, EdgesConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.proxy.kubelets import Kubelets
+from sextant.apiserver.proxy.kubelets import KubeletClients
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.clock import SystemClock
@@ -250,7 +250,7 @@ async def test_a_proxied_backend_at_a_kubelets_address_gets_no_certificate(tmp_p
     pair = pki.kubelet_client()
     tls = ClientTLS(ca_file=str(pki.ca_file), cert_file=str(pair.certificate), key_file=str(pair.key))
     nodes = FixedObjects({"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}})
-    kubelets = Kubelets(nodes, tls, clock)
+    kubelets = KubeletClients(nodes, tls, clock)
     try:
         own = await kubelets.of("n1")
         proxied = await kubelets.backend(own.url)

@@ -9,7 +9,7 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
-from sextant.testing.http_stub import Answers, answering
+from sextant.testing.http_stub import StubServer, answering
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import configured, items, receiver, resources
 from sextant.wire.http.messages import Response
@@ -147,7 +147,7 @@ async def test_series_that_end() -> None:
     assert "as_double" not in ended["gauge"]["data_points"][0]
 
 
-def job(server: Answers) -> str:
+def job(server: StubServer) -> str:
     targets = f'[{{targets: ["{server.url[7:]}"]}}]'
     return f"config: {{scrape_configs: [{{job_name: j, static_configs: {targets}}}]}}"
 

@@ -1,4 +1,4 @@
-"""Operators, conversions, times and the functions that every implementation of the language has."""
+"""The CEL standard library: operators, conversions, time functions and the standard functions."""
 
 import datetime as dt
 import math
@@ -36,17 +36,17 @@ _SIZED: Final = (str, bytes, list, dict)
 
 
 def text_cost(text: Any, *_: Any) -> int:
-    """A tenth of the characters that are looked at, at least 1."""
+    """Return the cost of scanning a string: a tenth of its length, at least 1."""
     return ((len(text) if isinstance(text, str | bytes) else 0) + 9) // 10 or 1
 
 
 def both_cost(left: Any, right: Any) -> int:
-    """Of an operator that looks at the whole of both sides."""
+    """Return the cost of an operator that scans both operands."""
     return (_length(left) + _length(right) + 9) // 10 or 1
 
 
 def comparison_cost(left: Any, right: Any) -> int:
-    """A comparison ends with the shorter side."""
+    """Return the cost of a comparison, which depends on the shorter operand."""
     return (min(_length(left), _length(right)) + 9) // 10
 
 
@@ -134,7 +134,7 @@ def multiply(left: Any, right: Any) -> Any:
 
 @define("_/_(int,int) int", "_/_(uint,uint) uint", "_/_(double,double) double")
 def divide(left: Any, right: Any) -> Any:
-    """Whole numbers are cut towards zero; a double divided by zero is infinite."""
+    """Divide. Integers truncate towards zero; a double divided by zero is infinite."""
     kind = type(left)
     if kind is not type(right) or kind not in (int, UInt, float):
         raise no_overload("_/_", left, right)
@@ -150,7 +150,7 @@ def divide(left: Any, right: Any) -> Any:
 
 @define("_%_(int,int) int", "_%_(uint,uint) uint")
 def modulo(left: Any, right: Any) -> Any:
-    """The rest has the sign of the dividend."""
+    """Return the remainder, which has the sign of the dividend."""
     kind = type(left)
     if kind is not type(right) or kind not in (int, UInt):
         raise no_overload("_%_", left, right)
@@ -250,7 +250,7 @@ def key_in(many: Mapping[Any, Any], key: Any) -> bool:
 @define("size(string) int", "size(bytes) int", "size(list<A>) int", "size(map<A,B>) int")
 @define("(string).size() int", "(bytes).size() int", "(list<A>).size() int", "(map<A,B>).size() int")
 def size(value: Any) -> int:
-    """Text has as many code points, not bytes."""
+    """Return a value's size. Strings are measured in code points, not bytes."""
     if not isinstance(value, str | bytes | list | Mapping):
         raise no_overload("size", value)
     return len(value)

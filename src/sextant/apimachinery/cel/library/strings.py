@@ -1,4 +1,4 @@
-"""The extension library for text, and regular expressions that return what they find."""
+"""The CEL strings extension library and the regex find functions."""
 
 from typing import Any, Final
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from sextant.apimachinery import meta
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
 
 _STORAGE_DEFAULTS = (
@@ -19,7 +19,7 @@ _INGRESS_ANNOTATION = "kubernetes.io/ingress.class"
 class DefaultStorageClass(BasePlugin):
     name = "DefaultStorageClass"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:
@@ -36,7 +36,7 @@ class DefaultStorageClass(BasePlugin):
 class DefaultIngressClass(BasePlugin):
     name = "DefaultIngressClass"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:

@@ -4,7 +4,7 @@ from sextant.api.podresources import parse_list
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
 
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -13,7 +13,7 @@ _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 class PersistentVolumeClaimResize(BasePlugin):
     name = "PersistentVolumeClaimResize"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def validate(self, request: AdmissionRequest) -> None:

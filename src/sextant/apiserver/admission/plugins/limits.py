@@ -7,7 +7,7 @@ from sextant.api.podresources import ResourceList, container_resources, parse_li
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 
@@ -15,7 +15,7 @@ ANNOTATION = "kubernetes.io/limit-ranger"
 class LimitRanger(BasePlugin):
     name = "LimitRanger"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:
@@ -88,43 +88,43 @@ def _violations(obj: dict[str, Any], limit_range: dict[str, Any]) -> Iterator[st
 
 def _compare(item: dict[str, Any], requests: ResourceList, limits: ResourceList) -> Iterator[str]:
     type_ = item["type"]
-    for name, least in sorted(parse_list(item.get("min")).items()):
-        yield from _minimum(type_, name, least, requests, limits)
-    for name, most in sorted(parse_list(item.get("max")).items()):
-        yield from _maximum(type_, name, most, requests, limits)
+    for name, minimum in sorted(parse_list(item.get("min")).items()):
+        yield from _minimum(type_, name, minimum, requests, limits)
+    for name, maximum in sorted(parse_list(item.get("max")).items()):
+        yield from _maximum(type_, name, maximum, requests, limits)
     for name, ratio in sorted(parse_list(item.get("maxLimitRequestRatio")).items()):
         yield from _ratio(type_, name, ratio, requests, limits)
 
 
 def _compare_claim(item: dict[str, Any], requests: ResourceList) -> Iterator[str]:
     """Check a claim against a LimitRange item; only its requests are considered."""
-    for name, least in sorted(parse_list(item.get("min")).items()):
-        yield from _minimum(item["type"], name, least, requests, {})
-    for name, most in sorted(parse_list(item.get("max")).items()):
-        prefix = f"maximum {name} usage per {item['type']} is {most}"
+    for name, minimum in sorted(parse_list(item.get("min")).items()):
+        yield from _minimum(item["type"], name, minimum, requests, {})
+    for name, maximum in sorted(parse_list(item.get("max")).items()):
+        prefix = f"maximum {name} usage per {item['type']} is {maximum}"
         if name not in requests:
             yield f"{prefix}.  No request is specified"
-        elif most < requests[name]:
+        elif maximum < requests[name]:
             yield f"{prefix}, but request is {requests[name]}"
 
 
-def _minimum(type_: str, name: str, least: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
-    prefix = f"minimum {name} usage per {type_} is {least}"
+def _minimum(type_: str, name: str, minimum: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
+    prefix = f"minimum {name} usage per {type_} is {minimum}"
     if name not in requests:
         yield f"{prefix}.  No request is specified"
-    elif requests[name] < least:
+    elif requests[name] < minimum:
         yield f"{prefix}, but request is {requests[name]}"
-    elif name in limits and limits[name] < least:
+    elif name in limits and limits[name] < minimum:
         yield f"{prefix}, but limit is {limits[name]}"
 
 
-def _maximum(type_: str, name: str, most: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
-    prefix = f"maximum {name} usage per {type_} is {most}"
+def _maximum(type_: str, name: str, maximum: Quantity, requests: ResourceList, limits: ResourceList) -> Iterator[str]:
+    prefix = f"maximum {name} usage per {type_} is {maximum}"
     if name not in limits:
         yield f"{prefix}.  No limit is specified"
-    elif most < limits[name]:
+    elif maximum < limits[name]:
         yield f"{prefix}, but limit is {limits[name]}"
-    elif name in requests and most < requests[name]:
+    elif name in requests and maximum < requests[name]:
         yield f"{prefix}, but request is {requests[name]}"
 
 

@@ -3,7 +3,7 @@
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.admission.chain import CREATE, DELETE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
 NAMESPACES = GroupResource("", "namespaces")
@@ -12,7 +12,7 @@ NAMESPACES = GroupResource("", "namespaces")
 class NamespaceLifecycle(BasePlugin):
     name = "NamespaceLifecycle"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:

@@ -6,7 +6,7 @@ from sextant.api.podresources import parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import ZERO, Quantity
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.configfiles import Section, read_section
 from sextant.foundation.jsonio import JSONObject
 
@@ -19,7 +19,7 @@ class PodTopologyLabels(BasePlugin):
 
     name = "PodTopologyLabels"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:
@@ -39,7 +39,7 @@ class PodResizeValidator(BasePlugin):
 
     name = "PodResizeValidator"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -66,7 +66,7 @@ class NodeDeclaredFeatureValidator(BasePlugin):
 
     name = "NodeDeclaredFeatureValidator"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -93,7 +93,7 @@ def _sizes(holder: JSONObject) -> list[dict[str, Quantity]]:
     return [parse_list((holder.get("resources") or {}).get(key)) for key in ("requests", "limits")]
 
 
-async def _node_of(request: AdmissionRequest, live: LiveObjects) -> JSONObject:
+async def _node_of(request: AdmissionRequest, live: ObjectLister) -> JSONObject:
     name = request.spec()["nodeName"]
     node = await live.find("", "nodes", "", name)
     if node is None:
@@ -110,7 +110,7 @@ class PodNodeSelector(BasePlugin):
 
     name = "PodNodeSelector"
 
-    def __init__(self, live: LiveObjects, settings: JSONObject) -> None:
+    def __init__(self, live: ObjectLister, settings: JSONObject) -> None:
         read = read_section(settings, _SelectorSettings, "configuration of PodNodeSelector")
         self._live = live
         self._selectors = read.pod_node_selector_plugin_config or {}

@@ -5,7 +5,7 @@ from typing import Any
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 
 _GROUP, _PLURAL = "scheduling.k8s.io", "priorityclasses"
 # The classes of the system exist even before they are bootstrapped.
@@ -16,7 +16,7 @@ _PODS = GroupResource("", "pods")
 class Priority(BasePlugin):
     name = "Priority"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:

@@ -12,7 +12,7 @@ from sextant.api.usage import counted_kind, in_scope, missing_compute, usage_of
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.plugins.running_usage import RunningUsage
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.clock import Clock
@@ -27,7 +27,7 @@ _ZERO = Quantity.of(0)
 class ResourceQuota(BasePlugin):
     name = "ResourceQuota"
 
-    def __init__(self, live: LiveObjects, registry: ResourceRegistry, clock: Clock) -> None:
+    def __init__(self, live: ObjectLister, registry: ResourceRegistry, clock: Clock) -> None:
         self._live = live
         self._registry = registry
         self._clock = clock

@@ -5,7 +5,7 @@ from typing import Any
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import status
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
 
 _UNLIKE = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
@@ -15,7 +15,7 @@ _UNFOUNDED = "pod rejected: Pod Overhead set without corresponding RuntimeClass 
 class RuntimeClass(BasePlugin):
     name = "RuntimeClass"
 
-    def __init__(self, live: LiveObjects) -> None:
+    def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:

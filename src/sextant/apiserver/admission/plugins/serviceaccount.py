@@ -7,7 +7,7 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.names import ALPHABET
 from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
-from sextant.apiserver.admission.listers import LiveObjects
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.clock import Clock, SystemClock
 
 # Where every client library looks for its credentials.
@@ -25,7 +25,7 @@ _LOOKS, _SECONDS_BETWEEN_LOOKS = 10, 0.15
 class ServiceAccount(BasePlugin):
     name = "ServiceAccount"
 
-    def __init__(self, live: LiveObjects, clock: Clock | None = None) -> None:
+    def __init__(self, live: ObjectLister, clock: Clock | None = None) -> None:
         self._live = live
         self._clock = clock or SystemClock()
 

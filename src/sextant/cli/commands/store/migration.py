@@ -11,7 +11,7 @@ from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
 from sextant.store.disk.segmentlog import holds_store
 from sextant.store.factory import SCHEME
-from sextant.store.migration import Migrated, migrate
+from sextant.store.migration import MigrationResult, migrate
 
 
 @click.command("migrate", cls=Command)
@@ -31,7 +31,7 @@ def migrate_command(source: str, target: str) -> int:
         if not source.startswith(SCHEME) and not holds_store(Path(source)):
             raise SextantError(f"{source} holds no store: want a store's directory, or etcd://HOST:PORT,...")
         async with engine_of(source) as old, engine_of(target) as new:
-            done: Migrated = await migrate(old, new)
+            done: MigrationResult = await migrate(old, new)
         click.echo(f"{done.keys} keys and {done.leases} leases copied; SHA-256 of both sides: {done.digest}")
         return exit_codes.OK
 

@@ -18,7 +18,7 @@ from sextant.foundation.errors import SextantError
 from sextant.store.engine import StoreError
 from sextant.store.local import FileLog
 from sextant.store.log_reader import summarize
-from sextant.store.snapshot import DIGEST_BYTES, move_on, restore
+from sextant.store.snapshot import DIGEST_BYTES, advance_revision, restore
 
 
 @click.group(cls=Group)
@@ -100,7 +100,7 @@ def restore_command(file: Path, data_dir: Path, bump_revision: int, *, skip_hash
     """Make an embedded store from a snapshot, of one or of an etcd."""
 
     def move(directory: Path) -> None:
-        move_on(FileLog(directory), bump_revision)
+        advance_revision(FileLog(directory), bump_revision)
 
     async def work() -> int:
         prepare = move if bump_revision else None

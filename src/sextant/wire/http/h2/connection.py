@@ -27,7 +27,7 @@ from sextant.wire.http.h2.frames import (
     END_STREAM,
     FRAME_BYTES,
     LAST_ID,
-    MOST_WINDOW,
+    MAX_WINDOW,
     PADDED,
     PREFACE,
     SETTING,
@@ -48,7 +48,7 @@ from sextant.wire.limits import H2Limits
 DRAIN_PING: Final = b"draining"
 _ENDED_KEPT: Final = 64
 _RESET_KEPT: Final = 1024
-_MOST_INTERIM: Final = 16
+_MAX_INTERIM: Final = 16
 _SMALL: Final = 256
 """DATA frames and window updates smaller than this count as making no progress."""
 
@@ -360,7 +360,7 @@ class Connection(FrameReader):
         status, fields, length = response_head(fields)
         if status < 200:
             self._interim += 1
-            if is_end or self._interim > _MOST_INTERIM:
+            if is_end or self._interim > _MAX_INTERIM:
                 raise MalformedError("an interim reply that ends the stream, or too many of them")
             return
         self._interim = 0
@@ -446,13 +446,13 @@ class Connection(FrameReader):
             raise broken(f"ENABLE_PUSH of {value}")
 
     def _move_windows(self, value: int) -> None:
-        if value > MOST_WINDOW:
+        if value > MAX_WINDOW:
             raise ConnectionFailure(ErrorCode.FLOW_CONTROL_ERROR, f"INITIAL_WINDOW_SIZE of {value}")
         change = value - self.sender.initial_window
         self.sender.initial_window = value
         for stream in self.streams.values():
             stream.send_window += change
-            if stream.send_window > MOST_WINDOW:
+            if stream.send_window > MAX_WINDOW:
                 raise ConnectionFailure(ErrorCode.FLOW_CONTROL_ERROR, "a stream's window is too large")
             self.sender.ready(stream)
 
@@ -496,7 +496,7 @@ class Connection(FrameReader):
         del flags
         if len(payload) != 4:
             raise wrong_size("WINDOW_UPDATE must have 4 bytes")
-        increment = WORD.unpack(payload)[0] & MOST_WINDOW
+        increment = WORD.unpack(payload)[0] & MAX_WINDOW
         if number == 0:
             self._widen(increment)
             return
@@ -509,7 +509,7 @@ class Connection(FrameReader):
         if increment == 0:
             raise StreamFailure(number, ErrorCode.PROTOCOL_ERROR, "WINDOW_UPDATE of 0")
         stream.send_window += increment
-        if stream.send_window > MOST_WINDOW:
+        if stream.send_window > MAX_WINDOW:
             raise StreamFailure(number, ErrorCode.FLOW_CONTROL_ERROR, "the stream's window is too large")
         self.sender.ready(stream)
 
@@ -519,7 +519,7 @@ class Connection(FrameReader):
         sender = self.sender
         self._guard.window_update(self._now, sender.uses, is_small=increment < _SMALL and sender.has_waiting())
         sender.window += increment
-        if sender.window > MOST_WINDOW:
+        if sender.window > MAX_WINDOW:
             raise ConnectionFailure(ErrorCode.FLOW_CONTROL_ERROR, "the connection's window is too large")
         sender.wake()
 

@@ -8,7 +8,7 @@ from sextant.wire.limits import H2Limits
 IDLE_FRAMES_PER_ACT: Final = 4
 UPDATES_PER_USE: Final = 16
 """The WINDOW_UPDATE frames allowed per frame sent, since a peer may consume it 1 KiB at a time."""
-_MOST_SAVED_UPDATES: Final = 2**17
+_MAX_SAVED_UPDATES: Final = 2**17
 
 
 class Bucket:
@@ -37,7 +37,7 @@ class Bucket:
         self._tokens = min(self._burst, self._tokens + tokens)
 
 
-class Guard:
+class FloodGuard:
     """The flood limits of one connection. Each method counts one event and raises when its limit is exceeded."""
 
     __slots__ = (
@@ -85,9 +85,9 @@ class Guard:
             self._idle.give(IDLE_FRAMES_PER_ACT)
 
     def settings(self, now: float) -> None:
-        most = self._limits.settings_per_minute
+        maximum = self._limits.settings_per_minute
         if self._settings is None:
-            self._settings = Bucket(most, most / 60, now)
+            self._settings = Bucket(maximum, maximum / 60, now)
         if not self._settings.take(now):
             raise _calm("too many SETTINGS", "settings_flood")
 
@@ -95,7 +95,7 @@ class Guard:
         """Count a WINDOW_UPDATE. ``uses`` is the number of frames sent, which justify updates that are not small."""
         if uses != self._uses_at_update:
             earned = (uses - self._uses_at_update) * UPDATES_PER_USE
-            self._updates = min(self._updates + earned, _MOST_SAVED_UPDATES)
+            self._updates = min(self._updates + earned, _MAX_SAVED_UPDATES)
             self._uses_at_update = uses
         if self._updates and not is_small:
             self._updates -= 1

@@ -7,7 +7,7 @@ from typing import Final
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 FRAME_BYTES: Final = 16384
 """The maximum frame size in both directions: the protocol's default, which every peer must accept."""
-MOST_WINDOW: Final = 2**31 - 1
+MAX_WINDOW: Final = 2**31 - 1
 DEFAULT_WINDOW: Final = 65535
 LAST_ID: Final = 2**31 - 1
 

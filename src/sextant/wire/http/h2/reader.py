@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
 from sextant.wire.http.h2 import frames
-from sextant.wire.http.h2.flood_limits import Guard
+from sextant.wire.http.h2.flood_limits import FloodGuard
 from sextant.wire.http.h2.frames import (
     ACK,
     CONTINUATION,
@@ -56,7 +56,7 @@ class FrameReader:
     def __init__(self, limits: H2Limits, preface: bytes, now: float) -> None:
         self._limits = limits
         self._now = now
-        self._guard = Guard(limits)
+        self._guard = FloodGuard(limits)
         self._preface = preface
         self._needs_settings = True
         self._rest = b""

@@ -4,7 +4,7 @@ from collections import deque
 from typing import Final, Protocol
 
 from sextant.wire.http.h2.frames import DATA, END_STREAM, FRAME_BYTES, HEAD, HEADERS, ErrorCode, window_update
-from sextant.wire.http.h2.writer import LOW_WATER, Outflow, Sender
+from sextant.wire.http.h2.writer import LOW_WATER, Sender, SendQueue
 
 __all__ = [
     "CLOSED",
@@ -41,7 +41,7 @@ def keep(pieces: deque[bytes], data: bytes) -> None:
         pieces.append(data)
 
 
-class _Nobody:
+class _NullSink:
     """A sink that discards all events, for a stream without a handler."""
 
     def received(self, data: bytes, *, is_end: bool) -> None:
@@ -60,7 +60,7 @@ class _Nobody:
         """Do nothing: the stream has no handler."""
 
 
-NOBODY: Final = _Nobody()
+NOBODY: Final = _NullSink()
 
 
 class Owner(Protocol):
@@ -81,7 +81,7 @@ class Owner(Protocol):
     def released(self, stream: "Stream") -> None: ...
 
 
-class Stream(Outflow):
+class Stream(SendQueue):
     """An HTTP/2 stream. Sending on a closed stream does nothing, so one dead peer cannot break a broadcast loop.
 
     ``sink`` is set by the stream's user. After ``is_watched`` is set, ``Sender.take_drained`` returns the stream once:

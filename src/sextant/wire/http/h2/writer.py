@@ -22,7 +22,7 @@ def _nobody_listens() -> None:
     """The no-op wake-up callback of a connection without a transport."""
 
 
-class Outflow:
+class SendQueue:
     """The part of a stream that the sender works on: its flow-control window, and what waits for that window."""
 
     __slots__ = (
@@ -81,8 +81,8 @@ class Sender:
     def __init__(self) -> None:
         self._out: list[Chunk] = []
         self._out_bytes = 0
-        self._ring: deque[Outflow] | None = None
-        self._drained: list[Outflow] = []
+        self._ring: deque[SendQueue] | None = None
+        self._drained: list[SendQueue] = []
         self.encoder = Encoder()
         self.window = DEFAULT_WINDOW
         self.initial_window = DEFAULT_WINDOW
@@ -125,7 +125,7 @@ class Sender:
         """Send a block that ``encoder`` has just made, or one made without a table."""
         self.put(frames.headers(stream_id, self.encoder.take_updates() + block, end=end))
 
-    def ready(self, stream: Outflow) -> None:
+    def ready(self, stream: SendQueue) -> None:
         """Add a stream with queued data to the round-robin queue."""
         if stream.is_ready or not stream.queued or stream.send_window <= 0:
             return
@@ -135,11 +135,11 @@ class Sender:
         self._ring.append(stream)
         self.wake()
 
-    def drained(self, stream: Outflow) -> None:
+    def drained(self, stream: SendQueue) -> None:
         stream.is_watched = False
         self._drained.append(stream)
 
-    def take_drained(self) -> list[Outflow]:
+    def take_drained(self) -> list[SendQueue]:
         drained, self._drained = self._drained, []
         return drained
 
@@ -167,7 +167,7 @@ class Sender:
         """Discard all queued output."""
         self._out, self._out_bytes, self._ring = [], 0, None
 
-    def _cut(self, stream: Outflow, chunks: list[Chunk]) -> int:
+    def _cut(self, stream: SendQueue, chunks: list[Chunk]) -> int:
         """Move what one turn allows from a stream's queue to ``chunks`` and return its size."""
         queue = stream.queue
         if not queue:
@@ -198,7 +198,7 @@ class Sender:
             self.drained(stream)
         return sent + len(chunks)
 
-    def _emptied(self, stream: Outflow, chunks: list[Chunk]) -> None:
+    def _emptied(self, stream: SendQueue, chunks: list[Chunk]) -> None:
         stream.queue = None
         if not stream.is_ending:
             return
