@@ -14,7 +14,7 @@ from bench._models import FRAME, inspection_model
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.frames import FrameQueue
 from sextant.addons.inference.model import Model, open_session
-from sextant.addons.inference.workers import Runners
+from sextant.addons.inference.workers import WorkerPool
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
 
@@ -27,7 +27,7 @@ INPUTS = {"frame": np.random.default_rng(0).integers(0, 256, FRAME, np.uint8)}
 
 async def offered(model: Model, rate: float | None) -> JSONObject:
     """Offer frames as a camera does, or without a rate all at once."""
-    catalogue = Catalogue(Runners(THREADS, 256, CLOCK), CLOCK)
+    catalogue = Catalogue(WorkerPool(THREADS, 256, CLOCK), CLOCK)
     catalogue.serve("inspection", {"1": model})
     size, deadline = (8, 0.1) if rate else (FRAMES, 600)
     frames = FrameQueue(catalogue, "inspection", lambda *_: None, size=size, deadline_seconds=deadline)

@@ -12,8 +12,8 @@ from sextant.foundation.files import fsync_dir
 from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.head.exemplars import Exemplars
-from sextant.metrics.tsdb.head.last_timestamps import Earlier
-from sextant.metrics.tsdb.scrape_appender import TargetWriter
+from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
+from sextant.metrics.tsdb.scrape_appender import ScrapeAppender
 from sextant.metrics.tsdb.wal.replay import replay
 from sextant.metrics.tsdb.writer import Writer
 from sextant.prometheus.model.batch import Batch
@@ -34,10 +34,10 @@ def write(directory, rng):
     """Write scrapes whose series change, and return the trace with how many scrapes were safe at which length of it."""
     safe = [(0, 0)]
     with FaultyDisk(directory) as disk:
-        writer = Writer(Options(), Exemplars(0), Earlier(lambda _since: []))
+        writer = Writer(Options(), Exemplars(0), LastSampleLookup(lambda _since: []))
         writer.begin(directory / "00000001.log")
         fsync_dir(directory)
-        target = TargetWriter(writer, ())
+        target = ScrapeAppender(writer, ())
         layout = series(0)
         for number in range(80):
             if rng.random() < 0.1:

@@ -127,7 +127,7 @@ async def run(directory, plan, checks):
                     new = [Sample(SERIES[number], pair.time, value) for number in sorted(chosen)]
                     assert storage.append(new) == pair.model.append(new) == []
                 elif kind == "turn":
-                    storage._upkeep.turn()
+                    storage._compactor.turn()
                 elif kind == "blocks":
                     await storage.write_blocks()
                 else:

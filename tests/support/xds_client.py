@@ -10,7 +10,7 @@ from sextant.mesh.xds.exchange import Exchange
 from sextant.mesh.xds.messages import SCHEMA, decode_delta_request, decode_request
 from sextant.mesh.xds.planning import Planner
 from sextant.mesh.xds.quarantine import Quarantine
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Need, Resource, snapshot_of
+from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Dependency, Resource, snapshot_of
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
@@ -26,7 +26,7 @@ State: 1 version_info string, 2 resources *Any, 4 type_url string, 5 nonce strin
 
 
 def cluster(name: str, text: str = "", *, needs_endpoints: bool = True) -> Resource:
-    needs = frozenset({Need(ENDPOINTS, name)}) if needs_endpoints else frozenset()
+    needs = frozenset({Dependency(ENDPOINTS, name)}) if needs_endpoints else frozenset()
     return Resource(CLUSTER, name, f"{name} {text}".encode(), needs)
 
 

@@ -12,7 +12,7 @@ from sextant.metrics.flags import Flags
 from sextant.metrics.promql import Dialect
 from sextant.metrics.promql.syntax.functions import Function
 from sextant.metrics.querycost import Budget
-from sextant.metrics.rules.evaluation import Surroundings
+from sextant.metrics.rules.evaluation import AlertContext
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.tsdb.core.options import DAY, Options
@@ -22,7 +22,7 @@ Stamp = Mapping[str, tuple[int, int]]
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadedConfig:
     """A configuration together with the scrape jobs and rule groups of the files it refers to."""
 
     config: Config
@@ -43,7 +43,7 @@ def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> Dialect:
     )
 
 
-def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> Loaded:
+def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> LoadedConfig:
     """Load the configuration, scrape config files and rule files.
 
     Raises:
@@ -61,11 +61,11 @@ def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[F
     defaults = Defaults(
         interval=float(found.evaluation_interval),
         query_offset=float(found.rule_query_offset),
-        surroundings=Surroundings(found.external_labels, external_url),
+        surroundings=AlertContext(found.external_labels, external_url),
         names=found.metric_name_validation_scheme,
         dialect=dialect(flags, functions),
     )
-    return Loaded(config, jobs, load_groups(rule_files(config), defaults))
+    return LoadedConfig(config, jobs, load_groups(rule_files(config), defaults))
 
 
 def query_budget(flags: Flags, config: Config | None) -> Budget:

@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.remote.fanout import Storage
-from sextant.prometheus.model.batch import Batch, ForewarnedSink, Metadata, TargetSink
+from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, TargetSink
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import Labels
 
@@ -57,7 +57,7 @@ class _ZeroingTarget:
         self._storage = storage
 
     def expect(self, series: Sequence[Labels]) -> None:
-        if isinstance(self._target, ForewarnedSink):
+        if isinstance(self._target, PreregisteringSink):
             self._target.expect(series)
 
     def write(self, batch: Batch) -> int:

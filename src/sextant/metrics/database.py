@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from sextant.metrics.functions import UserFunction
 from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
 from sextant.metrics.tsdb.core.errors import Damage
-from sextant.metrics.tsdb.readonly import View
+from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
 
@@ -99,7 +99,7 @@ class Database:
     def __init__(self, path: str | PathLike[str], *, functions: Iterable[UserFunction] = ()) -> None:
         self.damages: list[Damage] = []
         """Corrupt regions that were skipped. All other data is readable."""
-        self._view = View(Path(path), self.damages.append)
+        self._view = ReadOnlyStorage(Path(path), self.damages.append)
         self._engine = Engine(dialect=Dialect(functions=tuple(function.in_process() for function in functions)))
 
     def query(self, query: str, time: Time | None = None, *, max_samples: int = 50_000_000) -> Answer:

@@ -13,7 +13,7 @@ from sextant.foundation.component import Component, Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.regex import Regex
 from sextant.foundation.registry import Registry
-from sextant.metrics.config_loader import Loaded, dialect, load, query_budget, stamps, storage_options
+from sextant.metrics.config_loader import LoadedConfig, dialect, load, query_budget, stamps, storage_options
 from sextant.metrics.created_timestamps import ZeroingStorage
 from sextant.metrics.flags import FEATURES, Flags
 from sextant.metrics.functions.runner import FunctionRunner
@@ -23,14 +23,14 @@ from sextant.metrics.notifier.storage_alert import StorageAlert
 from sextant.metrics.promql import Engine
 from sextant.metrics.promql import Options as QueryOptions
 from sextant.metrics.querylog import QueryLog
-from sextant.metrics.remote.fanout import HeardStorage
-from sextant.metrics.remote.read_client import JointStorage
-from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.remote.fanout import FanoutStorage
+from sextant.metrics.remote.read_client import MergedStorage
+from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
 from sextant.metrics.rules.restore import Tolerance
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.access import Access
-from sextant.metrics.web.builder import Parts, build_site
+from sextant.metrics.web.builder import WebDependencies, build_site
 from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.status import Runtime
 from sextant.prometheus.config.scalars import Duration
@@ -61,7 +61,7 @@ class MetricsServer:
         self._functions = self._runner.functions()
         self._query_log = QueryLog()
         self._notifications = Notifications(flags.number("web.max-notifications-subscribers"))
-        self._loaded: Loaded | None = None
+        self._loaded: LoadedConfig | None = None
         self._host: Host | None = None
         self._parts: list[Component] = []
         self._http: HttpServer | None = None
@@ -70,15 +70,15 @@ class MetricsServer:
         name = "agent" if flags.is_on("agent") else "tsdb"
         self.storage = Storage(Path(flags.text(f"storage.{name}.path")), storage_options(flags, None))
         has_zeros = flags.has_feature("created-timestamp-zero-ingestion")
-        self._heard = HeardStorage(ZeroingStorage(self.storage) if has_zeros else self.storage)
-        self._joint = JointStorage(self.storage, self.storage.complete_since)
+        self._heard = FanoutStorage(ZeroingStorage(self.storage) if has_zeros else self.storage)
+        self._joint = MergedStorage(self.storage, self.storage.complete_since)
         self.scrapes = ScrapeManager(
             self._heard,
             registry,
             ScrapeOptions(start_times=has_zeros, type_labels=flags.has_feature("type-and-unit-labels")),
         )
         self.notifier = Notifier(registry, self._notifier_options())
-        self.writers = RemoteWriters(
+        self.writers = WriteStorage(
             self._heard, self.storage, flush_seconds=flags.number("storage.remote.flush-deadline") / 1000
         )
         self.rules = RuleManager(
@@ -209,7 +209,7 @@ class MetricsServer:
                     f"couldn't load configuration (--config.file={self.flags.text('config.file')!r}): {error}"
                 ) from error
 
-    async def _take(self, loaded: Loaded) -> None:
+    async def _take(self, loaded: LoadedConfig) -> None:
         assert self._host is not None
         config, labels = loaded.config, loaded.external_labels
         options = storage_options(self.flags, config)
@@ -255,8 +255,8 @@ class MetricsServer:
 
     # what is asked of it
 
-    def _site_parts(self, host: Host) -> Parts:
-        return Parts(
+    def _site_parts(self, host: Host) -> WebDependencies:
+        return WebDependencies(
             flags=self.flags,
             runtime=self.runtime,
             clock=host.clock,

@@ -17,7 +17,7 @@ from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.graph import Pipelines, StartError
 from sextant.telemetry.pipeline.host import ComponentHost, StatusBoard
 from sextant.telemetry.pipeline.plan import Node
-from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.reload_state import ReloadState
 
 VERSION = "0.166.0"
 """The release of the Collector whose configuration and behaviour are followed."""
@@ -41,7 +41,7 @@ class Collector:
         self._gates = dict(gates or {})
         self._started = clock.now()
         self._logger = logging.getLogger("sextant.telemetry")
-        self._kept = Kept()
+        self._kept = ReloadState()
         self._extensions: dict[str, RunningExtension] = {}
         self.board = StatusBoard(clock)
         self.pipelines = Pipelines(self._settings, self._host, self._logger)

@@ -50,7 +50,7 @@ from sextant.telemetry.introspection import Overview
 from sextant.telemetry.meter import Meter
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.pdata.signal import Level, Signal
-from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.reload_state import ReloadState
 
 __all__ = [
     "DONE",
@@ -203,7 +203,7 @@ class Settings:
     extensions: Extensions
     signals: frozenset[Signal] = frozenset()
     """The signals of the pipelines that use the component."""
-    kept: Kept = field(default_factory=Kept)
+    kept: ReloadState = field(default_factory=ReloadState)
     """Sockets and queues that survive a configuration reload."""
     overview: Callable[[], Overview] = Overview
     """Returns a snapshot of the whole collector."""

@@ -203,14 +203,14 @@ class PipelineID:
 
 
 @dataclass(frozen=True, slots=True)
-class Configured:
+class ConfiguredComponent:
     """A component's factory with its configuration."""
 
     factory: TelemetryFactory
     config: Any
 
 
-Components = Mapping[ComponentID, Configured]
+Components = Mapping[ComponentID, ConfiguredComponent]
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,9 +274,9 @@ class _Reader:
                 self.invalid.append(f"service::pipelines: {error}")
         return CollectorConfig(sections, service, pipelines)
 
-    def _section(self, section: str, raw: Any) -> dict[ComponentID, Configured]:
+    def _section(self, section: str, raw: Any) -> dict[ComponentID, ConfiguredComponent]:
         given = raw.value if isinstance(raw, Expanded) else raw
-        found: dict[ComponentID, Configured] = {}
+        found: dict[ComponentID, ConfiguredComponent] = {}
         if given is None:
             return found
         if not isinstance(given, dict):
@@ -295,7 +295,12 @@ class _Reader:
         return found
 
     def _component(
-        self, section: str, id_: ComponentID, factory: TelemetryFactory, raw: Any, found: dict[ComponentID, Configured]
+        self,
+        section: str,
+        id_: ComponentID,
+        factory: TelemetryFactory,
+        raw: Any,
+        found: dict[ComponentID, ConfiguredComponent],
     ) -> None:
         value = raw.value if isinstance(raw, Expanded) else raw
         if value is not None and not isinstance(value, dict):
@@ -304,12 +309,12 @@ class _Reader:
             )
             return
         try:
-            found[id_] = Configured(factory, decode(value, factory.config))
+            found[id_] = ConfiguredComponent(factory, decode(value, factory.config))
         except DecodingError as error:
             self.problems.append(f"'{section}' error reading configuration for \"{id_}\": {error}")
         except InvalidError as error:
             self.invalid += [f"{'::'.join((section, str(id_), *path))}: {text}" for path, text in error.problems]
-            found[id_] = Configured(factory, None)
+            found[id_] = ConfiguredComponent(factory, None)
 
     def _service(self, raw: Any) -> ServiceConfig:
         value = raw.value if isinstance(raw, Expanded) else raw

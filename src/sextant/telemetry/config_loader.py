@@ -7,7 +7,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from sextant.telemetry.catalog import Catalog
-from sextant.telemetry.config import CollectorConfig, CollectorConfigError, Configured, read_config
+from sextant.telemetry.config import CollectorConfig, CollectorConfigError, ConfiguredComponent, read_config
 from sextant.telemetry.confmap.documents import ConfmapError
 from sextant.telemetry.confmap.providers import providers
 from sextant.telemetry.confmap.resolver import Resolver
@@ -47,7 +47,7 @@ async def load_config(
     return config
 
 
-def _batching(exporter: Configured) -> Configured:
+def _batching(exporter: ConfiguredComponent) -> ConfiguredComponent:
     """Enable default batching on the exporter's queue if it has no batch settings."""
     queue = getattr(exporter.config, "sending_queue", None)
     if not isinstance(queue, QueueConfig) or queue.batch is not None:

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError
-from sextant.telemetry.config import Configured
+from sextant.telemetry.config import ConfiguredComponent
 from sextant.telemetry.pipeline.host import ComponentHost
 
 E = TypeVar("E")
@@ -18,7 +18,7 @@ class ExtensionError(SextantError):
 class RunningExtension:
     """A running extension with its configuration."""
 
-    def __init__(self, configured: Configured, component: Component, host: ComponentHost) -> None:
+    def __init__(self, configured: ConfiguredComponent, component: Component, host: ComponentHost) -> None:
         self.configured = configured
         self.component = component
         self.host = host

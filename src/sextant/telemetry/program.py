@@ -83,7 +83,7 @@ class UsageError(SextantError):
 
 
 @dataclass(slots=True)
-class Line:
+class ParsedArguments:
     """A parsed command line."""
 
     command: str = ""
@@ -112,14 +112,14 @@ class Line:
         return places
 
 
-def parse_line(arguments: Sequence[str]) -> Line:
+def parse_line(arguments: Sequence[str]) -> ParsedArguments:
     """Parse a command line. Flags may come before or after the command.
 
     Raises:
         UsageError: a command or a flag is unknown, or a value is missing.
 
     """
-    line = Line()
+    line = ParsedArguments()
     rest = list(arguments)
     while rest:
         word = rest.pop(0)
@@ -168,7 +168,7 @@ class Otelcol:
             for text in line.flags.get("feature-gates", []):
                 gates.parse(text)
             if line.command:
-                commands: dict[str, Callable[[Line, Gates], None]] = {
+                commands: dict[str, Callable[[ParsedArguments, Gates], None]] = {
                     "components": self._components,
                     "featuregate": _featuregate,
                     "print-config": self._print_config,
@@ -181,10 +181,10 @@ class Otelcol:
             sys.stderr.write(f"Error: {error}\n")
             return 1
 
-    def _load(self, line: Line, gates: Gates, *, is_planned: bool = True) -> CollectorConfig:
+    def _load(self, line: ParsedArguments, gates: Gates, *, is_planned: bool = True) -> CollectorConfig:
         return asyncio.run(load_config(line.uris, Catalog(self._registry), gates.on, is_planned=is_planned))
 
-    def _run(self, line: Line, gates: Gates, serve: Serve) -> int:
+    def _run(self, line: ParsedArguments, gates: Gates, serve: Serve) -> int:
         try:
             watch = Duration.parse(line.last("watch", "0"))
         except ValueError as error:
@@ -196,11 +196,11 @@ class Otelcol:
         log_format = "json" if log.encoding == "json" else "text"
         return serve({"telemetry": config}, log_format=log_format, level=level.get(wanted, wanted))
 
-    def _validate(self, line: Line, gates: Gates) -> None:
+    def _validate(self, line: ParsedArguments, gates: Gates) -> None:
         logs.configure(level="warning")
         asyncio.run(dry_run(self._load(line, gates)))
 
-    def _print_config(self, line: Line, gates: Gates) -> None:
+    def _print_config(self, line: ParsedArguments, gates: Gates) -> None:
         mode, form = line.last("mode", "redacted").lower(), line.last("format", "yaml").lower()
         if mode not in ("redacted", "unredacted"):
             raise UsageError(f'invalid mode "{mode}": modes are: redacted, unredacted')
@@ -212,7 +212,7 @@ class Otelcol:
         else:
             _write(yamlio.dump(config) + "\n")
 
-    def _components(self, line: Line, gates: Gates) -> None:
+    def _components(self, line: ParsedArguments, gates: Gates) -> None:
         del line, gates
         catalog = Catalog(self._registry)
         found: dict[str, Any] = {"buildinfo": {"command": "otelcol", "description": "Sextant", "version": VERSION}}
@@ -235,7 +235,7 @@ def _described(factory: TelemetryFactory) -> dict[str, Any]:
     }
 
 
-def _featuregate(line: Line, gates: Gates) -> None:
+def _featuregate(line: ParsedArguments, gates: Gates) -> None:
     if line.arguments:
         gate = next((gate for gate in GATES if gate.id == line.arguments[0]), None)
         if gate is None:

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-class Kept:
+class ReloadState:
     """Reference-counted objects by key, which survive a configuration reload.
 
     During a reload, the new component acquires what the old one still holds, so that sockets stay open and queues keep

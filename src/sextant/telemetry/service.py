@@ -22,7 +22,7 @@ from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.self_telemetry.declarative import resource_attributes
 from sextant.telemetry.self_telemetry.exposition import Uptime, measure_process
 from sextant.telemetry.self_telemetry.logs import log_outputs
-from sextant.telemetry.self_telemetry.metric_readers import MeasurementReaders
+from sextant.telemetry.self_telemetry.metric_readers import MetricReaders
 
 
 class SourceConfig(msgspec.Struct, frozen=True):
@@ -46,7 +46,7 @@ class TelemetryService:
         self._gates.parse(config.feature_gates)
         self.instruments = Instruments()
         self.collector: Collector | None = None
-        self.measurements: MeasurementReaders | None = None
+        self.measurements: MetricReaders | None = None
         self._identity = {"service.name": "otelcol", "service.version": VERSION, "service.instance.id": str(uuid4())}
         self._about: dict[str, str] = {}
         self._logs = AsyncExitStack()
@@ -61,7 +61,7 @@ class TelemetryService:
         config = await load_config(self._config.uris, self._catalog, self._gates.on)
         self.collector = Collector(host.clock, self._on_crash, self.instruments, self._gates.on, self._catalog)
         settings = self.collector.settings("service", ComponentID("telemetry"), frozenset((Signal.METRICS,)))
-        self.measurements = MeasurementReaders(self.instruments, self._about, host, settings)
+        self.measurements = MetricReaders(self.instruments, self._about, host, settings)
         try:
             await self._apply(config, self.collector, self.measurements)
         except BaseException:
@@ -100,7 +100,7 @@ class TelemetryService:
             config = await load_config(self._config.uris, self._catalog, self._gates.on)
             await self._apply(config, self.collector, self.measurements)
 
-    async def _apply(self, config: CollectorConfig, collector: Collector, measurements: MeasurementReaders) -> None:
+    async def _apply(self, config: CollectorConfig, collector: Collector, measurements: MetricReaders) -> None:
         assert self._host is not None
         own = config.service.telemetry
         logs = await log_outputs(own.logs, self._about, collector.settings("service", ComponentID("logs")), self._host)

@@ -17,8 +17,8 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, Options
 from sextant.metrics.promql.series_notation import Value, parse_series
 from sextant.metrics.rules.alerts import AlertState
-from sextant.metrics.rules.evaluation import Surroundings, Vector
-from sextant.metrics.rules.groups import Group, Outlet
+from sextant.metrics.rules.evaluation import AlertContext, Vector
+from sextant.metrics.rules.groups import Group, RuleOutputs
 from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.rules.manager import querying
 from sextant.metrics.rules.unittest import ignore
@@ -43,7 +43,7 @@ class Rules:
     ) -> None:
         self._files = [Path(file) for file in files]
         self._step = parse_duration(interval)
-        surroundings = Surroundings(external_labels or {}, external_url)
+        surroundings = AlertContext(external_labels or {}, external_url)
         self._defaults = Defaults(self._step / 1000, surroundings=surroundings, dialect=EVERYTHING)
         self._series: dict[Labels, list[Value]] = {}
         self._engine = Engine(Options(subquery_step=lambda _: self._step), EVERYTHING)
@@ -71,7 +71,7 @@ class Rules:
         until = parse_duration(at)
         if until < (self._next - 1) * self._step:
             self._begin()
-        outlet = Outlet(self._storage, ignore)
+        outlet = RuleOutputs(self._storage, ignore)
         while self._next * self._step <= until:
             time = self._next * self._step
             self._storage.append(

@@ -9,7 +9,7 @@ from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import DroppedError
 from sextant.addons.inference.frames import FrameQueue
 from sextant.addons.inference.model import Model
-from sextant.addons.inference.workers import Runners
+from sextant.addons.inference.workers import WorkerPool
 from sextant.foundation.clock import VirtualClock
 from tests.support.onnxmodels import times
 
@@ -21,7 +21,7 @@ def frame(value):
 @pytest.fixture
 async def catalogue():
     clock = VirtualClock()
-    made = Catalogue(Runners(2, 8, clock), clock)
+    made = Catalogue(WorkerPool(2, 8, clock), clock)
     made.serve("m", {"1": Model(times(2))})
     yield made
     await made.runners.close()

@@ -10,7 +10,13 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import load
-from sextant.prometheus.discovery.catalog import BUILTIN, NotCarriedOutError, discoverers, sections, static_groups
+from sextant.prometheus.discovery.catalog import (
+    BUILTIN,
+    UnsupportedDiscoveryError,
+    discoverers,
+    sections,
+    static_groups,
+)
 from sextant.prometheus.discovery.dns import DnsDiscoverer
 from sextant.prometheus.discovery.dns_client import ResolutionError, ResolverSettings, resolve
 from sextant.prometheus.discovery.dns_messages import Record
@@ -19,7 +25,7 @@ from sextant.prometheus.discovery.http import HttpDiscoverer
 from sextant.prometheus.discovery.settings import DnsDiscovery, FileDiscovery, HttpDiscovery
 from sextant.prometheus.discovery.target_group import TargetGroup
 from sextant.prometheus.discovery.target_group_json import read_groups
-from sextant.prometheus.scrape.config import ScrapePart
+from sextant.prometheus.scrape.config import ScrapeOnlyConfig
 from sextant.wire.http.messages import Request, Response
 from tests.support.waits import until
 
@@ -164,9 +170,11 @@ def test_the_settings_of_the_system_are_read(tmp_path: Path) -> None:
 def test_what_is_not_carried_out_is_read_and_says_what_to_use() -> None:
     registry = Registry(BUILTIN)
     text = "scrape_configs: [{job_name: a, consul_sd_configs: [{server: 'x:1'}], static_configs: [{targets: ['a:1']}]}]"
-    (job,) = load(text, ScrapePart, sections(registry)).scrape_configs
+    (job,) = load(text, ScrapeOnlyConfig, sections(registry)).scrape_configs
     assert static_groups(job.discovery)[0].targets == ["a:1"]
-    with pytest.raises(NotCarriedOutError, match=r"consul_sd_configs is read but not carried out.*http_sd_configs"):
+    with pytest.raises(
+        UnsupportedDiscoveryError, match=r"consul_sd_configs is read but not carried out.*http_sd_configs"
+    ):
         list(discoverers(job.discovery, registry))
 
 
@@ -179,8 +187,8 @@ def test_labels_in_yaml_are_texts_as_written():
 def test_a_kind_that_is_not_carried_out_leaves_the_others() -> None:
     registry = Registry(BUILTIN)
     text = "scrape_configs: [{job_name: a, consul_sd_configs: [{server: 'x:1'}], file_sd_configs: [{files: [a.yml]}]}]"
-    (job,) = load(text, ScrapePart, sections(registry)).scrape_configs
+    (job,) = load(text, ScrapeOnlyConfig, sections(registry)).scrape_configs
     found = discoverers(job.discovery, registry)
     assert next(found)[0] == "file/0"
-    with pytest.raises(NotCarriedOutError):
+    with pytest.raises(UnsupportedDiscoveryError):
         next(found)

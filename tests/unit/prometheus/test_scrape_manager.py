@@ -21,7 +21,7 @@ from sextant.prometheus.config.decode import load
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
-from sextant.prometheus.scrape.config import ScrapePart
+from sextant.prometheus.scrape.config import ScrapeOnlyConfig
 from sextant.prometheus.scrape.loop import Options
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.wire.http.messages import Request, Response
@@ -78,7 +78,7 @@ class RecordingTarget:
 
 
 def jobs(text: str):
-    return load(text, ScrapePart, sections(Registry(BUILTIN))).scrape_configs
+    return load(text, ScrapeOnlyConfig, sections(Registry(BUILTIN))).scrape_configs
 
 
 def job(url: str, more: str = "", name: str = "a") -> str:
@@ -177,7 +177,7 @@ async def test_a_job_without_a_sample_limit_has_that_of_the_process(serve) -> No
     texts = [
         job(await serve(Exposition("x 1\ny 1\n")), more, name) for name, more in (("a", ""), ("b", ", sample_limit: 9"))
     ]
-    async with scraping(*texts, options=Options(most_samples=1)) as (manager, _):
+    async with scraping(*texts, options=Options(max_samples=1)) as (manager, _):
         await until(lambda: all(pool.active[0].state.last_scrape for pool in manager.pools.values() if pool.active))
         errors = [manager.pools[name].active[0].state.last_error for name in ("a", "b")]
         assert errors == ["sample limit exceeded: more than 1 samples", ""]
@@ -341,7 +341,7 @@ async def test_the_kind_of_discovery_that_the_manual_shows_finds_targets(monkeyp
       relabel_configs: [{source_labels: [__meta_berth], target_label: berth}]
     """
     manager = ScrapeManager(RecordingSink(), registry)
-    manager.apply(load(text, ScrapePart, sections(registry)).scrape_configs, {})
+    manager.apply(load(text, ScrapeOnlyConfig, sections(registry)).scrape_configs, {})
     clock = VirtualClock()
     async with asyncio.timeout(20), running({"scrape": manager}, clock=clock):
         while not manager.pools["ships"].active:

@@ -7,16 +7,16 @@ from typing import NamedTuple
 
 from sextant.addons.inference.errors import DroppedError, InferenceError, UnknownModelError
 from sextant.addons.inference.model import Model
-from sextant.addons.inference.stats import Figures
+from sextant.addons.inference.stats import ModelStats
 from sextant.addons.inference.tensors import Tensor
-from sextant.addons.inference.workers import Runners
+from sextant.addons.inference.workers import WorkerPool
 from sextant.foundation.clock import Clock
 
 
 class Version(NamedTuple):
     name: str
     model: Model
-    figures: Figures
+    figures: ModelStats
 
 
 class Prediction(NamedTuple):
@@ -48,7 +48,7 @@ class Rollout:
 class Catalogue:
     """The served models. Updates are atomic, and accepted requests finish on the version they were assigned."""
 
-    def __init__(self, runners: Runners, clock: Clock) -> None:
+    def __init__(self, runners: WorkerPool, clock: Clock) -> None:
         self.runners = runners
         self.clock = clock
         self.rollouts: dict[str, Rollout] = {}
@@ -59,7 +59,7 @@ class Catalogue:
         kept = (
             {version.name: version.figures for version in self.rollouts[name].versions} if name in self.rollouts else {}
         )
-        versions = [Version(key, model, kept.get(key) or Figures(self.clock)) for key, model in models.items()]
+        versions = [Version(key, model, kept.get(key) or ModelStats(self.clock)) for key, model in models.items()]
         self.rollouts[name] = Rollout(versions, percent if len(versions) > 1 else 100)
         self.problems.pop(name, None)
 

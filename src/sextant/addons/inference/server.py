@@ -18,7 +18,7 @@ from sextant.addons.inference.protocol.grpc import services
 from sextant.addons.inference.protocol.http import HttpProtocol
 from sextant.addons.inference.repository import Repository
 from sextant.addons.inference.sources import frame_type, run_source
-from sextant.addons.inference.workers import Runners
+from sextant.addons.inference.workers import WorkerPool
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.foundation.backoff import Backoff
@@ -49,7 +49,7 @@ class InferenceServer:
             raise InferenceError("nothing to serve: give --model-repository or --kubeconfig")
         load_library()  # without it the server would be ready, and could serve nothing
         async with AsyncExitStack() as closing:
-            runners = Runners(config.runners or os.cpu_count() or 1, config.max_queue, host.clock)
+            runners = WorkerPool(config.runners or os.cpu_count() or 1, config.max_queue, host.clock)
             closing.push_async_callback(runners.close)
             self.catalogue = Catalogue(runners, host.clock)
             repository = await self._open_repository(host)

@@ -10,7 +10,7 @@ RATE_SECONDS = 5
 DELAYS_KEPT = 1000
 
 
-class Figures:
+class ModelStats:
     """Statistics of one model version: totals since it was loaded, and the last minute."""
 
     def __init__(self, clock: Clock) -> None:

@@ -12,7 +12,7 @@ from sextant.foundation.clock import Clock
 MAX_PENDING_BYTES = 1 << 30
 
 
-class Runners:
+class WorkerPool:
     """The pool of model worker threads. Requests run in arrival order, and cancelled ones leave the queue."""
 
     def __init__(self, count: int, max_waiting: int, clock: Clock) -> None:

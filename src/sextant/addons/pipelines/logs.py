@@ -16,7 +16,7 @@ _LINE_BYTES = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
-class Follower:
+class LogFollower:
     client: RestClient
     namespace: str
     show: Callable[[bytes], None]

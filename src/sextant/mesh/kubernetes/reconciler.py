@@ -27,7 +27,7 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.workloads import GATEWAY_NAME
 from sextant.mesh.model.world import Key, World
-from sextant.mesh.sources.cluster import Stored
+from sextant.mesh.sources.cluster import StoredObject
 
 RESYNC_SECONDS: Final = 60.0
 PAUSE_SECONDS: Final = 0.2
@@ -86,7 +86,7 @@ class Reconciler:
         self,
         client: RestClient,
         world: World,
-        stored: Mapping[Key, Stored],
+        stored: Mapping[Key, StoredObject],
         installation: Installation,
         roots: Callable[[], str],
         refusals: Callable[[], Iterable[tuple[str, str]]],
@@ -178,7 +178,7 @@ class Reconciler:
             await self._client.apply(_OWNED[resource["kind"]], resource, field_manager=FIELD_MANAGER, force=True)
         self._deployed[gateway.key] = wanted, now
 
-    async def _write_status(self, stored: Stored, fault: str) -> None:
+    async def _write_status(self, stored: StoredObject, fault: str) -> None:
         config, now = stored.config, dt.datetime.fromtimestamp(self._client.clock.now(), dt.UTC)
         status = wanted_status(self._world, config, stored.status, fault, now.strftime("%Y-%m-%dT%H:%M:%SZ"))
         if status != stored.status:

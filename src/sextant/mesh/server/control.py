@@ -33,7 +33,7 @@ QUIET_SECONDS: Final = 0.1
 """The debounce period for configuration changes. Endpoint changes are pushed at once."""
 LONGEST_SECONDS: Final = 1.0
 RIGHTS_SECONDS: Final = 10.0
-UPKEEP_SECONDS: Final = 30.0
+MAINTENANCE_SECONDS: Final = 30.0
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -220,7 +220,7 @@ class Control:
     async def _keep_up(self) -> None:
         """Renew certificates, and forget what no proxy needs any more."""
         while True:
-            await self._clock.sleep(min(UPKEEP_SECONDS, self.issuer.lifetime / 10))
+            await self._clock.sleep(min(MAINTENANCE_SECONDS, self.issuer.lifetime / 10))
             self.issuer.expire(self._clock.now())
             for group in self.workloads.keys() - self.discovery.members.keys():
                 del self._groups[self.workloads.pop(group)]

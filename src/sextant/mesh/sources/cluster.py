@@ -25,7 +25,7 @@ _WITH_STATUS: Final = frozenset({*CUSTOM_KINDS, "Ingress"})
 logger = logging.getLogger("sextant.mesh")
 
 
-class Stored(NamedTuple):
+class StoredObject(NamedTuple):
     """The cluster's copy of an object whose status the mesh writes, whether or not it is valid."""
 
     config: Config
@@ -64,7 +64,7 @@ class ClusterSource:
     """Syncs the model with a cluster, and calls ``changed`` with the kind of each changed object."""
 
     def __init__(self, client: RestClient, world: World, changed: Callable[[str], None]) -> None:
-        self.stored: dict[Key, Stored] = {}
+        self.stored: dict[Key, StoredObject] = {}
         self._informers = InformerFactory(client)
         self._world = world
         self._changed = changed
@@ -85,7 +85,7 @@ class ClusterSource:
         if config.kind in _WITH_STATUS or config != old["stored"].config:
             self._put(new["stored"])
 
-    def _put(self, stored: Stored) -> None:
+    def _put(self, stored: StoredObject) -> None:
         config, before = stored.config, self.stored.get(stored.config.key)
         if config.kind in _WITH_STATUS:
             self.stored[config.key] = stored
@@ -115,4 +115,7 @@ def _reduced(kind: str, resource: ResourceType, document: JSONObject) -> JSONObj
         if key in ("name", "namespace", "uid", "resourceVersion")
     }
     status = (document.get("status") or {}) if kind in _WITH_STATUS else {}
-    return {"metadata": meta, "stored": Stored(config_of(kind, document), resource, meta["resourceVersion"], status)}
+    return {
+        "metadata": meta,
+        "stored": StoredObject(config_of(kind, document), resource, meta["resourceVersion"], status),
+    }

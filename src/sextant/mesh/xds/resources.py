@@ -27,7 +27,7 @@ class ResourceError(SextantError, ValueError):
     """A resource has no name, or a duplicate name."""
 
 
-class Need(NamedTuple):
+class Dependency(NamedTuple):
     """A dependency: another resource that a client requests before it uses this one."""
 
     type_url: str
@@ -46,7 +46,7 @@ class Resource:
     """One named xDS resource, encoded once for all clients. ``body`` is the message without its type."""
 
     def __init__(
-        self, type_url: str, name: str, body: bytes, needs: frozenset[Need] = frozenset(), ttl_seconds: int = 0
+        self, type_url: str, name: str, body: bytes, needs: frozenset[Dependency] = frozenset(), ttl_seconds: int = 0
     ) -> None:
         self.type_url = type_url
         self.name = canonical_name(name)
@@ -118,22 +118,22 @@ def resource_of(message: ProtobufMessage, *, ttl_seconds: int = 0) -> Resource:
     )
 
 
-def _needs(message: Any) -> Iterable[Need]:
+def _needs(message: Any) -> Iterable[Dependency]:
     type_url = PREFIX + message.DESCRIPTOR.full_name
     if type_url == CLUSTER and message.type == _EDS:
-        yield Need(ENDPOINTS, message.eds_cluster_config.service_name or message.name)
+        yield Dependency(ENDPOINTS, message.eds_cluster_config.service_name or message.name)
     elif type_url == LISTENER:
         for chain in (*message.filter_chains, message.default_filter_chain):
             for network_filter in chain.filters:
                 yield from _routes_of(network_filter.typed_config, message.DESCRIPTOR.file.pool)
 
 
-def _routes_of(config: Any, pool: Any) -> Iterable[Need]:
+def _routes_of(config: Any, pool: Any) -> Iterable[Dependency]:
     if config.type_url != PREFIX + _CONNECTION_MANAGER:
         return
     manager: Any = GetMessageClass(pool.FindMessageTypeByName(_CONNECTION_MANAGER)).FromString(config.value)
     if manager.HasField("rds"):
-        yield Need(ROUTES, manager.rds.route_config_name)
+        yield Dependency(ROUTES, manager.rds.route_config_name)
 
 
 class Collection:

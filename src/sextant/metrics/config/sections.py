@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import (
     ALWAYS,
     INLINE,
@@ -83,7 +83,7 @@ class Alertmanager(Settings):
     alert_relabel_configs: list[Rule] = field(
         default_factory=list, metadata=without_empty("empty or null Alertmanager alert relabeling rule")
     )
-    discovery: FoundKinds = field(default_factory=FoundKinds, metadata=INLINE)
+    discovery: DiscoveryConfigs = field(default_factory=DiscoveryConfigs, metadata=INLINE)
 
     def check(self) -> None:
         """Reject API versions other than v2, multiple authentication methods, and targets that are URLs."""
@@ -233,7 +233,7 @@ class Queue(Settings):
 
 
 @dataclass(slots=True, kw_only=True)
-class SentMetadata(Settings):
+class MetadataConfig(Settings):
     """``metadata_config``."""
 
     go_type: ClassVar[str] = "config.MetadataConfig"
@@ -333,7 +333,7 @@ class RemoteWrite(Settings):
     failed_request_logging: bool = False
     http: HttpClient = field(default_factory=_no_http2, metadata=INLINE)
     queue_config: Queue = field(default_factory=Queue)
-    metadata_config: SentMetadata = field(default_factory=SentMetadata)
+    metadata_config: MetadataConfig = field(default_factory=MetadataConfig)
     sigv4: SigV4 | None = None
     azuread: AzureAD | None = None
     google_iam: GoogleIAM | None = None

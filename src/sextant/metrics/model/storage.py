@@ -12,7 +12,7 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 
 @dataclass(frozen=True, slots=True)
-class Incomplete:
+class PartialResult:
     """A partial result of ``Queryable.select``, returned when part of the storage failed."""
 
     groups: Iterable[SeriesGroup]

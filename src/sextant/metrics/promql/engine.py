@@ -4,7 +4,7 @@ import numpy as np
 
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql.evaluation.evaluator import Evaluator
-from sextant.metrics.promql.evaluation.plan import Constancy, Times, resolved
+from sextant.metrics.promql.evaluation.plan import StepInvariance, Times, resolved
 from sextant.metrics.promql.syntax.ast import Expr, MatrixSelector, StringLiteral, Subquery, unwrap, value_type
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.functions import ValueType
@@ -74,7 +74,7 @@ class _Run:
         reader.of_totals = frozenset(selectors_of_totals(expr))
         self._notes = Annotations()
         self._grid = Grid.between(times.start, times.end, times.step or 1)
-        self._evaluator = Evaluator(self._grid, reader, self._notes, Constancy())
+        self._evaluator = Evaluator(self._grid, reader, self._notes, StepInvariance())
 
     def _result(self, kind: ValueType, frame: Frame, times: Ints) -> Result:
         return Result(

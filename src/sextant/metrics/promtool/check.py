@@ -19,7 +19,7 @@ from sextant.metrics.rules.check import FAILURE, LINT_FAILURE, SUCCESS, CheckOpt
 from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.discovery.manager import Finder
 from sextant.prometheus.discovery.target_group import TargetGroup
-from sextant.prometheus.discovery.target_group_json import ListError, read_groups
+from sextant.prometheus.discovery.target_group_json import TargetListError, read_groups
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.targets import TargetError, discovered_labels, make_target
 
@@ -99,7 +99,7 @@ def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
                 ):
                     for target in group.targets:
                         make_target(job, discovered_labels(job, group, target))
-            except (ListError, TargetError) as error:
+            except (TargetListError, TargetError) as error:
                 raise SextantError(f'checking SD file "{path}": {error}') from error
 
 

@@ -9,7 +9,7 @@ from sextant.foundation.errors import SextantError
 Defaults = Mapping[str, str | bool]
 
 
-class LineError(SextantError):
+class UsageError(SextantError):
     """The command line is invalid. The message is promtool's."""
 
 
@@ -22,7 +22,7 @@ class Command:
 
     words: str
     text: str
-    run: "Callable[[Line], int]"
+    run: "Callable[[ParsedArguments], int]"
     arguments: tuple[str, ...] = ()
     flags: Mapping[str, str | bool] = field(default_factory=dict)
     short: Mapping[str, str] = field(default_factory=dict)
@@ -42,7 +42,7 @@ def _shown(argument: str) -> str:
 
 
 @dataclass(slots=True)
-class Line:
+class ParsedArguments:
     """The parsed flags and arguments of a command."""
 
     command: Command
@@ -62,7 +62,7 @@ class Line:
     def pairs(self, flag: str) -> list[tuple[str, str]]:
         found = [re.split("[=:]", text, maxsplit=1) for text in self.texts(flag)]
         if wrong := next((parts for parts in found if len(parts) < 2), None):
-            raise LineError(f"expected KEY=VALUE got '{wrong[0]}'")
+            raise UsageError(f"expected KEY=VALUE got '{wrong[0]}'")
         return [(name.strip(), value.strip()) for name, value in found]
 
     def words(self, flag: str) -> set[str]:
@@ -71,19 +71,19 @@ class Line:
 
     def choice(self, flag: str, allowed: Collection[str]) -> str:
         if self.text(flag) not in allowed:
-            raise LineError(f"enum value must be one of {','.join(allowed)}, got '{self.text(flag)}'")
+            raise UsageError(f"enum value must be one of {','.join(allowed)}, got '{self.text(flag)}'")
         return self.text(flag)
 
     def require(self, *flags: str) -> None:
         for flag in flags:
             if flag not in self.given:
-                raise LineError(f"required flag --{flag} not provided")
+                raise UsageError(f"required flag --{flag} not provided")
 
     def argument(self, place: int, default: str = "") -> str:
         return self.arguments[place] if place < len(self.arguments) else default
 
 
-def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping[str, str | bool]) -> Line:
+def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping[str, str | bool]) -> ParsedArguments:
     """Find the command and read its flags and arguments.
 
     Raises:
@@ -111,13 +111,13 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
             path = f"{path} {word}".strip()
             found = next((command for command in commands if command.words == path), None)
             if found is None and not any(command.words.startswith(f"{path} ") for command in commands):
-                raise LineError(f'expected command but got "{word}"')
+                raise UsageError(f'expected command but got "{word}"')
         else:
             arguments.append(word)
     if found is None:
-        raise LineError(f"must select a subcommand of '{path}'")
+        raise UsageError(f"must select a subcommand of '{path}'")
     _check(found, arguments)
-    return Line(found, arguments, given)
+    return ParsedArguments(found, arguments, given)
 
 
 def _flag(word: str, rest: list[str], known: Mapping[str, str | bool], short: Mapping[str, str]) -> tuple[str, str]:
@@ -125,16 +125,16 @@ def _flag(word: str, rest: list[str], known: Mapping[str, str | bool], short: Ma
     if not word.startswith("--"):
         name, equals, value = word[1], word[2:], word[2:].removeprefix("=")
         if name not in short:
-            raise LineError(f"unknown short flag '-{name}'")
+            raise UsageError(f"unknown short flag '-{name}'")
         name = short[name]
     if name not in known and not equals and known.get(name.removeprefix("no-")) is False:
         return name.removeprefix("no-"), "false"
     if name not in known:
-        raise LineError(f"unknown long flag '--{name}'")
+        raise UsageError(f"unknown long flag '--{name}'")
     if known[name] is False:
         return name, value or "true"
     if not equals and not rest:
-        raise LineError(f"expected argument for flag '--{name}'")
+        raise UsageError(f"expected argument for flag '--{name}'")
     return name, value if equals else rest.pop(0)
 
 
@@ -142,7 +142,7 @@ def _check(command: Command, arguments: Sequence[str]) -> None:
     for place, argument in enumerate(command.arguments):
         name = argument.removesuffix("...")
         if place >= len(arguments) and not name.endswith("?"):
-            raise LineError(f"required argument '{name}' not provided")
+            raise UsageError(f"required argument '{name}' not provided")
     takes_more = bool(command.arguments) and command.arguments[-1].endswith("...")
     if len(arguments) > len(command.arguments) and not takes_more:
-        raise LineError(f"unexpected {arguments[len(command.arguments)]}")
+        raise UsageError(f"unexpected {arguments[len(command.arguments)]}")

@@ -13,7 +13,7 @@ from sextant.metrics.promql import Dialect, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
 from sextant.metrics.promtool import tsdb
 from sextant.metrics.promtool.check import check_config, check_discovery, check_metrics, check_web_config
-from sextant.metrics.promtool.command_line import Command, Defaults, Line, LineError, read_line
+from sextant.metrics.promtool.command_line import Command, Defaults, ParsedArguments, UsageError, read_line
 from sextant.metrics.promtool.server_commands import AT_URL, seconds_of, server_at, server_commands
 from sextant.metrics.promtool.tsdb_analyze import analyze
 from sextant.metrics.promtool.tsdb_bench import bench_write
@@ -52,7 +52,7 @@ class Promtool:
             return 0
         try:
             line = read_line(arguments, self._commands, _COMMON)
-        except LineError as error:
+        except UsageError as error:
             sys.stderr.write(f"promtool: error: {error}, try --help\n")
             return 1
         if line.command.is_experimental and not line.is_on("experimental"):
@@ -60,7 +60,7 @@ class Promtool:
             return 1
         try:
             return line.command.run(line)
-        except LineError as error:
+        except UsageError as error:
             sys.stderr.write(f"promtool: error: {error}, try --help\n")
         except RequestError as error:
             sys.stderr.write(f"{error}\n")
@@ -129,11 +129,11 @@ class Promtool:
             ),
         )
 
-    def _check_discovery(self, line: Line) -> int:
+    def _check_discovery(self, line: ParsedArguments) -> int:
         seconds = parse_duration(line.text("timeout")) / 1000
         return check_discovery(line.argument(0), line.argument(1), seconds, self._registry, sys.stdout, sys.stderr)
 
-    def _check_config(self, line: Line) -> int:
+    def _check_config(self, line: ParsedArguments) -> int:
         missing = next((name for name in line.arguments if not Path(name).exists()), None)
         if missing is not None:
             sys.stderr.write(f"promtool: error: path '{missing}' does not exist, try --help\n")
@@ -227,7 +227,7 @@ def _backfills() -> tuple[Command, ...]:
     )
 
 
-def _block_options(line: Line) -> dict[str, Any]:
+def _block_options(line: ParsedArguments) -> dict[str, Any]:
     duration = parse_duration(line.text("max-block-duration"))
     if not duration or not line.is_on("allow-incompatible-block-duration"):
         duration = compatible_duration(duration)
@@ -262,7 +262,7 @@ def _language() -> tuple[Command, ...]:
     )
 
 
-def _dialect(line: Line) -> Dialect:
+def _dialect(line: ParsedArguments) -> Dialect:
     names = line.words("enable-feature")
     return Dialect(
         experimental_functions="promql-experimental-functions" in names,
@@ -271,7 +271,7 @@ def _dialect(line: Line) -> Dialect:
     )
 
 
-def _options(line: Line) -> CheckOptions:
+def _options(line: ParsedArguments) -> CheckOptions:
     finds = bool(line.words("lint") & {"all", "duplicate-rules"})
     return CheckOptions(
         finds_duplicates=finds,
@@ -281,18 +281,18 @@ def _options(line: Line) -> CheckOptions:
     )
 
 
-def _check_rules(line: Line) -> int:
+def _check_rules(line: ParsedArguments) -> int:
     return check_rules(line.arguments, _options(line), sys.stdin, sys.stdout, sys.stderr)
 
 
-def _check_metrics(line: Line) -> int:
+def _check_metrics(line: ParsedArguments) -> int:
     has_lint = line.text("lint") != "none"
     return check_metrics(
         sys.stdin.buffer, sys.stdout, sys.stderr, is_extended=line.is_on("extended"), has_lint=has_lint
     )
 
 
-def _test_rules(line: Line) -> int:
+def _test_rules(line: ParsedArguments) -> int:
     options = RunOptions(
         run=line.texts("run"),
         dialect=_dialect(line),
@@ -307,27 +307,27 @@ def _test_rules(line: Line) -> int:
         return run_tests(line.arguments, options, sys.stdout, sys.stderr, report)
 
 
-def _bench(line: Line) -> int:
+def _bench(line: ParsedArguments) -> int:
     metrics, scrapes = int(line.text("metrics")), int(line.text("scrapes"))
     return bench_write(line.argument(0, "20kseries.json"), output=line.text("out"), metrics=metrics, scrapes=scrapes)
 
 
-def _times(line: Line) -> dict[str, Any]:
+def _times(line: ParsedArguments) -> dict[str, Any]:
     found: dict[str, Any] = {
         name.replace("-", "_"): int(line.text(name)) for name in ("min-time", "max-time") if line.text(name)
     }
     return found | ({"match": line.texts("match")} if line.texts("match") else {})
 
 
-def _dump(line: Line) -> int:
+def _dump(line: ParsedArguments) -> int:
     return tsdb.dump(line.argument(0, "data/"), form=line.text("format"), **_times(line))
 
 
-def _dump_openmetrics(line: Line) -> int:
+def _dump_openmetrics(line: ParsedArguments) -> int:
     return tsdb.dump_openmetrics(line.argument(0, "data/"), **_times(line))
 
 
-def _backfill(line: Line) -> int:
+def _backfill(line: ParsedArguments) -> int:
     line.require("start")
     return create_blocks_from_rules(
         line.arguments,
@@ -340,19 +340,19 @@ def _backfill(line: Line) -> int:
     )
 
 
-def _format(line: Line) -> int:
+def _format(line: ParsedArguments) -> int:
     sys.stdout.write(f"{format_query(parse(line.argument(0), _dialect(line)))}\n")
     return 0
 
 
-def _set_matcher(line: Line) -> int:
+def _set_matcher(line: ParsedArguments) -> int:
     expr = parse(line.argument(0), _dialect(line))
     found = with_matcher(expr, line.argument(1), MatchOp(line.text("type")), line.argument(2))
     sys.stdout.write(f"{format_query(found)}\n")
     return 0
 
 
-def _delete_matcher(line: Line) -> int:
+def _delete_matcher(line: ParsedArguments) -> int:
     sys.stdout.write(f"{format_query(without_matcher(parse(line.argument(0), _dialect(line)), line.argument(1)))}\n")
     return 0
 

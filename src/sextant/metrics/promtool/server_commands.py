@@ -10,7 +10,7 @@ import orjson
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promtool.command_line import Command, Defaults, Line
+from sextant.metrics.promtool.command_line import Command, Defaults, ParsedArguments
 from sextant.metrics.promtool.push import FORMS, push
 from sextant.metrics.promtool.query import Server, braced, check_alive, result_text
 from sextant.metrics.promtool.query_analyze import bucket_report
@@ -50,14 +50,14 @@ def server_commands() -> tuple[Command, ...]:
     )
 
 
-def server_at(url: str, line: Line) -> Server:
+def server_at(url: str, line: ParsedArguments) -> Server:
     settings = HttpClient()
     if name := line.text("http.config.file"):
         settings = place_files(load(Path(name).read_bytes(), HttpClient), str(Path(name).parent))
     return Server(url, line.pairs("header"), settings, parse_duration(line.text("timeout") or "2m") / 1000)
 
 
-def seconds_of(line: Line, flag: str, default: float = 0.0) -> float:
+def seconds_of(line: ParsedArguments, flag: str, default: float = 0.0) -> float:
     text = line.text(flag)
     if not text:
         return default
@@ -67,27 +67,27 @@ def seconds_of(line: Line, flag: str, default: float = 0.0) -> float:
     return found / 1000
 
 
-def _alive(line: Line) -> int:
+def _alive(line: ParsedArguments) -> int:
     return check_alive(server_at(line.text("url"), line), line.command.words.split()[1], sys.stderr)
 
 
-def _ask(line: Line, path: str, parameters: dict[str, Any]) -> Any:
+def _ask(line: ParsedArguments, path: str, parameters: dict[str, Any]) -> Any:
     return server_at(line.argument(0, line.text("server")), line).ask(path, parameters)
 
 
-def _print(line: Line, document: object, texts: Iterable[str]) -> int:
+def _print(line: ParsedArguments, document: object, texts: Iterable[str]) -> int:
     if line.choice("format", ("promql", "json")) == "json":
         texts = [orjson.dumps(document).decode()]
     sys.stdout.writelines(f"{text}\n" for text in texts)
     return 0
 
 
-def _instant(line: Line) -> int:
+def _instant(line: ParsedArguments) -> int:
     data = _ask(line, "query", {"query": line.argument(1), "time": seconds_of(line, "time", SystemClock().now())})
     return _print(line, data["result"], [result_text(data)])
 
 
-def _range(line: Line) -> int:
+def _range(line: ParsedArguments) -> int:
     end = seconds_of(line, "end", SystemClock().now())
     start = seconds_of(line, "start", end - 300)
     if start > end:
@@ -98,23 +98,23 @@ def _range(line: Line) -> int:
     return _print(line, data["result"], [result_text(data)])
 
 
-def _span(line: Line) -> dict[str, Any]:
+def _span(line: ParsedArguments) -> dict[str, Any]:
     found = {flag: seconds_of(line, flag) for flag in ("start", "end") if line.text(flag)}
     return {**found, "match[]": line.texts("match")}
 
 
-def _series(line: Line) -> int:
+def _series(line: ParsedArguments) -> int:
     line.require("match")
     found = _ask(line, "series", _span(line))
     return _print(line, found, map(braced, found))
 
 
-def _labels(line: Line) -> int:
+def _labels(line: ParsedArguments) -> int:
     found = _ask(line, f"label/{line.argument(1)}/values", _span(line))
     return _print(line, found, found)
 
 
-def _analyze(line: Line) -> int:
+def _analyze(line: ParsedArguments) -> int:
     line.require("server", "type", "match")
     line.choice("type", ("histogram",))
     time, length = seconds_of(line, "time", SystemClock().now()), line.text("duration") or "1h"
@@ -125,7 +125,7 @@ def _analyze(line: Line) -> int:
     return 0
 
 
-def _push(line: Line) -> int:
+def _push(line: ParsedArguments) -> int:
     path, message = "/" + line.text("remote-write.path").lstrip("/"), line.choice("protobuf_message", FORMS)
     server = server_at(line.argument(0).rstrip("/").removesuffix(path) + path, line)
     labels, code = dict(line.pairs("label")) or {"job": "promtool"}, 0

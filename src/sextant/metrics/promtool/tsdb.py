@@ -17,9 +17,9 @@ from sextant.metrics.promql.evaluation.vector_matching import labels_text
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_time, table
 from sextant.metrics.tsdb.core.errors import Damage
-from sextant.metrics.tsdb.core.merge import Found, in_order
+from sextant.metrics.tsdb.core.merge import MergedSeriesSet, in_order
 from sextant.metrics.tsdb.disk.meta import BlockMeta
-from sextant.metrics.tsdb.readonly import View
+from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels
 
@@ -32,13 +32,13 @@ HEADER: Final = ("BLOCK ULID", "MIN TIME", "MAX TIME", "DURATION", "NUM SAMPLES"
 Series = Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]
 
 
-def open_view(path: str) -> View:
+def open_view(path: str) -> ReadOnlyStorage:
     """Open a data directory read-only, reporting corruption on standard error."""
 
     def report(damage: Damage) -> None:
         print(damage, file=sys.stderr)  # noqa: T201 - a command
 
-    return View(Path(path), report)
+    return ReadOnlyStorage(Path(path), report)
 
 
 def exit_code(work: Callable[[], None]) -> int:
@@ -105,7 +105,7 @@ def dump_openmetrics(
 def _selected(path: str, min_time: int, max_time: int, match: Sequence[str]) -> Series:
     matcher_sets = [parse_selector(text) for text in match]
     sources = open_view(path).sources(min_time, max_time)
-    return in_order(Found(sources, matcher_sets), min_time, max_time)
+    return in_order(MergedSeriesSet(sources, matcher_sets), min_time, max_time)
 
 
 def _write_samples(series: Series, out: TextIO) -> None:

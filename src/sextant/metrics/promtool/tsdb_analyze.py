@@ -12,13 +12,13 @@ from sextant.metrics.promql import parse_selector
 from sextant.metrics.promtool.tsdb import DEFAULT_PATH, exit_code, open_view
 from sextant.metrics.promtool.tsdb_format import shown_duration
 from sextant.metrics.tsdb.core.errors import DamagedError
-from sextant.metrics.tsdb.core.merge import Found
+from sextant.metrics.tsdb.core.merge import MergedSeriesSet
 from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.meta import BlockMeta
-from sextant.metrics.tsdb.readonly import View
+from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 from sextant.prometheus.model.labels import NAME, Labels
 
-MOST_BAR: int = 100
+MAX_BAR: int = 100
 
 
 def analyze(
@@ -43,7 +43,7 @@ def analyze(
     return exit_code(work)
 
 
-def _chosen(view: View, block_id: str) -> BlockMeta:
+def _chosen(view: ReadOnlyStorage, block_id: str) -> BlockMeta:
     if not view.metas:
         raise DamagedError("no blocks found")
     found = [meta for meta in view.metas if meta.ulid == block_id] if block_id else view.metas[-1:]
@@ -53,7 +53,7 @@ def _chosen(view: View, block_id: str) -> BlockMeta:
 
 
 class _Report:
-    def __init__(self, view: View, meta: BlockMeta, match: str, limit: int, out: TextIO) -> None:
+    def __init__(self, view: ReadOnlyStorage, meta: BlockMeta, match: str, limit: int, out: TextIO) -> None:
         self._sources = view.of_block(meta.ulid)
         self._meta = meta
         self._match = match
@@ -63,14 +63,14 @@ class _Report:
 
     def _read_spans(self) -> dict[Labels, int]:
         """Return for each series the time between its first and its last sample."""
-        found = Found(self._sources, [parse_selector(self._match) if self._match else ()])
+        found = MergedSeriesSet(self._sources, [parse_selector(self._match) if self._match else ()])
         edges: dict[Labels, tuple[int, int]] = {}
         for joined in found.read(self._meta.start, self._meta.end - 1):
-            is_there = ~is_absent(joined.values)
+            is_present = ~is_absent(joined.values)
             for row, histograms in joined.histograms.items():
-                is_there[row, list(histograms)] = True
-            first = joined.times[np.argmax(is_there, axis=1)].tolist()
-            last = joined.times[is_there.shape[1] - 1 - np.argmax(is_there[:, ::-1], axis=1)].tolist()
+                is_present[row, list(histograms)] = True
+            first = joined.times[np.argmax(is_present, axis=1)].tolist()
+            last = joined.times[is_present.shape[1] - 1 - np.argmax(is_present[:, ::-1], axis=1)].tolist()
             for labels, start, end in zip(found.labels(joined.numbers), first, last, strict=True):
                 before = edges.get(labels, (start, end))
                 edges[labels] = min(start, before[0]), max(end, before[1])
@@ -124,17 +124,17 @@ class _Report:
         if not counts:
             self._out.write(f"{title}: N/A\n\n")
             return
-        least, most = min(counts), max(counts)
+        least, maximum = min(counts), max(counts)
         step = 10
-        while step < (most - least) // 10 and step <= 10_000:
+        while step < (maximum - least) // 10 and step <= 10_000:
             step *= 10
-        self._out.write(f"{title} (min/avg/max): {least}/{sum(counts) // len(counts)}/{most}\n")
+        self._out.write(f"{title} (min/avg/max): {least}/{sum(counts) // len(counts)}/{maximum}\n")
         buckets = Counter((count - least // step * step) // step for count in counts)
         start = least // step * step
-        width = len(str(most + step))
+        width = len(str(maximum + step))
         for bucket in range(max(buckets) + 1):
             count = buckets[bucket]
-            bar = "#" * (MOST_BAR * count // len(counts))
+            bar = "#" * (MAX_BAR * count // len(counts))
             first, last = bucket * step + start + 1, (bucket + 1) * step + start
             self._out.write(f"[{first:{width}}, {last:{width}}]: {count:{len(str(len(counts)))}} {bar}\n")
         self._out.write("\n")

@@ -19,11 +19,11 @@ class Backlog:
     When the buffer exceeds its limit, ``since`` moves back instead, and some samples are sent twice.
     """
 
-    def __init__(self, since: int, most: int) -> None:
+    def __init__(self, since: int, limit: int) -> None:
         self.is_read = False
         """Whether the last slice was taken. From then on, all new batches are buffered."""
         self._since = self._newest = since
-        self._most = most
+        self._limit = limit
         self._held: list[tuple[Hashable, Batch]] = []
         self._size = 0
 
@@ -36,7 +36,7 @@ class Backlog:
             batch = _before(batch, self._since)
         self._held.append((source, batch))
         self._size += len(batch.series) + len(batch.vanished)
-        if self._size > self._most:
+        if self._size > self._limit:
             oldest = min(max(_oldest(held), held.time - LAG_MILLISECONDS) for _, held in self.take_held())
             self._since, self.is_read = min(self._since, oldest), False
 

@@ -4,7 +4,7 @@ from collections.abc import Hashable, Sequence
 from typing import Protocol
 
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
-from sextant.prometheus.model.batch import Batch, ForewarnedSink, Metadata, Sink, TargetSink
+from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, Sink, TargetSink
 from sextant.prometheus.model.labels import Labels
 
 
@@ -26,7 +26,7 @@ class Storage(Sink, Appendable, Protocol):
     """A storage that accepts both scrape batches and individual samples."""
 
 
-class HeardStorage:
+class FanoutStorage:
     """A storage wrapper that implements ``Sink`` and ``Appendable``, and notifies listeners of what is stored."""
 
     def __init__(self, storage: Storage) -> None:
@@ -57,7 +57,7 @@ class _HeardTarget:
         self._listeners = listeners
 
     def expect(self, series: Sequence[Labels]) -> None:
-        if isinstance(self._target, ForewarnedSink):
+        if isinstance(self._target, PreregisteringSink):
             self._target.expect(series)
 
     def write(self, batch: Batch) -> int:

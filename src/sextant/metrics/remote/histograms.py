@@ -11,7 +11,7 @@ from sextant.metrics.model.samples import STALE, is_stale
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.scrape.bucket_limit import FINEST, limited
 
-MOST_BUCKETS: Final = 100_000
+MAX_BUCKETS: Final = 100_000
 _RANGES: Final = range(-53, 53)
 
 
@@ -85,7 +85,7 @@ def from_message(message: Any) -> Histogram:
 def _buckets(spans: Sequence[Any], counts: Any) -> Mapping[int, float]:
     found = list(counts)
     wanted = sum(span.length for span in spans)
-    if wanted != len(found) or wanted > MOST_BUCKETS:
+    if wanted != len(found) or wanted > MAX_BUCKETS:
         raise HistogramError(f"spans need {wanted} buckets, have {len(found)} buckets: histogram spans mismatch")
     buckets: dict[int, float] = {}
     place = index = 0

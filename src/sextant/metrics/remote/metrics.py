@@ -3,16 +3,16 @@
 from collections.abc import Sequence
 
 from sextant.foundation.exposition import family
-from sextant.metrics.remote.queue_manager import RemoteWriter
+from sextant.metrics.remote.queue_manager import QueueManager
 from sextant.prometheus.scrape.metrics import labelled
 
 
-def write_lines(writers: Sequence[RemoteWriter]) -> list[str]:
+def write_lines(writers: Sequence[QueueManager]) -> list[str]:
     """Return the metrics of all remote-write queues in the text exposition format."""
     lines: list[str] = []
     for name, is_counter, text in _FAMILIES:
         values = [
-            labelled(_figures(writer)[name], remote_name=writer.settings.name, url=str(writer.settings.url))
+            labelled(_values(writer)[name], remote_name=writer.settings.name, url=str(writer.settings.url))
             for writer in writers
         ]
         lines += family(f"prometheus_remote_storage_{name}", "counter" if is_counter else "gauge", text, *values)
@@ -35,7 +35,7 @@ _FAMILIES = (
 )
 
 
-def _figures(writer: RemoteWriter) -> dict[str, float]:
+def _values(writer: QueueManager) -> dict[str, float]:
     sent, queue = writer.endpoint.statistics, writer.settings.queue_config
     is_behind = writer.pending > writer.senders * queue.max_samples_per_send
     return {

@@ -17,9 +17,9 @@ from sextant.metrics.model.storage import Queryable, Sample
 from sextant.metrics.remote import backfill
 from sextant.metrics.remote.backlog import Backlog
 from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.shards import Lanes
-from sextant.metrics.remote.write_batches import PartMaker
-from sextant.metrics.remote.write_client import Endpoint
+from sextant.metrics.remote.shards import Shards
+from sextant.metrics.remote.write_batches import PartBuilder
+from sextant.metrics.remote.write_client import WriteClient
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.prompb import TYPES, V1
@@ -30,7 +30,7 @@ LOOK_SECONDS: Final = 0.1
 _SAMPLES: Final = "samples"
 
 
-class RemoteWriter:
+class QueueManager:
     """The remote-write queue of one endpoint. Implements ``fanout.Listener``.
 
     It holds at most ``capacity`` times ``max_shards`` samples. On overflow, queueing pauses until the queue is drained,
@@ -42,14 +42,14 @@ class RemoteWriter:
     ) -> None:
         self.settings = settings
         self.external_labels = dict(external_labels)
-        self.endpoint = Endpoint(settings, clock)
+        self.endpoint = WriteClient(settings, clock)
         self.metadata: dict[str, Metadata] = {}
         self._clock = clock
         self._past = past
         self._queue = settings.queue_config
-        self._most = self._queue.capacity * self._queue.max_shards
-        self._lanes = Lanes()
-        self._makers: dict[Hashable, PartMaker] = {}
+        self._limit = self._queue.capacity * self._queue.max_shards
+        self._shards = Shards()
+        self._makers: dict[Hashable, PartBuilder] = {}
         self._senders = 0
         self.latest = 0
         """The highest timestamp received, in milliseconds."""
@@ -64,9 +64,9 @@ class RemoteWriter:
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
         """Queue a batch."""
-        if self._backlog is None and self._lanes.samples > self._most:
+        if self._backlog is None and self._shards.samples > self._limit:
             # all up to the latest time is queued, or will be held
-            self._backlog = Backlog(min(self.latest, self._now()) + 1, self._most)
+            self._backlog = Backlog(min(self.latest, self._now()) + 1, self._limit)
             self._logger.warning("remote storage cannot keep up", extra={"url": str(self.settings.url)})
             self._tasks.spawn(self._catch_up(self._backlog), name="remote write of the past")
         self.latest = max(self.latest, batch.time)
@@ -113,7 +113,7 @@ class RemoteWriter:
             await self._notify()
             await self._clock.sleep(LOOK_SECONDS)
         await self._tasks.cancel()
-        dropped = self._lanes.clear()
+        dropped = self._shards.clear()
         self.endpoint.statistics.dropped += dropped
         if dropped:
             self._logger.warning("Failed to flush all samples on shutdown", extra={"count": dropped})
@@ -122,7 +122,7 @@ class RemoteWriter:
     @property
     def pending(self) -> int:
         """The number of queued samples."""
-        return self._lanes.samples
+        return self._shards.samples
 
     @property
     def senders(self) -> int:
@@ -132,8 +132,8 @@ class RemoteWriter:
 
     def _add(self, source: Hashable, batch: Batch) -> None:
         if source not in self._makers:
-            self._makers[source] = PartMaker(self.settings, self.external_labels, self.metadata)
-        self._lanes.add(source, list(self._makers[source].parts(batch)), self._clock.monotonic())
+            self._makers[source] = PartBuilder(self.settings, self.external_labels, self.metadata)
+        self._shards.add(source, list(self._makers[source].parts(batch)), self._clock.monotonic())
         if not batch.series and batch.vanished:
             del self._makers[source]  # the target is gone
 
@@ -147,7 +147,7 @@ class RemoteWriter:
         is_needed = self._senders <= self._queue.min_shards
         idle_since = self._clock.monotonic()
         while True:
-            load = self._lanes.take(self._queue.max_samples_per_send) if self._is_due() else None
+            load = self._shards.take(self._queue.max_samples_per_send) if self._is_due() else None
             if load is None:
                 self._idle += 1
                 try:
@@ -164,17 +164,17 @@ class RemoteWriter:
             try:
                 await self.endpoint.send(load.parts)
             finally:
-                self._lanes.release(load)
+                self._shards.release(load)
             idle_since = self._clock.monotonic()
 
     def _is_due(self) -> bool:
         """Whether a full batch is queued, or ``batch_send_deadline`` has passed."""
-        oldest = self._lanes.oldest()
+        oldest = self._shards.oldest()
         if oldest is None:
             return False
         is_late = self._clock.monotonic() - oldest >= self._queue.batch_send_deadline
         is_urgent = self._is_flushing or self._backlog is not None
-        return is_urgent or is_late or self._lanes.samples >= self._queue.max_samples_per_send
+        return is_urgent or is_late or self._shards.samples >= self._queue.max_samples_per_send
 
     async def _notify(self) -> None:
         async with self._wake:
@@ -207,14 +207,14 @@ class RemoteWriter:
         """Queue batches, and wait until nothing is queued or in flight."""
         for source, batch in batches:
             self._add(source, batch)
-            while self._lanes.samples > self._most:
+            while self._shards.samples > self._limit:
                 await self._clock.sleep(LOOK_SECONDS)
         while self._is_busy():
             await self._clock.sleep(LOOK_SECONDS)
         self._makers.clear()
 
     def _is_busy(self) -> bool:
-        return bool(self._lanes.samples) or self._idle < self._senders
+        return bool(self._shards.samples) or self._idle < self._senders
 
     def _now(self) -> int:
         return int(self._clock.now() * 1000)

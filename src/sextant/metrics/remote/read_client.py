@@ -12,7 +12,7 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.errors import one_sentence
 from sextant.metrics.config.sections import RemoteRead
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.model.storage import Incomplete, Queryable
+from sextant.metrics.model.storage import PartialResult, Queryable
 from sextant.metrics.remote.compression import pack, unpack
 from sextant.metrics.remote.read_handler import OPERATORS
 from sextant.metrics.remote.read_response import SAMPLES, STREAMED_CHUNKS, read_result, read_stream
@@ -109,7 +109,7 @@ def _without(group: SeriesGroup, names: Mapping[str, Any]) -> SeriesGroup:
     return SeriesGroup(labels, group.times, group.values, group.histograms)
 
 
-class JointStorage:
+class MergedStorage:
     """A ``Queryable`` that merges the local storage with remote read endpoints.
 
     Label names and values come from the local storage only. If an endpoint fails, its samples are missing and the query
@@ -155,7 +155,7 @@ class JointStorage:
         local = self._local.select(matchers, start, end)
         others, warnings = answers.result()
         groups = joined(local, others)
-        return Incomplete(groups, warnings) if warnings else groups
+        return PartialResult(groups, warnings) if warnings else groups
 
     async def _ask(
         self, readers: Sequence[RemoteReader], matchers: Sequence[Matcher], start: int, end: int

@@ -23,8 +23,8 @@ from sextant.wire.proto.codec import length_delimited
 
 OPERATORS: Final = (MatchOp.EQUAL, MatchOp.NOT_EQUAL, MatchOp.REGEX, MatchOp.NOT_REGEX)
 """Matcher operators, indexed by their protobuf enum value."""
-MOST_SAMPLES: Final = 50_000_000
-MOST_AT_ONCE: Final = 10
+MAX_SAMPLES: Final = 50_000_000
+MAX_AT_ONCE: Final = 10
 STREAM_TYPE: Final = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"
 _FORMS: Final = {SAMPLES: "SAMPLES", STREAMED_CHUNKS: "STREAMED_XOR_CHUNKS"}
 
@@ -41,12 +41,12 @@ class ReadHandler:
         storage: Queryable,
         external_labels: Callable[[], Mapping[str, str]],
         *,
-        most_samples: int = MOST_SAMPLES,
-        most_at_once: int = MOST_AT_ONCE,
+        max_samples: int = MAX_SAMPLES,
+        most_at_once: int = MAX_AT_ONCE,
     ) -> None:
         self._storage = storage
         self._external_labels = external_labels
-        self._most_samples = most_samples
+        self._max_samples = max_samples
         self._gate = asyncio.Semaphore(most_at_once)
 
     async def __call__(self, request: Request) -> Response:
@@ -68,8 +68,7 @@ class ReadHandler:
     def _samples(self, queries: Sequence[tuple[list[Matcher], Any]], external: Mapping[str, str]) -> Response:
         try:
             results = [
-                encode_result(self._select(matchers, query), external, self._most_samples)
-                for matchers, query in queries
+                encode_result(self._select(matchers, query), external, self._max_samples) for matchers, query in queries
             ]
         except TooManySamplesError as error:
             return _refusal(400, str(error))

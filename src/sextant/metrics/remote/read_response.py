@@ -38,7 +38,7 @@ def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
     return labels_of({**external, **dict(labels)}) if external else labels
 
 
-def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], most_samples: int) -> bytes:
+def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], max_samples: int) -> bytes:
     """Encode all samples as a ``prometheus.QueryResult``.
 
     Raises:
@@ -49,8 +49,8 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], mo
     count = 0
     for group in groups:
         count += int((~is_absent(group.values)).sum()) + sum(map(len, group.histograms.values()))
-        if count > most_samples:
-            raise TooManySamplesError(f"exceeded sample limit ({most_samples})")
+        if count > max_samples:
+            raise TooManySamplesError(f"exceeded sample limit ({max_samples})")
         records = _records(group.times)
         for place, labels in enumerate(group.labels):
             values = np.ascontiguousarray(group.values[place], "<f8")

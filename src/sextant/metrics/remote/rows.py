@@ -34,11 +34,11 @@ class Row:
 def row_of(group: SeriesGroup, place: int) -> Row:
     """Return one series of a group, without the times at which it has no sample."""
     own = group.histograms.get(place, {})
-    is_there = ~is_absent(group.values[place])
-    is_there[list(own)] = True
+    is_present = ~is_absent(group.values[place])
+    is_present[list(own)] = True
     return Row(
-        group.times[is_there],
-        group.values[place][is_there],
+        group.times[is_present],
+        group.values[place][is_present],
         {int(group.times[at]): value for at, value in own.items()},
     )
 

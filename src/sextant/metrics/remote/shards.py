@@ -8,79 +8,79 @@ from sextant.metrics.remote.write_batches import Part
 
 
 @dataclass(slots=True)
-class _Lane:
+class _Shard:
     waiting: deque[tuple[Part, float]] = field(default_factory=deque)
     is_taken: bool = False
 
 
 @dataclass(slots=True)
-class Load:
+class ShardBatch:
     """The content of one request, and the shards it was taken from."""
 
     parts: list[Part]
-    lanes: list[Hashable]
+    shards: list[Hashable]
 
     def __len__(self) -> int:
         return sum(map(len, self.parts))
 
 
-class Lanes:
+class Shards:
     """One queue per source. A shard with a request in flight is blocked until that request completes."""
 
     def __init__(self) -> None:
-        self._lanes: dict[Hashable, _Lane] = {}
+        self._shards: dict[Hashable, _Shard] = {}
         self._ready: deque[Hashable] = deque()
         self.samples = 0
         """The number of queued samples."""
 
     def add(self, source: Hashable, parts: Sequence[Part], now: float) -> None:
         """Append what is to be sent for a source."""
-        lane = self._lanes.setdefault(source, _Lane())
-        if not lane.waiting and not lane.is_taken and parts:
+        shard = self._shards.setdefault(source, _Shard())
+        if not shard.waiting and not shard.is_taken and parts:
             self._ready.append(source)
         for part in parts:
-            lane.waiting.append((part, now))
+            shard.waiting.append((part, now))
             self.samples += len(part)
 
     def oldest(self) -> float | None:
         """Return when the first unblocked shard's oldest entry was queued."""
-        return self._lanes[self._ready[0]].waiting[0][1] if self._ready else None
+        return self._shards[self._ready[0]].waiting[0][1] if self._ready else None
 
-    def take(self, most: int) -> Load | None:
+    def take(self, limit: int) -> ShardBatch | None:
         """Take at least one part, and more up to the sample limit. Return None if no shard is ready."""
-        load = Load([], [])
+        load = ShardBatch([], [])
         size = 0
         while self._ready:
             source = self._ready[0]
-            lane = self._lanes[source]
-            if load.parts and size + len(lane.waiting[0][0]) > most:
+            shard = self._shards[source]
+            if load.parts and size + len(shard.waiting[0][0]) > limit:
                 break
             self._ready.popleft()
-            lane.is_taken = True
-            load.lanes.append(source)
-            while lane.waiting and (not load.parts or size + len(lane.waiting[0][0]) <= most):
-                part, _ = lane.waiting.popleft()
+            shard.is_taken = True
+            load.shards.append(source)
+            while shard.waiting and (not load.parts or size + len(shard.waiting[0][0]) <= limit):
+                part, _ = shard.waiting.popleft()
                 load.parts.append(part)
                 size += len(part)
         self.samples -= size
         return load if load.parts else None
 
-    def release(self, load: Load) -> None:
+    def release(self, load: ShardBatch) -> None:
         """Unblock the shards of a request that succeeded or was abandoned."""
-        for source in load.lanes:
-            lane = self._lanes[source]
-            lane.is_taken = False
-            if lane.waiting:
+        for source in load.shards:
+            shard = self._shards[source]
+            shard.is_taken = False
+            if shard.waiting:
                 self._ready.append(source)
             else:
-                del self._lanes[source]
+                del self._shards[source]
 
     def clear(self) -> int:
         """Drop everything queued, and return the number of samples dropped."""
         dropped, self.samples = self.samples, 0
         self._ready.clear()
-        for source, lane in list(self._lanes.items()):
-            lane.waiting.clear()
-            if not lane.is_taken:
-                del self._lanes[source]
+        for source, shard in list(self._shards.items()):
+            shard.waiting.clear()
+            if not shard.is_taken:
+                del self._shards[source]
         return dropped

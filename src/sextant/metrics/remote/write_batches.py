@@ -30,7 +30,7 @@ _SUFFIXES: Final = ("_bucket", "_sum", "_count", "_total", "_created", "_info", 
 
 
 @dataclass(frozen=True, slots=True)
-class Single:
+class UntemplatedSeries:
     """A series that cannot use a request template, because it has a histogram, exemplars or a very old timestamp."""
 
     labels: Labels
@@ -49,7 +49,7 @@ class Part:
     """The highest timestamp in the part."""
     template: Template | None = None
     columns: Columns | None = None
-    singles: Sequence[Single] = ()
+    singles: Sequence[UntemplatedSeries] = ()
 
     def __len__(self) -> int:
         return (0 if self.template is None else len(self.template)) + len(self.singles)
@@ -66,7 +66,7 @@ class _View:
     templates: list[tuple[Template, Sequence[int]]]
 
 
-class PartMaker:
+class PartBuilder:
     """Builds the request parts of one source (a target, or the rules), caching what repeats between batches."""
 
     def __init__(
@@ -103,10 +103,10 @@ class PartMaker:
         known = {} if old is None else dict(zip(map(id, old.series), old.sent, strict=True))
         sent = [known[id(labels)] if id(labels) in known else self._relabelled(labels) for labels in series]
         taken = [place for place, labels in enumerate(sent) if labels is not None and place not in special]
-        most = self._settings.queue_config.max_samples_per_send
+        limit = self._settings.queue_config.max_samples_per_send
         templates: list[tuple[Template, Sequence[int]]] = []
-        for start in range(0, len(taken), most):
-            places = taken[start : start + most]
+        for start in range(0, len(taken), limit):
+            places = taken[start : start + limit]
             found = [labels for place in places if (labels := sent[place]) is not None]
             if self._is_second:
                 about = [self._about(labels) for labels in found]
@@ -147,7 +147,7 @@ class PartMaker:
             yield Part(time, template, columns)
 
     def _singles(self, view: _View, batch: Batch, places: Sequence[int]) -> Iterator[Part]:
-        found: list[Single] = []
+        found: list[UntemplatedSeries] = []
         for place in places:
             labels = view.sent[place]
             histogram = batch.histograms.get(place)
@@ -156,10 +156,10 @@ class PartMaker:
             exemplars = batch.exemplars.get(place, ()) if self._settings.send_exemplars else ()
             value = float(batch.values[place]) if histogram is None else histogram
             time, start = batch.times.get(place, batch.time), batch.start_times.get(place, 0)
-            found.append(Single(labels, time, value, exemplars, start, self._about(labels)))
-        most = self._settings.queue_config.max_samples_per_send
-        for begin in range(0, len(found), most):
-            yield Part(batch.time, singles=found[begin : begin + most])
+            found.append(UntemplatedSeries(labels, time, value, exemplars, start, self._about(labels)))
+        limit = self._settings.queue_config.max_samples_per_send
+        for begin in range(0, len(found), limit):
+            yield Part(batch.time, singles=found[begin : begin + limit])
 
 
 def request_body(parts: Sequence[Part], *, is_second: bool) -> bytes:
@@ -210,7 +210,7 @@ def _second(parts: Sequence[Part]) -> bytes:
     return encode_symbols(symbols) + b"".join(pieces)
 
 
-def _fill(message: Any, single: Single, labelled: Callable[[Labels], dict[str, Any]]) -> None:
+def _fill(message: Any, single: UntemplatedSeries, labelled: Callable[[Labels], dict[str, Any]]) -> None:
     """Put the sample and its exemplars into a message."""
     if isinstance(single.value, Histogram):
         target = message.histograms.add()

@@ -42,7 +42,7 @@ class UnsupportedSignatureError(SextantError):
     """The configuration requires a request signing method that Sextant does not support."""
 
 
-class Endpoint:
+class WriteClient:
     """Sends parts to one URL."""
 
     def __init__(self, settings: RemoteWrite, clock: Clock) -> None:

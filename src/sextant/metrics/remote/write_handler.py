@@ -23,9 +23,9 @@ AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
 """How far in the future a sample's timestamp may be."""
 LONG_BODY: Final = 256 * 1024
 """Larger bodies are decoded in a worker thread."""
-MOST_WAITING: Final = 10_000
+MAX_WAITING: Final = 10_000
 """Maximum number of series with exemplars that are waiting for a sample."""
-MOST_EACH: Final = 10
+MAX_EACH: Final = 10
 _MOST_TOLD: Final = 20
 """Maximum number of errors listed in a response."""
 _MESSAGE_TYPES: Final = ("prometheus.WriteRequest", "io.prometheus.write.v2.Request")
@@ -35,7 +35,7 @@ _V2_NAME: Final = "io.prometheus.write.v2.Request"
 
 
 @dataclass(slots=True)
-class Received:
+class DecodedRequest:
     """The decoded samples of one request, and its validation errors."""
 
     samples: list[Sample] = field(default_factory=list)
@@ -45,7 +45,7 @@ class Received:
     problems: list[str] = field(default_factory=list)
 
 
-def read_v1(body: bytes) -> Received:
+def read_v1(body: bytes) -> DecodedRequest:
     """Decode a ``prometheus.WriteRequest``.
 
     Raises:
@@ -53,7 +53,7 @@ def read_v1(body: bytes) -> Received:
 
     """
     request = V1["WriteRequest"].FromString(body)
-    received = Received()
+    received = DecodedRequest()
     for series in request.timeseries:
         pairs = [(label.name, label.value) for label in series.labels]
         labels = _checked(pairs, received)
@@ -70,7 +70,7 @@ def read_v1(body: bytes) -> Received:
     return received
 
 
-def read_v2(body: bytes) -> Received:
+def read_v2(body: bytes) -> DecodedRequest:
     """Decode an ``io.prometheus.write.v2.Request``.
 
     Raises:
@@ -79,7 +79,7 @@ def read_v2(body: bytes) -> Received:
     """
     request = V2["Request"].FromString(body)
     symbols = list(request.symbols)
-    received = Received()
+    received = DecodedRequest()
     if symbols and symbols[0]:
         received.problems.append("the first symbol is not the empty string")
         return received
@@ -129,7 +129,7 @@ def _type(number: int) -> str:
     return TYPES[number] if 0 <= number < len(TYPES) else "unknown"
 
 
-def _checked(pairs: list[tuple[str, str]], received: Received) -> Labels | None:
+def _checked(pairs: list[tuple[str, str]], received: DecodedRequest) -> Labels | None:
     labels = labels_of(pairs)
     names = {name for name, _ in pairs}
     if len(names) != len(pairs):
@@ -141,7 +141,7 @@ def _checked(pairs: list[tuple[str, str]], received: Received) -> Labels | None:
     return None
 
 
-def _add(labels: Labels, series: Any, received: Received) -> None:
+def _add(labels: Labels, series: Any, received: DecodedRequest) -> None:
     """Add the samples of a series."""
     received.samples += [
         Sample(labels, item.timestamp, item.value, getattr(item, "start_timestamp", 0)) for item in series.samples
@@ -196,7 +196,7 @@ class WriteReceiver:
             return _refusal(400, str(error))
         return self.store(received, tells_counts=is_second)
 
-    def store(self, received: Received, *, tells_counts: bool) -> Response:
+    def store(self, received: DecodedRequest, *, tells_counts: bool) -> Response:
         """Store the decoded samples and build the response."""
         latest = int(self._clock.now() * 1000) + AHEAD_MILLISECONDS
         samples = [sample for sample in received.samples if sample.time <= latest]
@@ -234,10 +234,10 @@ class WriteReceiver:
             sample = samples[place]
             if sample.labels in waiting:
                 samples[place] = replace(sample, exemplars=tuple(waiting.pop(sample.labels)))
-        for labels in list(islice(waiting, max(0, len(waiting) - MOST_WAITING))):
+        for labels in list(islice(waiting, max(0, len(waiting) - MAX_WAITING))):
             del waiting[labels]
         for labels in exemplars.keys() & waiting.keys():
-            del waiting[labels][:-MOST_EACH]
+            del waiting[labels][:-MAX_EACH]
 
 
 def _is_second(content_type: str) -> bool:

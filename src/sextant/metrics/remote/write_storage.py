@@ -8,24 +8,24 @@ from typing import Final
 from sextant.foundation.component import Host, Status
 from sextant.metrics.config.sections import RemoteWrite
 from sextant.metrics.model.storage import Queryable
-from sextant.metrics.remote.fanout import HeardStorage
-from sextant.metrics.remote.queue_manager import RemoteWriter
+from sextant.metrics.remote.fanout import FanoutStorage
+from sextant.metrics.remote.queue_manager import QueueManager
 from sextant.metrics.remote.write_client import UnsupportedSignatureError
 
 FLUSH_SECONDS: Final = 60.0
 """How long shutdown waits for the queues to flush."""
 
 
-class RemoteWriters:
+class WriteStorage:
     """Sends everything that ``storage`` ingests by remote write. Missed samples are reread from ``past``.
 
     ``apply`` may be called before or after the start. Unchanged endpoints are not interrupted.
     """
 
     def __init__(
-        self, storage: HeardStorage, past: Queryable | None = None, *, flush_seconds: float = FLUSH_SECONDS
+        self, storage: FanoutStorage, past: Queryable | None = None, *, flush_seconds: float = FLUSH_SECONDS
     ) -> None:
-        self.writers: list[RemoteWriter] = []
+        self.writers: list[QueueManager] = []
         self.problems: list[str] = []
         """Error messages for the endpoints that could not be set up."""
         self._storage = storage
@@ -60,7 +60,7 @@ class RemoteWriters:
                 self.writers.append(known)
                 continue
             try:
-                writer = RemoteWriter(wanted, external_labels, self._host.clock, self._past)
+                writer = QueueManager(wanted, external_labels, self._host.clock, self._past)
             except UnsupportedSignatureError as error:
                 self.problems.append(str(error))
                 self._logger.error("%s", error)  # noqa: TRY400 - the configuration is the reason
@@ -70,7 +70,7 @@ class RemoteWriters:
             self.writers.append(writer)
         await self._end(old)
 
-    async def _end(self, writers: Sequence[RemoteWriter]) -> None:
+    async def _end(self, writers: Sequence[QueueManager]) -> None:
         for writer in writers:
             self._storage.listeners.remove(writer)
         await asyncio.gather(*(writer.stop(self._flush_seconds) for writer in writers))

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from sextant.metrics.promql import Dialect
-from sextant.metrics.rules.files import Group, Reading, parse_rules, read_rules
+from sextant.metrics.rules.files import Group, ParsedRules, parse_rules, read_rules
 from sextant.prometheus.model.labels import Labels, labels_of
 
 SUCCESS: Final = 0
@@ -29,7 +29,7 @@ class CheckOptions:
 def check_rules(files: Sequence[str], options: CheckOptions, source: TextIO, output: TextIO, errors: TextIO) -> int:
     """Check rule files, or the rules from ``source`` if there are none, and return the exit code."""
     has_errors = has_lint = False
-    readings: Iterator[tuple[str, Reading]] = (
+    readings: Iterator[tuple[str, ParsedRules]] = (
         (f"Checking {name}", read_rules(Path(name), dialect=options.dialect, is_strict=options.is_strict))
         for name in files
     )

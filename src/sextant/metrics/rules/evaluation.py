@@ -8,7 +8,7 @@ from sextant.foundation.errors import SextantError
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Expr
 from sextant.metrics.rules.alerts import Alert, AlertState, Notify
-from sextant.metrics.templates import AlertData, Where, expand_alert
+from sextant.metrics.templates import AlertData, TemplateContext, expand_alert
 from sextant.metrics.templates import Sample as TemplateSample
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
@@ -80,7 +80,7 @@ class RecordingRule:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class AlertContext:
     """The server's external labels and URL, as alert templates see them."""
 
     external_labels: Mapping[str, str] = field(default_factory=dict)
@@ -98,7 +98,7 @@ class AlertingRule:
     keep_firing_for: float
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
-    surroundings: Surroundings = field(default_factory=Surroundings)
+    surroundings: AlertContext = field(default_factory=AlertContext)
     status: RuleStatus = field(default_factory=RuleStatus)
     reported: set[Labels] = field(default_factory=set)
     """The series of the last evaluation."""
@@ -157,7 +157,7 @@ class AlertingRule:
         def samples(text: str) -> Sequence[TemplateSample]:
             return [TemplateSample(dict(labels), value) for labels, value in query(text, time)]
 
-        where = Where(samples, time, self.surroundings.external_url)
+        where = TemplateContext(samples, time, self.surroundings.external_url)
         for series, value in query(self.expr, time - offset):
             values = dict(series)
             data = AlertData(values, self.surroundings.external_labels, self.surroundings.external_url, value)

@@ -67,7 +67,7 @@ class RuleFile(Settings):
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class ParsedRules:
     """A parsed rule file and its errors. If there are ``problems``, the rules must not be used."""
 
     file: RuleFile
@@ -80,15 +80,15 @@ def read_rules(
     dialect: Dialect = Dialect(),  # noqa: B008 - frozen
     *,
     is_strict: bool = True,
-) -> Reading:
+) -> ParsedRules:
     """Read and validate a rule file. Each error is prefixed with the file name."""
     try:
         content = path.read_bytes()
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
-        return Reading(RuleFile(), (f"{path}: open {path}: {reason}",))
+        return ParsedRules(RuleFile(), (f"{path}: open {path}: {reason}",))
     found = parse_rules(content, names, dialect, is_strict=is_strict)
-    return Reading(found.file, tuple(f"{path}: {problem}" for problem in found.problems))
+    return ParsedRules(found.file, tuple(f"{path}: {problem}" for problem in found.problems))
 
 
 def parse_rules(
@@ -97,15 +97,15 @@ def parse_rules(
     dialect: Dialect = Dialect(),  # noqa: B008 - frozen
     *,
     is_strict: bool = True,
-) -> Reading:
+) -> ParsedRules:
     """Read and check the text of a file."""
     try:
         file = load(text, RuleFile, is_strict=is_strict)
     except SettingsError as error:
-        return Reading(RuleFile(), (str(error),))
+        return ParsedRules(RuleFile(), (str(error),))
     if sum(len(group.rules) for group in file.groups) > MAX_RULES:
-        return Reading(RuleFile(), (f"too many rules: limit {MAX_RULES}",))
-    return Reading(file, tuple(_problems(file, _Places(text), names, dialect)))
+        return ParsedRules(RuleFile(), (f"too many rules: limit {MAX_RULES}",))
+    return ParsedRules(file, tuple(_problems(file, _Places(text), names, dialect)))
 
 
 class _Places:

@@ -18,7 +18,7 @@ EXPECTED: Final = (Refusal.OUT_OF_ORDER, Refusal.TOO_OLD, Refusal.DUPLICATE)
 
 
 @dataclass(frozen=True, slots=True)
-class Outlet:
+class RuleOutputs:
     """The destinations of rule results: the storage and the notifier."""
 
     storage: Appendable
@@ -71,7 +71,7 @@ class Group:
             logging.getLogger(__name__).exception("rule %s cannot be evaluated", rule.name)
             return RuleError(f"unexpected error: {error}")
 
-    def settle(self, rule: Rule, found: Any, time: float, outlet: Outlet) -> str:
+    def settle(self, rule: Rule, found: Any, time: float, outlet: RuleOutputs) -> str:
         """Write the result of ``ask`` and send alerts. Return an error message if there is one to log."""
         if isinstance(found, Exception):
             return self._failed(rule, found)
@@ -117,7 +117,7 @@ class Group:
             storage.append(self._markers(self.ended, time))
             self.ended = set()
 
-    def evaluate(self, query: Query, time: float, outlet: Outlet) -> None:
+    def evaluate(self, query: Query, time: float, outlet: RuleOutputs) -> None:
         """Evaluate all rules at once, in the caller's thread."""
         for rule in self.rules:
             self.settle(rule, self.ask(rule, query, time), time, outlet)

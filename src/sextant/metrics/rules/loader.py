@@ -7,7 +7,7 @@ from pathlib import Path
 from sextant.foundation.errors import SextantError
 from sextant.metrics.promql import Dialect, parse
 from sextant.metrics.rules import files
-from sextant.metrics.rules.evaluation import AlertingRule, RecordingRule, Rule, Surroundings
+from sextant.metrics.rules.evaluation import AlertContext, AlertingRule, RecordingRule, Rule
 from sextant.metrics.rules.groups import Group
 from sextant.prometheus.model.names import NameScheme
 
@@ -26,7 +26,7 @@ class Defaults:
 
     interval: float = 60.0
     query_offset: float = 0.0
-    surroundings: Surroundings = field(default_factory=Surroundings)
+    surroundings: AlertContext = field(default_factory=AlertContext)
     names: NameScheme = NameScheme.UTF8
     dialect: Dialect = field(default_factory=Dialect)
     is_strict: bool = True

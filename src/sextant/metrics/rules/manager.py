@@ -16,7 +16,7 @@ from sextant.metrics.querycost import Budget
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import Query, Vector
-from sextant.metrics.rules.groups import Group, Outlet
+from sextant.metrics.rules.groups import Group, RuleOutputs
 from sextant.metrics.rules.restore import Tolerance, restore
 
 _CLEANUP_INTERVALS: Final = 2
@@ -75,7 +75,7 @@ class RuleManager:
         self._query_log = query_log or QueryLog()
         self._engine = engine
         self._source = source
-        self._outlet = Outlet(storage, notify, options.resend_delay)
+        self._outlet = RuleOutputs(storage, notify, options.resend_delay)
         self._options = options
         self._running: dict[tuple[str, str], _Running] = {}
         self._host: Host | None = None

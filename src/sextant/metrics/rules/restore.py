@@ -43,9 +43,9 @@ def _last_samples(
     """Return the time and value of each series' last sample; series that ended are left out."""
     found: dict[Labels, tuple[float, float]] = {}
     for group in storage.select(matchers, start, end):
-        is_there = ~is_absent(group.values)
-        for row in np.flatnonzero(is_there.any(axis=1)).tolist():
-            column = int(np.flatnonzero(is_there[row])[-1])
+        is_present = ~is_absent(group.values)
+        for row in np.flatnonzero(is_present.any(axis=1)).tolist():
+            column = int(np.flatnonzero(is_present[row])[-1])
             if not is_stale(group.values[row, column : column + 1])[0]:
                 time = float(group.times[column]) / 1000
                 found[tuple(pair for pair in group.labels[row] if pair[0] != NAME)] = (

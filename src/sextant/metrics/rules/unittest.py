@@ -22,11 +22,11 @@ from sextant.metrics.promql.series_notation import (
     parse_values,
 )
 from sextant.metrics.rules.alerts import Alert, AlertState
-from sextant.metrics.rules.evaluation import Surroundings
-from sextant.metrics.rules.groups import Group, Outlet
+from sextant.metrics.rules.evaluation import AlertContext
+from sextant.metrics.rules.groups import Group, RuleOutputs
 from sextant.metrics.rules.loader import Defaults, RulesError, load_groups
 from sextant.metrics.rules.manager import querying
-from sextant.metrics.rules.unittest_files import AlertTest, ExprTest, Scenario
+from sextant.metrics.rules.unittest_files import AlertTest, ExprTest, UnitTestGroup
 from sextant.prometheus.model.durations import format_duration
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
@@ -85,10 +85,10 @@ def ignore(expr: str, alerts: Sequence[Alert]) -> None:
     del expr, alerts
 
 
-class Trial:
+class UnitTestRunner:
     """Runs one group of tests."""
 
-    def __init__(self, group: Scenario, settings: Settings) -> None:
+    def __init__(self, group: UnitTestGroup, settings: Settings) -> None:
         self._group = group
         self._settings = settings
         self._start = float(group.start_timestamp)
@@ -149,7 +149,7 @@ class Trial:
         )
 
     def _groups(self) -> list[Group]:
-        surroundings = Surroundings(self._group.external_labels, self._group.external_url)
+        surroundings = AlertContext(self._group.external_labels, self._group.external_url)
         defaults = Defaults(
             float(self._group.interval),
             surroundings=surroundings,
@@ -162,7 +162,7 @@ class Trial:
     def _evaluate(self, groups: list[Group], waiting: list[Sample]) -> tuple[list[str], bool]:
         """Evaluate the rules at every interval. Return the failures, and whether every evaluation succeeded."""
         problems: list[str] = []
-        outlet = Outlet(self.storage, ignore)
+        outlet = RuleOutputs(self.storage, ignore)
         tests = sorted(self._group.alert_rule_test, key=lambda test: float(test.eval_time))
         position = step = 0
         while (elapsed := step * self._settings.interval) <= self._group.last_time:

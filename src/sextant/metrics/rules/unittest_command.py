@@ -9,8 +9,8 @@ from typing import Final, TextIO
 from sextant.foundation.regex import Regex
 from sextant.metrics.promql import Dialect
 from sextant.metrics.rules.junit import Case, Suite, junit_xml
-from sextant.metrics.rules.unittest import Settings, Trial
-from sextant.metrics.rules.unittest_files import ScenarioFile
+from sextant.metrics.rules.unittest import Settings, UnitTestRunner
+from sextant.metrics.rules.unittest_files import UnitTestFile
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.config.scalars import Duration
@@ -73,7 +73,7 @@ def _run_file(path: Path, options: RunOptions, suite: Suite, errors: TextIO) -> 
 
 def _run_groups(path: Path, options: RunOptions, suite: Suite, errors: TextIO) -> list[str]:
     try:
-        file = load(path.read_bytes(), ScenarioFile)
+        file = load(path.read_bytes(), UnitTestFile)
     except OSError as error:
         raise _AbortError(f"open {path}: {(error.strerror or str(error)).lower()}") from error
     except SettingsError as error:
@@ -101,7 +101,7 @@ def _run_groups(path: Path, options: RunOptions, suite: Suite, errors: TextIO) -
             options.is_strict,
             options.shows_diff,
         )
-        trial, name = Trial(group, settings), group.name or f"unnamed#{number}"
+        trial, name = UnitTestRunner(group, settings), group.name or f"unnamed#{number}"
         found = trial.run()
         if options.dumps_samples:
             errors.writelines(f"{line}\n" for line in (f"DEBUG: Starting test {name}", *trial.dump()))

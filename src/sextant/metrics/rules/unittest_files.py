@@ -107,7 +107,7 @@ class ExprTest(Settings):
 
 
 @dataclass(slots=True, kw_only=True)
-class Scenario(Settings):
+class UnitTestGroup(Settings):
     """A test group: input series, and the expected alerts and query results."""
 
     go_type: ClassVar[str] = "main.testGroup"
@@ -129,7 +129,7 @@ class Scenario(Settings):
 
 
 @dataclass(slots=True, kw_only=True)
-class ScenarioFile(Settings):
+class UnitTestFile(Settings):
     """A rule unit test file."""
 
     go_type: ClassVar[str] = "main.unitTestFile"
@@ -137,5 +137,5 @@ class ScenarioFile(Settings):
     rule_files: list[str] = field(default_factory=list)
     evaluation_interval: Duration = _NONE
     group_eval_order: list[str] = field(default_factory=list)
-    tests: list[Scenario] = field(default_factory=list)
+    tests: list[UnitTestGroup] = field(default_factory=list)
     fuzzy_compare: bool = False

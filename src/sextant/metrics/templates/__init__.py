@@ -6,12 +6,12 @@ from functools import lru_cache
 
 from sextant.metrics.templates.errors import TemplateError
 from sextant.metrics.templates.executor import Execution
-from sextant.metrics.templates.functions import NAMES, Sample, surroundings
+from sextant.metrics.templates.functions import NAMES, Sample, context_functions
 from sextant.metrics.templates.parser import parse
 from sextant.metrics.templates.syntax import Template
 from sextant.prometheus.model.histogram import Histogram
 
-__all__ = ["AlertData", "Sample", "TemplateError", "Where", "check_alert", "expand", "expand_alert"]
+__all__ = ["AlertData", "Sample", "TemplateContext", "TemplateError", "check_alert", "expand", "expand_alert"]
 
 _DEFINITIONS = (
     "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
@@ -29,7 +29,7 @@ class AlertData:
 
 
 @dataclass(frozen=True, slots=True)
-class Where:
+class TemplateContext:
     """The context of template functions: the query function, the Unix time and the external URL."""
 
     query: Callable[[str], Sequence[Sample]]
@@ -42,7 +42,7 @@ def _parsed(name: str, text: str) -> Template:
     return parse(name, text, NAMES)
 
 
-def expand(name: str, text: str, data: object, where: Where) -> str:
+def expand(name: str, text: str, data: object, where: TemplateContext) -> str:
     """Expand a template with ``data``.
 
     Raises:
@@ -54,12 +54,12 @@ def expand(name: str, text: str, data: object, where: Where) -> str:
     except TemplateError as error:
         raise TemplateError(f"error parsing template {name}: {error}") from error
     try:
-        return Execution(template, data, surroundings(where.query, where.time, where.external_url)).run()
+        return Execution(template, data, context_functions(where.query, where.time, where.external_url)).run()
     except TemplateError as error:
         raise TemplateError(f"error executing template {name}: {error}") from error
 
 
-def expand_alert(alert: str, text: str, data: AlertData, where: Where) -> str:
+def expand_alert(alert: str, text: str, data: AlertData, where: TemplateContext) -> str:
     """Expand an alert's label or annotation. On failure, return the error text instead."""
     if "{{" not in text:
         return text

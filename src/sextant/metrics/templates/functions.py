@@ -204,7 +204,7 @@ PROMETHEUS: Final[dict[str, Function]] = {
 """Prometheus' template functions by name, except for the context-dependent ones."""
 
 
-def surroundings(query: Callable[[str], Sequence[Sample]], time: float, external_url: str) -> dict[str, Function]:
+def context_functions(query: Callable[[str], Sequence[Sample]], time: float, external_url: str) -> dict[str, Function]:
     """Return the template functions that depend on the time, the external URL or the storage."""
     return {
         "externalURL": lambda: external_url,

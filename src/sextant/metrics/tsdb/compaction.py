@@ -22,8 +22,8 @@ from sextant.metrics.tsdb.prometheus.migration import (
     read_log,
 )
 from sextant.metrics.tsdb.wal import checkpoint
-from sextant.metrics.tsdb.wal.log import TORN, LogWriter
-from sextant.metrics.tsdb.wal.replay import Replayed, replay
+from sextant.metrics.tsdb.wal.log import TORN, WalWriter
+from sextant.metrics.tsdb.wal.replay import ReplayResult, replay
 from sextant.metrics.tsdb.writer import Writer
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.labels import Labels
@@ -35,12 +35,12 @@ CHURN_SERIES: Final = 100_000
 """The head is flushed, dropping ended series, once it has this many more than twice its initial series."""
 SETTLED_SECONDS: Final = 120.0
 """Time after which every target is assumed to have been scraped into a new head."""
-MOST_WAITING: Final = 4
+MAX_WAITING: Final = 4
 """Ingestion stops once this multiple of ``Options.head_bytes`` is waiting in memory for disk space."""
 
 
 @dataclass(frozen=True, slots=True)
-class OlderHead:
+class SealedHead:
     """A sealed head and its WAL file, which is deleted once the head is flushed to blocks."""
 
     head: Head
@@ -48,11 +48,11 @@ class OlderHead:
     is_damaged: bool = False
 
 
-class Upkeep:
+class Compactor:
     """Runs flushing, compaction and retention in worker threads, one task at a time."""
 
     def __init__(self, directory: Path, options: Options, writer: Writer, report: Callable[[Damage], None]) -> None:
-        self.older: tuple[OlderHead, ...] = ()
+        self.older: tuple[SealedHead, ...] = ()
         """Sealed heads, newest first. A head is removed only after its blocks are in ``blocks``."""
         self.blocks = Blocks(directory / "blocks", options, report)
         self.logs = directory / "log"
@@ -65,7 +65,7 @@ class Upkeep:
         self._report = report
         self._busy = asyncio.Lock()
         self._clock: Clock
-        self._closing: list[LogWriter] = []
+        self._closing: list[WalWriter] = []
         self._watched: Head | None = None
         self._begun = 0.0
         self._settled = 0
@@ -89,20 +89,20 @@ class Upkeep:
         fsync_dir(self.logs)
         return left
 
-    def load_keepsakes(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
+    def load_checkpoint(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
         try:
             return checkpoint.load(self._keepsakes)
         except DamagedError as exc:
             self._report(Damage(str(self._keepsakes), 0, self._keepsakes.stat().st_size, str(exc)))
             return [], {}
 
-    async def replay(self, path: Path) -> Replayed:
+    async def replay(self, path: Path) -> ReplayResult:
         """Replay an existing WAL file into a head, and make that head queryable."""
         found = await asyncio.to_thread(replay, path)
         for damage in found.damages:
             self._report(damage)
         is_damaged = any(damage.reason != TORN for damage in found.damages)
-        older = OlderHead(found.head, path, is_damaged)
+        older = SealedHead(found.head, path, is_damaged)
         self.older = tuple(sorted((*self.older, older), key=lambda one: one.log.name, reverse=True))
         self._writer.newest = max(self._writer.newest, found.head.last_time)
         return found
@@ -156,7 +156,7 @@ class Upkeep:
             return
         before = self.older
         # a reader must find the head at one place at least
-        self.older = (OlderHead(self._writer.head, log.path), *before)
+        self.older = (SealedHead(self._writer.head, log.path), *before)
         try:
             self._writer.begin(self._next_log())
         except OSError:
@@ -214,7 +214,7 @@ class Upkeep:
             self.older = tuple(wal for wal in self.older if wal is not older)
             self._drop_log(older)
 
-    def _drop_log(self, older: OlderHead) -> None:
+    def _drop_log(self, older: SealedHead) -> None:
         for log in [wal for wal in self._closing if wal.path == older.log]:
             log.close()
             self._closing.remove(log)
@@ -246,7 +246,7 @@ class Upkeep:
     def _hold_back(self) -> None:
         """Apply backpressure: stop ingestion while too much data is waiting to be flushed."""
         waiting = sum(older.head.size for older in self.older)
-        self._writer.is_held = waiting > MOST_WAITING * self._options.head_bytes
+        self._writer.is_held = waiting > MAX_WAITING * self._options.head_bytes
 
     def _next_log(self) -> Path:
         self._number += 1

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from sextant.metrics.tsdb.core.errors import Damage, DamagedError
-from sextant.metrics.tsdb.core.querier import Queries
+from sextant.metrics.tsdb.core.querier import Querier
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.meta import BlockMeta, read_meta
@@ -16,7 +16,7 @@ from sextant.metrics.tsdb.wal.log import TORN
 from sextant.metrics.tsdb.wal.replay import replay
 
 
-class View(Queries):
+class ReadOnlyStorage(Querier):
     """A read-only view of a Sextant or Prometheus data directory, or a snapshot, as of when it is opened.
 
     Prometheus blocks are loaded into memory when a query needs them.

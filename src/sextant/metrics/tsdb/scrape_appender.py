@@ -8,21 +8,21 @@ from numpy.typing import NDArray
 from sextant.metrics.model.samples import ABSENT, STALE
 from sextant.metrics.tsdb.core.errors import LimitError
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.head.column_block import Panel
+from sextant.metrics.tsdb.head.column_block import ColumnBlock
 from sextant.metrics.tsdb.head.head import NEVER, Head
 from sextant.metrics.tsdb.writer import Writer
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
 
 
-class TargetWriter:
+class ScrapeAppender:
     """The ``TargetSink`` that appends one target's scrapes to the TSDB."""
 
     def __init__(self, writer: Writer, labels: Labels) -> None:
         self._writer = writer
         self._labels = labels
         self._head: Head | None = None
-        self._panel: Panel
+        self._panel: ColumnBlock
         self._series: Sequence[Labels] = ()
         self._refs: Refs = np.zeros(0, np.int32)
         self._columns: NDArray[np.intp] | None = None

@@ -7,7 +7,7 @@ from sextant.metrics.model.storage import Refusal
 
 
 @dataclass(frozen=True, slots=True)
-class Figures:
+class StorageStats:
     """TSDB statistics. Counters start with the process; times are in milliseconds and sizes in bytes."""
 
     series: int

@@ -12,33 +12,33 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.appender import append
-from sextant.metrics.tsdb.compaction import Upkeep
+from sextant.metrics.tsdb.compaction import Compactor
 from sextant.metrics.tsdb.core.cardinality import Cardinality, cardinality
 from sextant.metrics.tsdb.core.errors import Damage, StoppedError
 from sextant.metrics.tsdb.core.options import Options
-from sextant.metrics.tsdb.core.querier import Queries
+from sextant.metrics.tsdb.core.querier import Querier
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.head.exemplars import Exemplars
 from sextant.metrics.tsdb.head.head import Head
-from sextant.metrics.tsdb.head.last_timestamps import Earlier
-from sextant.metrics.tsdb.scrape_appender import TargetWriter
-from sextant.metrics.tsdb.stats import Figures
+from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
+from sextant.metrics.tsdb.scrape_appender import ScrapeAppender
+from sextant.metrics.tsdb.stats import StorageStats
 from sextant.metrics.tsdb.writer import Writer
 from sextant.prometheus.model.batch import Exemplar, Metadata, TargetSink
 from sextant.prometheus.model.labels import Labels, Matcher
 
 SYNC_SECONDS: Final = 0.5
 """The longest time between writing a sample to the WAL and syncing it to disk."""
-UPKEEP_SECONDS: Final = 5.0
+MAINTENANCE_SECONDS: Final = 5.0
 START_SECONDS: Final = 10.0
 """How long startup waits for WAL replay. After that, replay continues while queries are served."""
 
-MOST_DAMAGES: Final = 1000
+MAX_DAMAGES: Final = 1000
 """Maximum number of corruption reports kept. Further ones are only logged."""
 
 
-class Storage(Queries):
+class Storage(Querier):
     """The TSDB. Implements ``prometheus.model.batch.Sink``, ``Appendable`` and ``Queryable``.
 
     Samples are written on the event loop's thread; queries may come from any thread.
@@ -50,9 +50,9 @@ class Storage(Queries):
         self.exemplars = Exemplars(self.options.max_exemplars)
         self.damages: list[Damage] = []
         """Corrupt regions that were found. All other data is served."""
-        earlier = Earlier(lambda since: self.sources(since, self._writer.newest))
+        earlier = LastSampleLookup(lambda since: self.sources(since, self._writer.newest))
         self._writer = Writer(self.options, self.exemplars, earlier)
-        self._upkeep = Upkeep(directory, self.options, self._writer, self._report)
+        self._compactor = Compactor(directory, self.options, self._writer, self._report)
         self._lock = LockFile(directory / "lock")
         self._logger = logging.getLogger(__name__)
         self._replayed = asyncio.Event()
@@ -68,14 +68,14 @@ class Storage(Queries):
         if self.options.has_lock_file:
             self._lock.acquire("metrics storage")
         try:
-            left = await self._upkeep.open(host.clock)
+            left = await self._compactor.open(host.clock)
         except BaseException:
             self._lock.release()
             raise
         self._is_open = True
         host.spawn(self._replay(left), name="replay of the log")
         host.spawn(self._sync_always(host), name="log of samples")
-        host.spawn(self._maintain_always(host), name="upkeep of the blocks")
+        host.spawn(self._maintain_always(host), name="block maintenance")
         try:
             await asyncio.wait_for(self._replayed.wait(), START_SECONDS)
         except TimeoutError:
@@ -85,7 +85,7 @@ class Storage(Queries):
     async def stop(self) -> None:
         if self._is_open:
             self._is_open = False
-            await self._upkeep.close()
+            await self._compactor.close()
         self._lock.release()
 
     async def replayed(self) -> None:
@@ -93,11 +93,11 @@ class Storage(Queries):
         await self._replayed.wait()
 
     async def _replay(self, logs: Sequence[Path]) -> None:
-        exemplars, kept = self._upkeep.load_keepsakes()
+        exemplars, kept = self._compactor.load_checkpoint()
         metadata: dict[str, Metadata] = {}
         # the newest first: it is asked for most
         for path in reversed(logs):
-            found = await self._upkeep.replay(path)
+            found = await self._compactor.replay(path)
             exemplars += found.exemplars
             metadata = found.metadata | metadata
         self._remember(exemplars, kept | metadata)
@@ -107,7 +107,7 @@ class Storage(Queries):
     async def _take_over(self) -> None:
         """Import Prometheus' data from the directory, if there is any. A failed import is retried later."""
         if not self._has_taken_over:
-            self._remember(*await self._upkeep.take_over())
+            self._remember(*await self._compactor.take_over())
             self._has_taken_over = True
 
     def _remember(self, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
@@ -131,11 +131,11 @@ class Storage(Queries):
         problem = ""
         while self._is_open:
             await self._do(self._take_over)
-            await self._do(self._upkeep.run_once)
+            await self._do(self._compactor.run_once)
             if self.problem != problem:
                 problem = self.problem
                 host.report(Status.DEGRADED if problem else Status.READY, problem)
-            await host.clock.sleep(UPKEEP_SECONDS)
+            await host.clock.sleep(MAINTENANCE_SECONDS)
 
     async def _do(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run a maintenance step that is retried later on failure, such as a full disk.
@@ -152,19 +152,19 @@ class Storage(Queries):
             self._last_failure = str(exc)
 
     def _report(self, damage: Damage) -> None:
-        if len(self.damages) < MOST_DAMAGES:
+        if len(self.damages) < MAX_DAMAGES:
             self.damages.append(damage)
         self._logger.warning("damaged: %s", damage)
 
     @property
     def problem(self) -> str:
         """The error that currently prevents ingestion or flushing, or an empty string."""
-        return self._writer.problem or self._upkeep.problem
+        return self._writer.problem or self._compactor.problem
 
     # writing
 
     def target(self, labels: Labels) -> TargetSink:
-        return TargetWriter(self._writer, labels)
+        return ScrapeAppender(self._writer, labels)
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
         return append(self._writer, samples)
@@ -184,18 +184,18 @@ class Storage(Queries):
         return dict(self._writer.metadata)
 
     def sources(self, start: int, end: int) -> list[Source]:
-        sources: list[Source] = [*self._heads(), *self._upkeep.blocks.all]
+        sources: list[Source] = [*self._heads(), *self._compactor.blocks.all]
         return [source for source in sources if source.first_time <= end and source.last_time >= start]
 
     # what is there
 
     def blocks(self) -> list[BlockMeta]:
         """Return the metadata of all blocks, in time order."""
-        return sorted((block.meta for block in self._upkeep.blocks.all), key=lambda meta: (meta.start, meta.ulid))
+        return sorted((block.meta for block in self._compactor.blocks.all), key=lambda meta: (meta.start, meta.ulid))
 
     def complete_since(self) -> int:
         """Return the time from which remote read is not needed: two block durations after the oldest sample."""
-        sources: list[Source] = [*self._heads(), *self._upkeep.blocks.all]
+        sources: list[Source] = [*self._heads(), *self._compactor.blocks.all]
         return min(source.first_time for source in sources) + 2 * self.options.min_block_duration
 
     def cardinality(self, limit: int = 10) -> Cardinality:
@@ -203,11 +203,11 @@ class Storage(Queries):
         largest = max(self._heads(), key=lambda head: head.index.count)
         return cardinality(largest.index.shapes(), largest.symbols, limit)
 
-    def figures(self) -> Figures:
+    def stats(self) -> StorageStats:
         heads = self._heads()
         times = [time for head in heads if not head.is_empty for time in (head.first_time, head.last_time)]
-        blocks = self._upkeep.blocks
-        return Figures(
+        blocks = self._compactor.blocks
+        return StorageStats(
             series=max(head.index.count for head in heads),
             pages=sum(len(head.panels) + len(head.loose.times()) for head in heads),
             first_time=min(times, default=0),
@@ -223,20 +223,20 @@ class Storage(Queries):
         )
 
     def _heads(self) -> list[Head]:
-        return [self._writer.head, *(older.head for older in self._upkeep.older)]
+        return [self._writer.head, *(older.head for older in self._compactor.older)]
 
     # administration
 
     def configure(self, options: Options) -> None:
         """Apply new options. The lock file is not affected."""
         self.options = self._writer.options = options
-        self._upkeep.configure(options)
+        self._compactor.configure(options)
         self.exemplars.resize(options.max_exemplars)
 
     async def write_blocks(self) -> None:
         """Write all samples in memory to blocks."""
         await self._replayed.wait()
-        await self._upkeep.run_once(is_forced=True)
+        await self._compactor.run_once(is_forced=True)
 
     async def delete(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int) -> None:
         """Delete the samples from ``start`` to ``end``, both included, of series that fulfil one of the sets."""
@@ -248,20 +248,20 @@ class Storage(Queries):
                 refs = head.select(matchers)
                 if len(refs):
                     self._writer.delete(refs, start, end)
-                for block in self._upkeep.blocks.all:
+                for block in self._compactor.blocks.all:
                     if block.first_time <= end and block.last_time >= start and len(refs := block.select(matchers)):
                         block.delete(refs, start, end)
 
-        await self._upkeep.delete(delete)
+        await self._compactor.delete(delete)
 
     async def clean_tombstones(self) -> None:
         """Rewrite blocks to free the space of deleted samples."""
-        await self._upkeep.clean()
+        await self._compactor.clean()
 
     async def snapshot(self, *, has_head: bool = True) -> str:
         """Copy the storage to a directory of its own below ``snapshots``, and return its name."""
         if has_head:
             await self.write_blocks()
         name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{token_hex(8)}"
-        await self._upkeep.snapshot(self.directory / "snapshots" / name)
+        await self._compactor.snapshot(self.directory / "snapshots" / name)
         return name

@@ -13,25 +13,25 @@ from sextant.metrics.tsdb.core.errors import LimitError
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.head.column_block import Panel
+from sextant.metrics.tsdb.head.column_block import ColumnBlock
 from sextant.metrics.tsdb.head.exemplars import Exemplars
 from sextant.metrics.tsdb.head.head import NEVER, Head
-from sextant.metrics.tsdb.head.index import UNKNOWN, Addition
-from sextant.metrics.tsdb.head.last_timestamps import Earlier
+from sextant.metrics.tsdb.head.index import UNKNOWN, NewSeries
+from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
 from sextant.metrics.tsdb.wal import records
-from sextant.metrics.tsdb.wal.log import LogWriter
+from sextant.metrics.tsdb.wal.log import WalWriter
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
-MOST_METADATA: Final = 100_000
+MAX_METADATA: Final = 100_000
 """Maximum number of metrics whose metadata is kept."""
 
 
 class Writer:
     """The single write path into the head. New series are buffered and written to the WAL with the next record."""
 
-    def __init__(self, options: Options, exemplars: Exemplars, earlier: Earlier) -> None:
+    def __init__(self, options: Options, exemplars: Exemplars, earlier: LastSampleLookup) -> None:
         self.options = options
         self.exemplars = exemplars
         self.metadata: dict[str, Metadata] = {}
@@ -45,21 +45,21 @@ class Writer:
         self.is_held = False
         """Whether samples are being rejected for lack of disk space."""
         self._earlier = earlier
-        self._log: LogWriter | None = None
+        self._log: WalWriter | None = None
         self._waiting: list[bytes] = []
 
     @property
-    def log(self) -> LogWriter | None:
+    def log(self) -> WalWriter | None:
         return self._log
 
-    def begin(self, path: Path) -> tuple[Head, LogWriter | None]:
+    def begin(self, path: Path) -> tuple[Head, WalWriter | None]:
         """Switch to a new head and WAL file, and return the previous ones.
 
         Raises:
             OSError: the file cannot be created; the previous ones stay in use.
 
         """
-        log = LogWriter(path)
+        log = WalWriter(path)
         before = self.head, self._log
         self.head, self._log, self._waiting = Head(), log, []
         self._earlier.forget()
@@ -85,23 +85,23 @@ class Writer:
         """Return the current head's references for series that have ``refs`` in the previous head."""
         return self._defined(*self.head.index.adopt(before.index, refs, series))
 
-    def _defined(self, refs: Refs, addition: Addition | None) -> Refs:
+    def _defined(self, refs: Refs, addition: NewSeries | None) -> Refs:
         if addition is not None:
             self._waiting.append(records.series_record(addition))
         return refs
 
-    def add_panel(self, refs: Refs) -> Panel:
+    def add_panel(self, refs: Refs) -> ColumnBlock:
         panel = self.head.add_panel(refs)
         self._waiting.append(records.panel_record(panel.number, refs, is_new=True))
         return panel
 
-    def add_columns(self, panel: Panel, refs: Refs) -> None:
+    def add_columns(self, panel: ColumnBlock, refs: Refs) -> None:
         self.head.add_columns(panel, refs)
         self._waiting.append(records.panel_record(panel.number, refs, is_new=False))
 
     # samples
 
-    def add_row(self, panel: Panel, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
+    def add_row(self, panel: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
         """Append a row to a column block. It must be later than all its other rows.
 
         Raises:
@@ -225,7 +225,7 @@ class Writer:
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         if self.metadata.get(metric) == metadata or (
-            len(self.metadata) >= MOST_METADATA and metric not in self.metadata
+            len(self.metadata) >= MAX_METADATA and metric not in self.metadata
         ):
             return
         self._waiting.append(records.metadata_record(metric, metadata))

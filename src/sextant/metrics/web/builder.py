@@ -20,11 +20,11 @@ from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.promql import Engine
 from sextant.metrics.querycost import Budget, Estimate
 from sextant.metrics.querylog import QueryLog
-from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.fanout import FanoutStorage
 from sextant.metrics.remote.otlp.handler import OtlpReceiver
 from sextant.metrics.remote.read_handler import ReadHandler
 from sextant.metrics.remote.write_handler import WriteReceiver
-from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.features import features
@@ -35,7 +35,7 @@ from sextant.metrics.web.openapi import openapi
 from sextant.metrics.web.pages import Pages
 from sextant.metrics.web.queries import Exemplars, Queries
 from sextant.metrics.web.responses import Answer, ApiError, Kind
-from sextant.metrics.web.router import API, BOTH, READ, WRITE, Endpoint, Handler, Site
+from sextant.metrics.web.router import API, BOTH, READ, WRITE, Endpoint, Handler, WebRouter
 from sextant.metrics.web.search import SUBJECTS, Search
 from sextant.metrics.web.self_metrics import as_documents, own_metrics
 from sextant.metrics.web.series import Series
@@ -63,20 +63,20 @@ _NEED_STORAGE: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class WebDependencies:
     """The components and callbacks that the HTTP handlers use."""
 
     flags: Flags
     runtime: Runtime
     clock: Clock
     storage: Storage
-    heard: HeardStorage
+    heard: FanoutStorage
     source: Queryable
     engine: Callable[[], Engine]
     scrapes: ScrapeManager
     rules: RuleManager
     notifier: Notifier
-    writers: RemoteWriters
+    writers: WriteStorage
     config: Callable[[], Config | None]
     external_url: str
     reload: Callable[[], Awaitable[None]]
@@ -97,19 +97,19 @@ class Parts:
 
     def own_metrics(self) -> str:
         lines = own_metrics(self.runtime, self.storage, self.scrapes, self.rules, self.notifier, self.writers)
-        most = self.flags.number("query.max-concurrency")
-        lines += family("prometheus_engine_queries_concurrent_max", "gauge", "Queries that may run at once.", most)
+        limit = self.flags.number("query.max-concurrency")
+        lines += family("prometheus_engine_queries_concurrent_max", "gauge", "Queries that may run at once.", limit)
         return "\n".join([*lines, *self.query_log.meter.lines(), ""])
 
     def is_ready(self) -> bool:
         return self.runtime.configured_at > 0
 
 
-def build_site(parts: Parts) -> Site:
+def build_site(parts: WebDependencies) -> WebRouter:
     flags = parts.flags
     prefix = flags.text("web.route-prefix") or urlsplit(parts.external_url).path
     series = Series(parts.source)
-    site = Site(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
+    site = WebRouter(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
     for path, (methods, endpoint) in _endpoints(parts, series).items():
         site.endpoints[API + path] = (methods, endpoint)
     site.handlers |= _receivers(parts) | _service(parts) | _searches(parts, site.endpoints[f"{API}/metadata"][1])
@@ -127,7 +127,7 @@ def build_site(parts: Parts) -> Site:
     return site
 
 
-def _endpoints(parts: Parts, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:
+def _endpoints(parts: WebDependencies, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:
     flags, has_cost = parts.flags, parts.flags.has_feature("query-cost")
     queries = Queries(
         parts.engine,
@@ -185,14 +185,14 @@ async def _not_in_agent(*_request: object) -> NoReturn:
     raise ApiError(Kind.EXECUTION, "unavailable with Prometheus Agent")
 
 
-def _searches(parts: Parts, metadata: Endpoint) -> dict[str, tuple[tuple[str, ...], Handler]]:
+def _searches(parts: WebDependencies, metadata: Endpoint) -> dict[str, tuple[tuple[str, ...], Handler]]:
     async def search(subject: str, request: Request) -> Reply:
         if not parts.flags.has_feature("search-api"):
             raise ApiError(Kind.UNAVAILABLE, "search API disabled")
         if parts.flags.is_on("agent"):
             await _not_in_agent()
-        most = parts.flags.number("web.search.max-limit")
-        return await Search(subject, parts.storage, metadata, parts.clock, most)(request)
+        limit = parts.flags.number("web.search.max-limit")
+        return await Search(subject, parts.storage, metadata, parts.clock, limit)(request)
 
     return {f"{API}/search/{subject}": (BOTH, partial(search, subject)) for subject in SUBJECTS}
 
@@ -205,7 +205,7 @@ def _shown(config: Config | None) -> str:
     return dump(config) if config is not None else ""
 
 
-def _global_url(parts: Parts) -> Callable[[str], str]:
+def _global_url(parts: WebDependencies) -> Callable[[str], str]:
     """Return a function that rewrites the URL of this server's own target to its externally known name."""
     own = {address.rpartition(":")[2] for address in parts.flags.texts("web.listen-address")}
 
@@ -221,7 +221,7 @@ def _global_url(parts: Parts) -> Callable[[str], str]:
     return global_url
 
 
-def _receivers(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
+def _receivers(parts: WebDependencies) -> dict[str, tuple[tuple[str, ...], Handler]]:
     """Return the routes for remote write, OTLP ingestion and remote read."""
     flags, config = parts.flags, parts.config
 
@@ -240,7 +240,7 @@ def _receivers(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
     read = ReadHandler(
         parts.storage,
         parts.external_labels,
-        most_samples=flags.number("storage.remote.read-sample-limit") or 1 << 62,
+        max_samples=flags.number("storage.remote.read-sample-limit") or 1 << 62,
         most_at_once=flags.number("storage.remote.read-concurrent-limit") or 1 << 30,
     )
     lookback = flags.number("query.lookback-delta")
@@ -259,7 +259,7 @@ def _disabled(text: str) -> Handler:
     return refuse
 
 
-def _service(parts: Parts) -> dict[str, tuple[tuple[str, ...], Handler]]:
+def _service(parts: WebDependencies) -> dict[str, tuple[tuple[str, ...], Handler]]:
     """Return the operational routes, such as health and readiness."""
 
     async def healthy(_request: Request) -> Reply:

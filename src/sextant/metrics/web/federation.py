@@ -67,9 +67,9 @@ class Federation:
     def _newest(self, matchers: tuple[object, ...], now: int) -> list[_Sample]:
         found: list[_Sample] = []
         for group in self._source.select(matchers, now - self._lookback, now):  # type: ignore[arg-type]
-            is_there = ~is_absent(group.values)
+            is_present = ~is_absent(group.values)
             for row, labels in enumerate(group.labels):
-                places = np.flatnonzero(is_there[row])
+                places = np.flatnonzero(is_present[row])
                 histograms = group.histograms.get(row, {})
                 last = max([*places[-1:].tolist(), *histograms], default=None)
                 name = dict(labels).get(NAME, "")

@@ -5,7 +5,7 @@ from typing import Final
 import yaml
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.web.router import API, READ, Site
+from sextant.metrics.web.router import API, READ, WebRouter
 from sextant.wire.http.messages import Reply, Request, Response
 
 _SELECTION: Final = "match[] start end limit"
@@ -39,7 +39,7 @@ _PARAMETERS: Final = {
 """The parameters of each path. ``!`` marks a required one."""
 
 
-async def openapi(site: Site, _request: Request) -> Reply:
+async def openapi(site: WebRouter, _request: Request) -> Reply:
     routes = {path: methods for table in (site.endpoints, site.handlers) for path, (methods, _) in table.items()}
     served = {path.removeprefix(API): methods for path, methods in routes.items() if path.startswith(API)}
     paths = {

@@ -32,7 +32,7 @@ _CORS: Final = (
 
 
 @dataclass(slots=True)
-class Site:
+class WebRouter:
     """The HTTP router. ``endpoints`` return API envelopes and ``handlers`` raw responses; both are keyed by path.
 
     ``is_ready`` tells whether the storage can be queried. The paths in ``always`` work without it.

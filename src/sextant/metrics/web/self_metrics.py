@@ -10,7 +10,7 @@ from sextant.metrics.model.storage import Refusal
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.notifier.metrics import notification_lines
 from sextant.metrics.remote.metrics import write_lines
-from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.responses import ApiError, Kind
@@ -25,7 +25,7 @@ def own_metrics(
     scrapes: ScrapeManager,
     rules: RuleManager,
     notifier: Notifier,
-    writers: RemoteWriters,
+    writers: WriteStorage,
 ) -> list[str]:
     pools = scrapes.pools
     targets = (
@@ -52,31 +52,31 @@ def own_metrics(
 
 
 def _storage_lines(storage: Storage) -> Iterator[str]:
-    figures = storage.figures()
+    stats = storage.stats()
     for name, text, value in (
-        ("head_series", "Series in memory.", figures.series),
-        ("head_chunks", "Pages in memory.", figures.pages),
-        ("head_min_time_seconds", "The oldest sample in memory.", figures.first_time / 1000),
-        ("head_max_time_seconds", "The newest sample in memory.", figures.last_time / 1000),
-        ("lowest_timestamp_seconds", "The oldest sample.", figures.oldest_time / 1000),
-        ("head_samples_appended_total", "Samples ingested.", figures.samples),
+        ("head_series", "Series in memory.", stats.series),
+        ("head_chunks", "Pages in memory.", stats.pages),
+        ("head_min_time_seconds", "The oldest sample in memory.", stats.first_time / 1000),
+        ("head_max_time_seconds", "The newest sample in memory.", stats.last_time / 1000),
+        ("lowest_timestamp_seconds", "The oldest sample.", stats.oldest_time / 1000),
+        ("head_samples_appended_total", "Samples ingested.", stats.samples),
         (
             "out_of_order_samples_total",
             "Samples refused as out of order.",
-            figures.refused.get(Refusal.OUT_OF_ORDER, 0),
+            stats.refused.get(Refusal.OUT_OF_ORDER, 0),
         ),
         (
             "out_of_bound_samples_total",
             "Samples refused as out of bounds.",
-            figures.refused.get(Refusal.OUT_OF_BOUNDS, 0),
+            stats.refused.get(Refusal.OUT_OF_BOUNDS, 0),
         ),
-        ("too_old_samples_total", "Samples refused as too old.", figures.refused.get(Refusal.TOO_OLD, 0)),
-        ("wal_storage_size_bytes", "Size of the log.", figures.log_bytes),
+        ("too_old_samples_total", "Samples refused as too old.", stats.refused.get(Refusal.TOO_OLD, 0)),
+        ("wal_storage_size_bytes", "Size of the log.", stats.log_bytes),
         ("wal_corruptions_total", "Damaged places in the log and in blocks.", len(storage.damages)),
-        ("storage_blocks_bytes", "Size of the blocks.", figures.block_bytes),
+        ("storage_blocks_bytes", "Size of the blocks.", stats.block_bytes),
         ("storage_failing", "Whether samples cannot be written.", bool(storage.problem)),
-        ("blocks_loaded", "Number of blocks.", figures.blocks),
-        ("exemplar_exemplars_in_storage", "Exemplars kept.", figures.exemplars),
+        ("blocks_loaded", "Number of blocks.", stats.blocks),
+        ("exemplar_exemplars_in_storage", "Exemplars kept.", stats.exemplars),
     ):
         yield from _family(f"tsdb_{name}", text, value)
 

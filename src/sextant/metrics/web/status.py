@@ -88,13 +88,13 @@ class Status:
             raise ApiError(Kind.BAD_DATA, "limit must be a positive number")
         if int(text) > _MOST_ROWS:
             raise ApiError(Kind.BAD_DATA, f"limit must not exceed {_MOST_ROWS}")
-        found, figures = self._storage.cardinality(int(text)), self._storage.figures()
+        found, stats = self._storage.cardinality(int(text)), self._storage.stats()
         head = {
             "numSeries": found.series,
             "numLabelPairs": found.label_pairs,
-            "chunkCount": figures.pages,
-            "minTime": figures.first_time,
-            "maxTime": figures.last_time,
+            "chunkCount": stats.pages,
+            "minTime": stats.first_time,
+            "maxTime": stats.last_time,
         }
         return Answer(
             {
@@ -110,7 +110,7 @@ class Status:
         return Answer({"blocks": [orjson.Fragment(encode_meta(meta)) for meta in self._storage.blocks()]})
 
     async def replay(self, _form: Form) -> Answer:
-        is_replaying = self._storage.figures().is_replaying
+        is_replaying = self._storage.stats().is_replaying
         return Answer({"min": 0, "max": 1, "current": 0 if is_replaying else 1})
 
 

@@ -13,13 +13,13 @@ import yaml
 
 from sextant.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
 from sextant.foundation.yamlscalars import resolve_scalar
-from sextant.prometheus.config.fields import HIDDEN, Declared, Settings, SettingsError, Unsigned, Unsigned64, declared
+from sextant.prometheus.config.fields import HIDDEN, FieldSpec, Settings, SettingsError, Unsigned, Unsigned64, declared
 from sextant.prometheus.config.scalars import FileName, Secret
 
 S = TypeVar("S", bound=Settings)
 
 MAX_DEPTH: Final = 100
-MOST_NODES: Final = 5_000_000
+MAX_NODES: Final = 5_000_000
 """Maximum number of YAML nodes after alias expansion."""
 
 _UNKNOWN_FIELD: Final = "not found in type"
@@ -88,7 +88,7 @@ class Unmarshaler(Decoder):
             else:
                 self.problems.append(f"line {_line(key)}: field {name} {_UNKNOWN_FIELD} {section.go_type}")
 
-    def _set(self, owner: Settings, item: Declared, node: Node) -> None:
+    def _set(self, owner: Settings, item: FieldSpec, node: Node) -> None:
         value = self.value(node, item.type, item.empty)
         if value is not UNSET:
             setattr(owner, item.name, value)
@@ -99,7 +99,7 @@ class Unmarshaler(Decoder):
 
     def decode(self, raw: Node, target: Target) -> Any:
         self._nodes += 1
-        if self._nodes > MOST_NODES:
+        if self._nodes > MAX_NODES:
             raise SettingsError("yaml: document contains excessive aliasing", _line(raw))
         self._depth += 1
         try:
@@ -168,7 +168,7 @@ class Unmarshaler(Decoder):
 
 
 @dataclass(slots=True, kw_only=True)
-class FoundKinds(Settings):
+class DiscoveryConfigs(Settings):
     """The decoded ``*_configs`` sections whose types were passed to ``load``, by YAML key."""
 
     by_key: dict[str, list[Any]] = field(default_factory=dict, metadata=HIDDEN)
@@ -203,9 +203,9 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_str
     return found
 
 
-def _targets(section: Settings) -> dict[str, tuple[Settings, Declared]]:
+def _targets(section: Settings) -> dict[str, tuple[Settings, FieldSpec]]:
     """Map each YAML key to the field that it sets and the (possibly inlined) section that owns the field."""
-    targets: dict[str, tuple[Settings, Declared]] = {}
+    targets: dict[str, tuple[Settings, FieldSpec]] = {}
     for item in declared(type(section)):
         if item.inline:
             targets.update(_targets(getattr(section, item.name)))
@@ -214,9 +214,9 @@ def _targets(section: Settings) -> dict[str, tuple[Settings, Declared]]:
     return targets
 
 
-def _found_kinds(section: Settings) -> FoundKinds | None:
+def _found_kinds(section: Settings) -> DiscoveryConfigs | None:
     values = (getattr(section, item.name) for item in declared(type(section)) if item.inline)
-    return next((value for value in values if isinstance(value, FoundKinds)), None)
+    return next((value for value in values if isinstance(value, DiscoveryConfigs)), None)
 
 
 def _line(node: Node) -> int:

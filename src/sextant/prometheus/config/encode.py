@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from sextant.foundation import yamlio
-from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import Settings, declared
 from sextant.prometheus.config.scalars import Duration, Size
 
@@ -18,7 +18,7 @@ def dump(section: Settings) -> str:
 
 def to_plain(value: Any) -> Any:
     """Convert configuration objects to plain dictionaries, lists and scalars."""
-    if isinstance(value, FoundKinds):
+    if isinstance(value, DiscoveryConfigs):
         return {key: to_plain(sections) for key, sections in value.by_key.items() if sections}
     if isinstance(value, Settings):
         return _section(value)

@@ -63,7 +63,7 @@ def without_empty(words: str) -> dict[str, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class FieldSpec:
     """Description of one field of a configuration section."""
 
     name: str
@@ -75,20 +75,20 @@ class Declared:
     empty: str
 
 
-def declared(section: type[Settings]) -> tuple[Declared, ...]:
+def declared(section: type[Settings]) -> tuple[FieldSpec, ...]:
     """Return the fields of a section in declaration order."""
     if section not in _DECLARED:
         _DECLARED[section] = _declared(section)
     return _DECLARED[section]
 
 
-_DECLARED: Final[dict[type[Settings], tuple[Declared, ...]]] = {}
+_DECLARED: Final[dict[type[Settings], tuple[FieldSpec, ...]]] = {}
 
 
-def _declared(section: type[Settings]) -> tuple[Declared, ...]:
+def _declared(section: type[Settings]) -> tuple[FieldSpec, ...]:
     types: Mapping[str, Any] = get_type_hints(section, include_extras=True)
     return tuple(
-        Declared(
+        FieldSpec(
             item.name,
             item.metadata.get("key") or item.name,
             types[item.name],

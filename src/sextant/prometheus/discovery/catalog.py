@@ -5,11 +5,11 @@ from typing import Any, Final
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Registry
-from sextant.prometheus.config.decode import FoundKinds, Kinds
+from sextant.prometheus.config.decode import DiscoveryConfigs, Kinds
 from sextant.prometheus.config.fields import Settings
 from sextant.prometheus.discovery.settings import StaticGroup
 from sextant.prometheus.discovery.target_group import KIND, Discoverer
-from sextant.prometheus.discovery.unsupported import KINDS, Elsewhere
+from sextant.prometheus.discovery.unsupported import KINDS, UnsupportedDiscovery
 
 STATIC: Final = "static_configs"
 _SUFFIX: Final = "_sd_configs"
@@ -19,7 +19,7 @@ BUILTIN: Final = {
 """Factories of the built-in service discovery mechanisms."""
 
 
-class NotCarriedOutError(SextantError):
+class UnsupportedDiscoveryError(SextantError):
     """A Prometheus service discovery mechanism is configured that Sextant parses but does not implement."""
 
 
@@ -33,11 +33,11 @@ def sections(registry: Registry) -> Kinds:
     return found
 
 
-def static_groups(found: FoundKinds) -> list[StaticGroup]:
+def static_groups(found: DiscoveryConfigs) -> list[StaticGroup]:
     return list(found.by_key.get(STATIC, ()))
 
 
-def discoverers(found: FoundKinds, registry: Registry) -> Iterator[tuple[str, Discoverer]]:
+def discoverers(found: DiscoveryConfigs, registry: Registry) -> Iterator[tuple[str, Discoverer]]:
     """Yield the discoverers of a job, each with a unique name.
 
     Raises:
@@ -50,9 +50,9 @@ def discoverers(found: FoundKinds, registry: Registry) -> Iterator[tuple[str, Di
             continue
         kind = key.removesuffix(_SUFFIX)
         for place, settings in enumerate(all_settings):
-            if isinstance(settings, Elsewhere):
+            if isinstance(settings, UnsupportedDiscovery):
                 problems.append(settings.instead)
                 continue
             yield f"{kind}/{place}", registry.get(KIND, kind).create(settings, {})
     if problems:
-        raise NotCarriedOutError("; ".join(dict.fromkeys(problems)))
+        raise UnsupportedDiscoveryError("; ".join(dict.fromkeys(problems)))

@@ -10,7 +10,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.registry import Factory, Stability
 from sextant.prometheus.discovery.dns_client import SETTINGS_FILE, ResolutionError, ResolverSettings, resolve
 from sextant.prometheus.discovery.dns_messages import Record
-from sextant.prometheus.discovery.refresh import refresh_for_ever
+from sextant.prometheus.discovery.refresh import refresh_loop
 from sextant.prometheus.discovery.settings import DnsDiscovery
 from sextant.prometheus.discovery.target_group import ADDRESS, KIND, Publish, TargetGroup
 
@@ -26,7 +26,7 @@ class DnsDiscoverer:
 
     async def run(self, publish: Publish, clock: Clock) -> None:
         """Refresh the targets until cancelled."""
-        await refresh_for_ever("dns", self._settings.refresh_interval, self._refresh, publish, clock)
+        await refresh_loop("dns", self._settings.refresh_interval, self._refresh, publish, clock)
 
     async def _refresh(self) -> Sequence[TargetGroup]:
         known = self._resolver

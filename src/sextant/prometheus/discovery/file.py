@@ -11,7 +11,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.registry import Factory, Stability
 from sextant.prometheus.discovery.settings import FileDiscovery
 from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
-from sextant.prometheus.discovery.target_group_json import ListError, gone, read_groups
+from sextant.prometheus.discovery.target_group_json import TargetListError, gone, read_groups
 
 LOOK_SECONDS: Final = 2.0
 """Polling interval for file changes. Files are also reread at every refresh interval."""
@@ -63,7 +63,7 @@ class FileDiscoverer:
             groups = read_groups(
                 path.read_bytes(), is_yaml=is_yaml, source=lambda place: f"{name}:{place}", labels={_PATH_LABEL: name}
             )
-        except (OSError, ListError) as error:
+        except (OSError, TargetListError) as error:
             _LOGGER.error("Error reading file", extra={"path": name, "err": str(error)})  # noqa: TRY400 - no fault of the program
             return
         yield from groups

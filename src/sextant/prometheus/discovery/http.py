@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.registry import Factory, Stability
-from sextant.prometheus.discovery.refresh import refresh_for_ever
+from sextant.prometheus.discovery.refresh import refresh_loop
 from sextant.prometheus.discovery.settings import HttpDiscovery
 from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
 from sextant.prometheus.discovery.target_group_json import gone, read_groups
@@ -31,7 +31,7 @@ class HttpDiscoverer:
             return await self._refresh(client)
 
         try:
-            await refresh_for_ever("http", self._settings.refresh_interval, refresh, publish, clock)
+            await refresh_loop("http", self._settings.refresh_interval, refresh, publish, clock)
         finally:
             await client.close()
 

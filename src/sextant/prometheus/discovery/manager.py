@@ -8,8 +8,8 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.registry import Registry
 from sextant.foundation.tasks import TaskSet, guard
-from sextant.prometheus.config.decode import FoundKinds
-from sextant.prometheus.discovery.catalog import NotCarriedOutError, discoverers, static_groups
+from sextant.prometheus.config.decode import DiscoveryConfigs
+from sextant.prometheus.discovery.catalog import UnsupportedDiscoveryError, discoverers, static_groups
 from sextant.prometheus.discovery.target_group import ADDRESS, Discoverer, TargetGroup
 
 Take = Callable[[str, Sequence[TargetGroup]], None]
@@ -19,7 +19,7 @@ Take = Callable[[str, Sequence[TargetGroup]], None]
 class Finder:
     """Runs the discoverers of one configuration. Static groups are delivered at start, others as they are found."""
 
-    def __init__(self, name: str, sections: FoundKinds, registry: Registry, clock: Clock, take: Take) -> None:
+    def __init__(self, name: str, sections: DiscoveryConfigs, registry: Registry, clock: Clock, take: Take) -> None:
         self.problem = ""
         """An error message that explains why targets may be missing."""
         self._name = name
@@ -37,7 +37,7 @@ class Finder:
         try:
             for name, discoverer in discoverers(self._sections, self._registry):
                 self._tasks.spawn(self._run(name, discoverer), name=f"{self._name} {name}")
-        except NotCarriedOutError as error:
+        except UnsupportedDiscoveryError as error:
             self.problem = str(error)
             self._logger.error("%s: %s", self._name, error)  # noqa: TRY400 - the configuration is the reason
 

@@ -10,7 +10,7 @@ from sextant.prometheus.discovery.target_group import Publish, TargetGroup
 _LOGGER = logging.getLogger("sextant.prometheus.discovery")
 
 
-async def refresh_for_ever(
+async def refresh_loop(
     kind: str,
     interval: float,
     refresh: Callable[[], Awaitable[Sequence[TargetGroup]]],

@@ -12,7 +12,7 @@ from sextant.prometheus.config.fields import Settings, SettingsError
 from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
 
 
-class ListError(ValueError):
+class TargetListError(ValueError):
     """The text is not a valid list of target groups."""
 
 
@@ -28,11 +28,11 @@ def read_groups(
     try:
         document = _from_yaml(text) if is_yaml else orjson.loads(text)
     except (yaml.YAMLError, SettingsError, RecursionError, orjson.JSONDecodeError) as error:
-        raise ListError(str(error)) from error
+        raise TargetListError(str(error)) from error
     if document is None:
         return []
     if not isinstance(document, list):
-        raise ListError(f"want a list of target groups, got {type(document).__name__}")
+        raise TargetListError(f"want a list of target groups, got {type(document).__name__}")
     return [_group(item, place, source(place), labels) for place, item in enumerate(document)]
 
 
@@ -50,7 +50,7 @@ def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
     reader = Unmarshaler({})
     groups = None if node is None else reader.value(node, list[_Written], "nil target group item found")
     if reader.problems:
-        raise ListError("; ".join(reader.problems))
+        raise TargetListError("; ".join(reader.problems))
     return (
         [{"targets": group.targets, "labels": group.labels} for group in groups] if isinstance(groups, list) else None
     )
@@ -58,14 +58,14 @@ def _from_yaml(text: bytes) -> list[dict[str, object]] | None:
 
 def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> TargetGroup:
     if item is None:
-        raise ListError("nil target group item found")
+        raise TargetListError("nil target group item found")
     if not isinstance(item, dict) or not item.keys() <= {"targets", "labels"}:
-        raise ListError(f"target group {place} is not an object with targets and labels: {str(item)[:100]}")
+        raise TargetListError(f"target group {place} is not an object with targets and labels: {str(item)[:100]}")
     targets, own = item.get("targets") or [], item.get("labels") or {}
     if not isinstance(targets, list) or not all(isinstance(target, str) for target in targets):
-        raise ListError(f"target group {place}: targets is not a list of strings")
+        raise TargetListError(f"target group {place}: targets is not a list of strings")
     if not isinstance(own, dict) or not all(isinstance(value, str) for value in own.values()):
-        raise ListError(f"target group {place}: labels is not an object with strings")
+        raise TargetListError(f"target group {place}: labels is not an object with strings")
     return TargetGroup(source, [{ADDRESS: target} for target in targets], {**own, **labels})
 
 

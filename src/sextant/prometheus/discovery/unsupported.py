@@ -135,7 +135,7 @@ _CHOICES: Final = {
 
 
 @dataclass(slots=True, kw_only=True)
-class Elsewhere(Settings):
+class UnsupportedDiscovery(Settings):
     """Configuration of an unimplemented service discovery mechanism."""
 
     def check(self) -> None:
@@ -241,11 +241,13 @@ def _field(item: str) -> tuple[str, Any, Any]:
     return name, kind.type, field(default=kind.read(default))
 
 
-def _kinds() -> dict[str, type[Elsewhere]]:
-    kinds: dict[str, type[Elsewhere]] = {}
+def _kinds() -> dict[str, type[UnsupportedDiscovery]]:
+    kinds: dict[str, type[UnsupportedDiscovery]] = {}
     for line in _TABLE.strip().splitlines():
         kind, _, items = line.partition(": ")
-        kinds[kind] = make_dataclass(kind, [_field(item) for item in items.split()], bases=(Elsewhere,), kw_only=True)
+        kinds[kind] = make_dataclass(
+            kind, [_field(item) for item in items.split()], bases=(UnsupportedDiscovery,), kw_only=True
+        )
         kinds[kind].go_type = f"{kind}.plain"
     return kinds
 

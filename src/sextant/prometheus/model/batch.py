@@ -71,7 +71,7 @@ class TargetSink(Protocol):
 
 
 @runtime_checkable
-class ForewarnedSink(Protocol):
+class PreregisteringSink(Protocol):
     """A ``TargetSink`` that can register new series in chunks before a batch, to avoid blocking the event loop."""
 
     def expect(self, series: Sequence[Labels]) -> None:

@@ -13,7 +13,7 @@ from sextant.prometheus.textparse.columns import Columns
 T = TypeVar("T")
 
 
-class Batcher:
+class BatchBuilder:
     """Builds the batches of one target, in scrape order.
 
     With ``track_times``, series with explicit timestamps also get stale markers.
@@ -31,7 +31,7 @@ class Batcher:
         self._left: Sequence[Labels] = ()
         """Series inherited from a previous scrape loop for the same target."""
 
-    def follow(self, previous: "Batcher") -> None:
+    def follow(self, previous: "BatchBuilder") -> None:
         """Take over staleness tracking from the previous scrape loop's builder."""
         self._left = (*previous._ending, *previous._left, *previous._reports)  # noqa: SLF001 - its own class
 

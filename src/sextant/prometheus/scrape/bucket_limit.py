@@ -19,7 +19,7 @@ def finest_schema(factor: float) -> int:
     return max(COARSEST, min(FINEST, math.floor(-math.log2(math.log2(factor)))))
 
 
-def limited(histogram: Histogram, most_buckets: int, finest: int) -> Histogram:
+def limited(histogram: Histogram, max_buckets: int, finest: int) -> Histogram:
     """Reduce a histogram to the bucket limit (0 means none) and to a schema no finer than ``finest``.
 
     Raises:
@@ -27,11 +27,11 @@ def limited(histogram: Histogram, most_buckets: int, finest: int) -> Histogram:
 
     """
     if histogram.schema == CUSTOM_BUCKETS:
-        if most_buckets and len(histogram.positive) > most_buckets:
+        if max_buckets and len(histogram.positive) > max_buckets:
             raise ExpositionError("histogram bucket limit exceeded")
         return histogram
     while histogram.schema > finest or (
-        most_buckets and len(histogram.positive) + len(histogram.negative) > most_buckets
+        max_buckets and len(histogram.positive) + len(histogram.negative) > max_buckets
     ):
         if histogram.schema <= COARSEST:
             raise ExpositionError("histogram bucket limit exceeded")

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from sextant.prometheus.config.decode import FoundKinds
+from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import (
     ALWAYS,
     HIDDEN,
@@ -154,7 +154,7 @@ class ScrapeConfig(Settings):
     metric_relabel_configs: list[Rule] = field(
         default_factory=list, metadata=without_empty("empty or null metric relabeling rule in scrape config")
     )
-    discovery: FoundKinds = field(default_factory=FoundKinds, metadata=INLINE)
+    discovery: DiscoveryConfigs = field(default_factory=DiscoveryConfigs, metadata=INLINE)
     protocols: tuple[Protocol, ...] = field(default=(), metadata=HIDDEN)
     """The parsed ``scrape_protocols``."""
     fallback: Protocol | None = field(default=None, metadata=HIDDEN)
@@ -246,7 +246,7 @@ def _check_escaping(name: str, owner: str) -> None:
         )
 
 
-def check_static_targets(found: FoundKinds) -> None:
+def check_static_targets(found: DiscoveryConfigs) -> None:
     """Reject static targets that are URLs instead of addresses.
 
     Raises:
@@ -279,7 +279,7 @@ class ScrapeFile(Settings):
 
 
 @dataclass(slots=True, kw_only=True)
-class ScrapePart(Settings):
+class ScrapeOnlyConfig(Settings):
     """A configuration with only the scrape sections, as used by the Collector's prometheus receiver."""
 
     global_: Global = field(default_factory=Global, metadata={"key": "global"})

@@ -12,13 +12,13 @@ import numpy as np
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.prometheus.httpclient.errors import BodyTooLargeError
-from sextant.prometheus.model.batch import Batch, ForewarnedSink, Metadata, TargetSink
+from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, TargetSink
 from sextant.prometheus.scrape import report
-from sextant.prometheus.scrape.batch_builder import Batcher, without
+from sextant.prometheus.scrape.batch_builder import BatchBuilder, without
 from sextant.prometheus.scrape.bucket_limit import finest_schema, limited
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.metric_relabeling import SampleAdmission
-from sextant.prometheus.scrape.metrics import ScrapeFigures
+from sextant.prometheus.scrape.metrics import ScrapeMetrics
 from sextant.prometheus.scrape.scraper import Fetched, Fetcher
 from sextant.prometheus.scrape.targets import CONVERT_CLASSIC, KEEP_CLASSIC, NATIVE, Target
 from sextant.prometheus.textparse.classic import Grouping
@@ -54,9 +54,9 @@ class Options:
 
     start_times: bool = False
     """Use ``_created`` series as the start timestamps of counters."""
-    most_samples: int = 500_000
+    max_samples: int = 500_000
     """The ``sample_limit`` of jobs that have none."""
-    figures: ScrapeFigures = field(default_factory=ScrapeFigures, compare=False)
+    figures: ScrapeMetrics = field(default_factory=ScrapeMetrics, compare=False)
     """The self-metrics that the scrape loops update."""
     type_labels: bool = False
     """Add ``__type__`` and ``__unit__`` to every series."""
@@ -101,11 +101,11 @@ class TargetLoop:
         )
         self._extra = (float(target.timeout), float(job.sample_limit)) if job.extra_scrape_metrics else None
         reports = report.series(target.labels, has_extra=self._extra is not None)
-        self._batcher = Batcher(reports, track_times=job.track_timestamps_staleness)
+        self._batcher = BatchBuilder(reports, track_times=job.track_timestamps_staleness)
         self._finest = finest_schema(job.native_histogram_min_bucket_factor)
         self._content_type = ""
         self._media_type = ""
-        self._most_samples = options.most_samples
+        self._max_samples = options.max_samples
         self._figures = options.figures
         self._reader: Reader | None = None
         self._is_scraping = False
@@ -199,8 +199,8 @@ class TargetLoop:
             await self._clock.sleep(0)
         outcome.scraped, outcome.kept = columns.scraped, columns.kept
         if columns.histograms:
-            most, finest = self._job.native_histogram_bucket_limit, self._finest
-            columns.histograms = {at: limited(found, most, finest) for at, found in columns.histograms.items()}
+            limit, finest = self._job.native_histogram_bucket_limit, self._finest
+            columns.histograms = {at: limited(found, limit, finest) for at, found in columns.histograms.items()}
         return columns
 
     def _reader_for(self, fetched: Fetched) -> Reader:
@@ -216,7 +216,7 @@ class TargetLoop:
                 self._admit,
                 grouping=self._grouping,
                 native_histograms=self.target.flag(NATIVE),
-                sample_limit=self._job.sample_limit or self._most_samples,
+                sample_limit=self._job.sample_limit or self._max_samples,
                 keeps_all=not self._job.metric_relabel_configs,
             )
         return self._reader
@@ -224,7 +224,7 @@ class TargetLoop:
     async def _announce(self, columns: Columns, outcome: report.Report) -> Columns | None:
         """Register a large number of new series with the sink in advance. Return None if the sink rejects them."""
         sink = self._sink
-        if not isinstance(sink, ForewarnedSink) or len(columns.series) <= SERIES_AT_ONCE:
+        if not isinstance(sink, PreregisteringSink) or len(columns.series) <= SERIES_AT_ONCE:
             return columns
         new = self._batcher.new(columns)
         try:

@@ -15,7 +15,7 @@ from sextant.prometheus.model.batch import Sink
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.failure_log import FailureLogs
 from sextant.prometheus.scrape.loop import Options
-from sextant.prometheus.scrape.metrics import ScrapeFigures
+from sextant.prometheus.scrape.metrics import ScrapeMetrics
 from sextant.prometheus.scrape.pool import ScrapePool, Surroundings
 
 
@@ -39,7 +39,7 @@ class ScrapeManager:
         self._ending = TaskSet(self._on_failure)
 
     @property
-    def figures(self) -> ScrapeFigures:
+    def figures(self) -> ScrapeMetrics:
         """The self-metrics of scraping."""
         return self._options.figures
 

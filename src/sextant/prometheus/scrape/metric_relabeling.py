@@ -9,7 +9,7 @@ from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.textparse.columns import ExpositionError, LabelLimitError
 
 _EXPORTED: Final = "exported_"
-_MOST_SHARED: Final = 200_000
+_MAX_SHARED: Final = 200_000
 _SHOWN: Final = 50
 
 
@@ -22,10 +22,10 @@ class SampleAdmission:
         self._rules = job.metric_relabel_configs
         self._honors = job.honor_labels
         self._scheme = job.names
-        self._most_labels = job.label_limit
+        self._max_labels = job.label_limit
         self._longest_name = job.label_name_length_limit
         self._longest_value = job.label_value_length_limit
-        self._is_limited = bool(self._most_labels or self._longest_name or self._longest_value)
+        self._is_limited = bool(self._max_labels or self._longest_name or self._longest_value)
         self._shared: dict[tuple[str, str], tuple[str, str]] = {}
         """Interned label pairs, since most occur in many series."""
 
@@ -54,7 +54,7 @@ class SampleAdmission:
             self._check_names(values)
         if self._is_limited:
             self._check_limits(values)
-        if len(self._shared) > _MOST_SHARED:
+        if len(self._shared) > _MAX_SHARED:
             self._shared.clear()
         share = self._shared.setdefault
         return tuple([share(pair, pair) for pair in sorted(values.items())])
@@ -76,9 +76,9 @@ class SampleAdmission:
 
     def _check_limits(self, values: dict[str, str]) -> None:
         metric = values[NAME][:_SHOWN]
-        if self._most_labels and len(values) > self._most_labels:
+        if self._max_labels and len(values) > self._max_labels:
             raise LabelLimitError(
-                f"label_limit exceeded (metric: {metric}, number of labels: {len(values)}, limit: {self._most_labels})"
+                f"label_limit exceeded (metric: {metric}, number of labels: {len(values)}, limit: {self._max_labels})"
             )
         for name, value in values.items():
             size = len(name.encode())

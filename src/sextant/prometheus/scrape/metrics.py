@@ -20,7 +20,7 @@ class Durations:
 
 
 @dataclass(slots=True)
-class ScrapeFigures:
+class ScrapeMetrics:
     """Self-metrics shared by all scrape loops of a manager."""
 
     intervals: dict[str, Durations] = field(default_factory=lambda: defaultdict(Durations))

@@ -17,7 +17,7 @@ Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
 
 
-def most_entries(sample_limit: int) -> int:
+def max_entries(sample_limit: int) -> int:
     """Return the maximum number of lines or metrics to parse, including comments and those that relabeling drops."""
     return max(1_500_000, 3 * sample_limit) if sample_limit else 1 << 62
 

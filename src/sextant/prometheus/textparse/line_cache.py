@@ -122,7 +122,7 @@ def join(parts: list[Lines[E]]) -> Lines[E]:
     )
 
 
-class Follower(Generic[E]):
+class LineMatcher(Generic[E]):
     """Matches a new scrape against the previous scrape's lines, and collects the lines that differ."""
 
     def __init__(self, known: Lines[E]) -> None:

@@ -20,7 +20,7 @@ from sextant.prometheus.textparse.columns import (
     Reading,
     SampleLimitError,
     Selection,
-    most_entries,
+    max_entries,
 )
 from sextant.prometheus.textparse.delimited import messages_in, pieces_of
 from sextant.prometheus.textparse.label_floats import format_float
@@ -28,7 +28,7 @@ from sextant.prometheus.textparse.schema import messages
 from sextant.prometheus.textparse.type_labels import with_type_labels
 
 METRICS_BETWEEN_PAUSES: Final = 200
-MOST_BUCKETS: Final = 100_000
+MAX_BUCKETS: Final = 100_000
 """Maximum number of buckets in one native histogram."""
 
 _SCHEMAS: Final = range(-4, 53)
@@ -93,11 +93,11 @@ class ProtobufReader:
     def reading(self, body: bytes) -> Reading:
         """Read ``body``."""
         found = _Found()
-        most = most_entries(self._limit)
+        limit = max_entries(self._limit)
         for step, _ in enumerate(self._read_metrics(body, found), 1):
-            if max(step, count := len(found.keys)) > most:
+            if max(step, count := len(found.keys)) > limit:
                 self._families.clear()
-                raise SampleLimitError(f"sample limit exceeded: more than {most} entries", scraped=count, kept=count)
+                raise SampleLimitError(f"sample limit exceeded: more than {limit} entries", scraped=count, kept=count)
             if step % METRICS_BETWEEN_PAUSES == 0:
                 yield
         if found.keys != self._keys:
@@ -324,7 +324,7 @@ def _native_histogram(name: str, source: Any, *, is_gauge: bool) -> Histogram:
 
 def _buckets(side: str, spans: Any, counts: Sequence[float]) -> dict[int, float]:
     wanted = sum(span.length for span in spans)
-    if wanted != len(counts) or wanted > MOST_BUCKETS:
+    if wanted != len(counts) or wanted > MAX_BUCKETS:
         raise ExpositionError(f"{side}: spans require {wanted} buckets, have {len(counts)}")
     if min(counts, default=0) < 0:
         raise ExpositionError(f"{side}: observation count is negative")

@@ -16,13 +16,13 @@ from sextant.prometheus.textparse.columns import (
     Integers,
     Reading,
     SampleLimitError,
-    most_entries,
+    max_entries,
 )
 from sextant.prometheus.textparse.dialects import Dialect
 from sextant.prometheus.textparse.exemplars import exemplars_apart, parse_exemplars
 from sextant.prometheus.textparse.label_floats import with_plain_bounds
 from sextant.prometheus.textparse.layout import Layout, Samples
-from sextant.prometheus.textparse.line_cache import Follower, Lines, Piece, join, pieces, value_places
+from sextant.prometheus.textparse.line_cache import LineMatcher, Lines, Piece, join, pieces, value_places
 from sextant.prometheus.textparse.numbers import Numbers, read_numbers
 from sextant.prometheus.textparse.series_parser import parse_series, shown, unescape
 from sextant.prometheus.textparse.type_labels import with_type_labels
@@ -79,7 +79,7 @@ class TextReader:
         """Read ``body``."""
         content = self._dialect.content(body)
         samples = Samples()
-        follower = Follower(self._lines)
+        follower = LineMatcher(self._lines)
         exemplars: dict[bytes, Exemplar] = {}
         try:
             for piece in pieces(content):
@@ -119,9 +119,9 @@ class TextReader:
 
     def _check_size(self, content: bytes) -> None:
         """Reject a body with too many lines before parsing it."""
-        lines, most = content.count(b"\n"), most_entries(self._limit)
-        if lines > most:
-            raise SampleLimitError(f"sample limit exceeded: more than {most} lines", scraped=lines, kept=lines)
+        lines, limit = content.count(b"\n"), max_entries(self._limit)
+        if lines > limit:
+            raise SampleLimitError(f"sample limit exceeded: more than {limit} lines", scraped=lines, kept=lines)
         if self._is_countable and lines > self._limit and (count := _samples_in(content)) > self._limit:
             raise self._too_many(count, count)
 

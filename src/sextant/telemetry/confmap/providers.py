@@ -16,7 +16,7 @@ from sextant.wire.http.messages import TransportError
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
-MOST_BYTES: Final = 64 << 20
+MAX_BYTES: Final = 64 << 20
 _SECONDS: Final = 30.0
 _NAME: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 
@@ -70,7 +70,7 @@ def from_server(scheme: str) -> Provider:
         client = HttpClient(
             f"{scheme}://{parts.netloc}",
             ClientTLS() if scheme == "https" else None,
-            limits=ClientLimits(response_bytes=MOST_BYTES),
+            limits=ClientLimits(response_bytes=MAX_BYTES),
         )
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         try:

@@ -20,8 +20,8 @@ from sextant.telemetry.confmap.documents import (
 Provider = Callable[[str], Awaitable[Retrieved]]
 """Retrieves a configuration URI, given the part after the scheme."""
 
-MOST_EXPANSIONS: Final = 1000
-MOST_CHARACTERS: Final = 16 << 20
+MAX_EXPANSIONS: Final = 1000
+MAX_CHARACTERS: Final = 16 << 20
 _URI: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(.*)", re.DOTALL)
 _DRIVE: Final = re.compile(r"[A-z]:")
 
@@ -84,7 +84,7 @@ class Resolver:
             return {key: await self._expanded(inner) for key, inner in value.items()}
         if isinstance(value, list):
             return [await self._expanded(inner) for inner in value]
-        for _ in range(MOST_EXPANSIONS):
+        for _ in range(MAX_EXPANSIONS):
             value, is_changed = await self._once(value)
             if not is_changed:
                 return value
@@ -129,8 +129,8 @@ class Resolver:
                 f"expanding {reference}: retrieved value does not have unambiguous string representation"
             )
         expanded = text.replace(reference, replacement)
-        if len(expanded) > MOST_CHARACTERS:
-            raise ConfmapError(f"expanding {reference}: the text grows beyond {MOST_CHARACTERS} characters")
+        if len(expanded) > MAX_CHARACTERS:
+            raise ConfmapError(f"expanding {reference}: the text grows beyond {MAX_CHARACTERS} characters")
         return expanded, True
 
     def _reference(self, text: str) -> str:

@@ -47,8 +47,8 @@ class ExponentialHistogram:
 
     field: Final = "exponential_histogram"
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
         self._scale = FINEST_SCALE
         self._counts: dict[int, int] = {}
         self._zeros = 0
@@ -66,7 +66,7 @@ class ExponentialHistogram:
         index = index_of(value, self._scale)
         if self._counts:
             ends = [Buckets(min(self._counts), (1,)), Buckets(max(self._counts), (1,)), Buckets(index, (1,))]
-            steps = steps_to_fit(self._most, ends)
+            steps = steps_to_fit(self._limit, ends)
             if steps:
                 self._coarsen(steps)
                 index >>= steps
@@ -92,9 +92,9 @@ class ExponentialHistogram:
 
 
 def histogram_maker(
-    bounds: Sequence[float] | None, most: int
+    bounds: Sequence[float] | None, limit: int
 ) -> Callable[[], ExplicitHistogram | ExponentialHistogram]:
     """Return a factory of histograms with these ``bounds``, or of exponential histograms if they are None."""
     if bounds is None:
-        return lambda: ExponentialHistogram(most)
+        return lambda: ExponentialHistogram(limit)
     return lambda: ExplicitHistogram(bounds)

@@ -25,7 +25,7 @@ _REPLY_BYTES: Final = 1 << 20
 _MOST_REDIRECTS: Final = 10
 
 
-class Poster:
+class PostClient:
     """Posts to one URL. Configured headers override a request's, and the authenticator's override both.
 
     ``url`` contains no password.

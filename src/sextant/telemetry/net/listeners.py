@@ -4,7 +4,7 @@ import socket
 from collections.abc import Hashable
 from ipaddress import ip_address
 
-from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.reload_state import ReloadState
 from sextant.wire.http.accept import TCPListener, bind_tcp
 from sextant.wire.tls import ServerTLS
 
@@ -22,13 +22,13 @@ def host_and_port(endpoint: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
-class KeptListener:
+class ReloadableListener:
     """A listening socket for the server ``owner`` that survives reloads. Call ``close`` when the server has stopped.
 
     An automatically assigned port stays the same for that owner.
     """
 
-    def __init__(self, kept: Kept, endpoint: str, owner: str = "") -> None:
+    def __init__(self, kept: ReloadState, endpoint: str, owner: str = "") -> None:
         self._kept = kept
         self._host, self._port = host_and_port(endpoint)
         self._key: Hashable = ("tcp", self._host, self._port or owner)

@@ -10,7 +10,7 @@ from sextant.telemetry.component import Settings
 from sextant.telemetry.interfaces import ServerAuthenticator, UnauthenticatedError
 from sextant.telemetry.net.compression import ENCODINGS, decompress
 from sextant.telemetry.net.config import CORSConfig, GRPCServerConfig, HTTPServerConfig, ServerConfig
-from sextant.telemetry.net.listeners import KeptListener, host_and_port, is_everywhere
+from sextant.telemetry.net.listeners import ReloadableListener, host_and_port, is_everywhere
 from sextant.telemetry.pdata.payload import Client
 from sextant.wire.budget import UploadBudget
 from sextant.wire.grpc.framing import GrpcError, Status
@@ -20,15 +20,15 @@ from sextant.wire.http.host_guard import HostGuard
 from sextant.wire.http.messages import BodyTooLargeError, Headers, Reply, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 
-MOST_BODY_BYTES: Final = 20 << 20
-MOST_UNFINISHED_BYTES: Final = 128 << 20
+MAX_BODY_BYTES: Final = 20 << 20
+MAX_UNFINISHED_BYTES: Final = 128 << 20
 _PIECE_BYTES: Final = 64
 """The memory overhead counted for each chunk of a body."""
 _MIB: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Incoming:
+class IncomingRequest:
     """An authenticated request, with its body read and decompressed."""
 
     request: Request
@@ -36,7 +36,7 @@ class Incoming:
     client: Client
 
 
-Handler = Callable[[Incoming], Awaitable[Response]]
+Handler = Callable[[IncomingRequest], Awaitable[Response]]
 Refuse = Callable[[Request, int, str], Response]
 
 
@@ -54,9 +54,11 @@ class _Endpoint:
         self._authenticator = authenticator
         self._authentication: ServerAuthenticator | None = None
         owner = f"{settings.id} {type(self).__name__}"
-        self._listener = None if config.transport == "unix" else KeptListener(settings.kept, config.endpoint, owner)
+        self._listener = (
+            None if config.transport == "unix" else ReloadableListener(settings.kept, config.endpoint, owner)
+        )
         self._server: HttpServer | None = None
-        self._budget = UploadBudget(MOST_UNFINISHED_BYTES)
+        self._budget = UploadBudget(MAX_UNFINISHED_BYTES)
 
     @property
     def address(self) -> tuple[str, int] | str:
@@ -121,7 +123,7 @@ class HTTPEndpoint(_Endpoint):
         self._config = config
         self._handler = handler
         self._refuse = refuse
-        self._limit = config.max_request_body_size or MOST_BODY_BYTES
+        self._limit = config.max_request_body_size or MAX_BODY_BYTES
         self._encodings = frozenset(config.compression_algorithms or ENCODINGS)
         self._cors = None if config.cors is None or not config.cors.allowed_origins else CrossOrigin(config.cors)
         self._headers = [(name.lower(), str(value)) for name, value in config.response_headers.items()]
@@ -161,7 +163,7 @@ class HTTPEndpoint(_Endpoint):
         except (BodyTooLargeError, ValueError) as error:
             text = "http: request body too large" if isinstance(error, BodyTooLargeError) else str(error)
             return self._refuse(request, 400, text)
-        return await self._handler(Incoming(request, body, client))
+        return await self._handler(IncomingRequest(request, body, client))
 
     async def _body(self, request: Request) -> bytes | None:
         """Read the whole body. Return None if the upload was evicted to make room for newer ones.

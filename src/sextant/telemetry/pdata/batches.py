@@ -26,8 +26,8 @@ def halves(payload: Payload) -> tuple[Payload, Payload]:
     )
 
 
-def split_items(payload: Payload, most: int) -> list[Payload]:
-    """Return payloads with at most ``most`` items each, in order."""
+def split_items(payload: Payload, limit: int) -> list[Payload]:
+    """Return payloads with at most ``limit`` items each, in order."""
     found: list[Payload] = []
     parts: list[bytes] = []
     counts: list[int] = []
@@ -40,10 +40,10 @@ def split_items(payload: Payload, most: int) -> list[Payload]:
 
     for part, count in zip(payload.parts, payload.counts, strict=True):
         pieces = (
-            [(part, count)] if sum(counts) + count <= most else _cut(payload.signal, part, most, most - sum(counts))
+            [(part, count)] if sum(counts) + count <= limit else _cut(payload.signal, part, limit, limit - sum(counts))
         )
         for piece, size in pieces:
-            if sum(counts) + size > most:
+            if sum(counts) + size > limit:
                 close()
             parts.append(piece)
             counts.append(size)
@@ -51,19 +51,19 @@ def split_items(payload: Payload, most: int) -> list[Payload]:
     return found
 
 
-def split_bytes(payload: Payload, most: int) -> list[Payload]:
-    """Return payloads of at most ``most`` bytes each where that is possible: a single item is never cut."""
-    if payload.size <= most or payload.item_count <= 1:
+def split_bytes(payload: Payload, limit: int) -> list[Payload]:
+    """Return payloads of at most ``limit`` bytes each where that is possible: a single item is never cut."""
+    if payload.size <= limit or payload.item_count <= 1:
         return [payload]
     is_many = len(payload.parts) > 1
     pieces = halves(payload) if is_many else split_items(payload, (payload.item_count + 1) // 2)
-    return [small for piece in pieces for small in split_bytes(piece, most)]
+    return [small for piece in pieces for small in split_bytes(piece, limit)]
 
 
-def _cut(signal: Signal, part: bytes, most: int, first: int) -> Iterator[tuple[bytes, int]]:
-    """Yield a request in pieces: the first with at most ``first`` items, the others with ``most``."""
+def _cut(signal: Signal, part: bytes, limit: int, first: int) -> Iterator[tuple[bytes, int]]:
+    """Yield a request in pieces: the first with at most ``first`` items, the others with ``limit``."""
     data = PointsData if signal is Signal.METRICS else ItemsData
-    piece, size, room = data(), 0, first or most
+    piece, size, room = data(), 0, first or limit
     for resource in data.FromString(part).resources:
         resource_shell = _shell(resource, "scopes")
         into_resource = None
@@ -72,10 +72,10 @@ def _cut(signal: Signal, part: bytes, most: int, first: int) -> Iterator[tuple[b
             scope_shell = _shell(scope, field)
             into_scope = None
             for item in getattr(scope, field):
-                for fragment, weight in _fragments(signal, item, most, room - size):
+                for fragment, weight in _fragments(signal, item, limit, room - size):
                     if size and size + weight > room:
                         yield piece.SerializeToString(), size
-                        piece, size, room, into_resource, into_scope = data(), 0, most, None, None
+                        piece, size, room, into_resource, into_scope = data(), 0, limit, None, None
                     if into_resource is None:
                         into_resource = piece.resources.add()
                         into_resource.CopyFrom(resource_shell)
@@ -97,7 +97,7 @@ def _shell(message: Any, field: str) -> Any:
     return shell
 
 
-def _fragments(signal: Signal, item: Any, most: int, room: int) -> Iterator[tuple[Any, int]]:
+def _fragments(signal: Signal, item: Any, limit: int, room: int) -> Iterator[tuple[Any, int]]:
     """Yield a span or record as it is, a metric in pieces of its points."""
     if signal is not Signal.METRICS:
         yield item, 1
@@ -107,7 +107,7 @@ def _fragments(signal: Signal, item: Any, most: int, room: int) -> Iterator[tupl
         yield item, 0
         return
     points = getattr(item, kind).points
-    start, end = 0, room if room > 0 else most
+    start, end = 0, room if room > 0 else limit
     while start < len(points):
         fragment = type(item)()
         fragment.CopyFrom(item)
@@ -115,4 +115,4 @@ def _fragments(signal: Signal, item: Any, most: int, room: int) -> Iterator[tupl
         del kept[end:]
         del kept[:start]
         yield fragment, len(kept)
-        start, end = end, end + most
+        start, end = end, end + limit

@@ -18,16 +18,16 @@ def _allowed(data: bytes) -> int:
     return max(_ALWAYS_ALLOWED, _ALLOWED_FACTOR * len(data))
 
 
-def json_explodes(data: bytes) -> bool:
+def json_exceeds_decode_limit(data: bytes) -> bool:
     """Whether a JSON request has implausibly many objects for its size."""
     return (data.count(b"{") + data.count(b"[")) * _JSON_OBJECT > _allowed(data)
 
 
-def explodes(descriptor: Any, data: bytes) -> bool:
+def exceeds_decode_limit(descriptor: Any, data: bytes) -> bool:
     """Whether a request's estimated decoded size exceeds the limit. Only large, dense requests are inspected."""
     room = _allowed(data)
-    most = room // _LARGEST_MESSAGE
-    if len(data) // 2 <= most or len(data.translate(None, _NO_MESSAGE_TAGS)) <= most:
+    limit = room // _LARGEST_MESSAGE
+    if len(data) // 2 <= limit or len(data.translate(None, _NO_MESSAGE_TAGS)) <= limit:
         return False
     try:
         return _room_left(descriptor, data, 0, len(data), room) < 0

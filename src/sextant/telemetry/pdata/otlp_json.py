@@ -9,7 +9,7 @@ from typing import Any, Final
 import orjson
 from google.protobuf import json_format
 
-from sextant.telemetry.pdata.decode_limits import json_explodes
+from sextant.telemetry.pdata.decode_limits import json_exceeds_decode_limit
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
@@ -34,7 +34,7 @@ def from_json(signal: Signal, data: bytes) -> bytes:
         MalformedError: it is no JSON, or no telemetry of that signal.
 
     """
-    if json_explodes(data):
+    if json_exceeds_decode_limit(data):
         raise MalformedError(TOO_MANY_MESSAGES)
     try:
         document = _document(data)

@@ -13,7 +13,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.errors import SextantError
-from sextant.telemetry.pdata.decode_limits import explodes
+from sextant.telemetry.pdata.decode_limits import exceeds_decode_limit
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Payload
 from sextant.telemetry.pdata.shallow import ItemsData
 from sextant.telemetry.pdata.signal import Signal
@@ -38,7 +38,7 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
 
     """
     kind = MESSAGE_TYPES[signal]
-    if explodes(kind.DESCRIPTOR, data):
+    if exceeds_decode_limit(kind.DESCRIPTOR, data):
         raise MalformedError(TOO_MANY_MESSAGES)
     try:
         message = kind.FromString(data)

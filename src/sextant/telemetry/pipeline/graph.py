@@ -13,7 +13,7 @@ from typing import Any, Final
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.telemetry.component import ComponentID, Settings
-from sextant.telemetry.config import CollectorConfig, Configured
+from sextant.telemetry.config import CollectorConfig, ConfiguredComponent
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.host import ComponentHost
 from sextant.telemetry.pipeline.links import Link, Router
@@ -85,7 +85,9 @@ class Pipelines:
             state.members[node] = member
         return state
 
-    def _make(self, node: Node, configured: Configured, signals: frozenset[Signal], outlets: Sequence[str]) -> Member:
+    def _make(
+        self, node: Node, configured: ConfiguredComponent, signals: frozenset[Signal], outlets: Sequence[str]
+    ) -> Member:
         settings = self._make_settings(node, signals)
         member = Member(node, configured, signals, settings, None)
         given: dict[str, Any] = {"settings": settings}
@@ -175,7 +177,7 @@ async def _stopped(member: Member, errors: list[Exception]) -> None:
 
 def _is_same(
     member: Member,
-    configured: Configured,
+    configured: ConfiguredComponent,
     signals: frozenset[Signal],
     outlets: Sequence[str],
     changed_extensions: frozenset[str],

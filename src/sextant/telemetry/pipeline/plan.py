@@ -29,7 +29,7 @@ class PipelineName(Protocol):
 P = TypeVar("P", bound=PipelineName)
 
 
-class Used(Protocol):
+class PipelineComponents(Protocol):
     """The component IDs of one pipeline."""
 
     @property
@@ -78,7 +78,7 @@ class Plan:
 
 
 def make_plan(
-    pipelines: Mapping[P, Used],
+    pipelines: Mapping[P, PipelineComponents],
     connectors: Mapping[str, Callable[[Signal, Signal], bool]],
 ) -> Plan:
     """Connect the pipelines; ``connectors`` tell which pairs of signals each of them can connect.

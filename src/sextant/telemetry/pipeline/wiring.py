@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sextant.telemetry.component import Consumer, Settings, Stage
-from sextant.telemetry.config import Configured
+from sextant.telemetry.config import ConfiguredComponent
 from sextant.telemetry.meter import Series
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.pdata.signal import Level, Signal
@@ -19,7 +19,7 @@ class Member:
     """A component instance in the graph, with its configuration and outgoing links."""
 
     node: Node
-    configured: Configured
+    configured: ConfiguredComponent
     signals: frozenset[Signal]
     settings: Settings
     component: Any

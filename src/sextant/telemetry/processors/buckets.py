@@ -64,14 +64,14 @@ def merged(one: Buckets, other: Buckets) -> Buckets:
     return Buckets(first, tuple(counts))
 
 
-def steps_to_fit(most: int, parts: Sequence[Buckets]) -> int:
-    """Return by how much the scale has to be smaller for all the parts to lie within ``most`` buckets."""
+def steps_to_fit(limit: int, parts: Sequence[Buckets]) -> int:
+    """Return by how much the scale has to be smaller for all the parts to lie within ``limit`` buckets."""
     filled = [part for part in (given.trimmed() for given in parts) if part.counts]
     if not filled:
         return 0
     first, last = min(part.offset for part in filled), max(part.end for part in filled) - 1
     steps = 0
-    while (last >> steps) - (first >> steps) >= most:
+    while (last >> steps) - (first >> steps) >= limit:
         steps += 1
     return steps
 

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from sextant.telemetry.processors.buckets import Buckets, index_of, merged, steps_to_fit
 
-MOST_BUCKETS: Final = 160
+MAX_BUCKETS: Final = 160
 
 
 def add_point(kind: str, total: Any, point: Any) -> None:
@@ -44,7 +44,7 @@ def _add_buckets(total: Any, point: Any) -> None:
         name: [Buckets.of(getattr(data_point, name)).coarser(data_point.scale - scale) for data_point in (total, point)]
         for name in ("positive", "negative")
     }
-    steps = max(steps_to_fit(MOST_BUCKETS, parts) for parts in sides.values())
+    steps = max(steps_to_fit(MAX_BUCKETS, parts) for parts in sides.values())
     scale -= steps
     threshold = max(total.zero_threshold, point.zero_threshold)
     for name, parts in sides.items():

@@ -8,7 +8,7 @@ from sextant.telemetry.ottl.values import MAX_DEPTH
 _INT64: Final = range(-(2**63), 2**63)
 
 
-def fitting(value: Any, depth: int = 1) -> Any:
+def sanitize_value(value: Any, depth: int = 1) -> Any:
     """Replace halves of surrogate pairs; what is too large or nested too deep becomes text."""
     match value:
         case str() if not value.isascii():
@@ -21,7 +21,7 @@ def fitting(value: Any, depth: int = 1) -> Any:
             except RecursionError:
                 return "(nested too deep)"
         case dict():
-            return {fitting(str(key)): fitting(inner, depth + 1) for key, inner in value.items()}
+            return {sanitize_value(str(key)): sanitize_value(inner, depth + 1) for key, inner in value.items()}
         case list():
-            return [fitting(inner, depth + 1) for inner in value]
+            return [sanitize_value(inner, depth + 1) for inner in value]
     return value

@@ -10,7 +10,7 @@ from sextant.telemetry.component import Settings, Signal
 from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
 from sextant.telemetry.exporters.otlphttp.exporter import OTLPHTTPClient, OTLPHTTPExporterConfig
-from sextant.telemetry.sending.exporter import Sending
+from sextant.telemetry.sending.exporter import ExportClient
 
 _TLS_KEYS: Final = {
     "insecure": "insecure",
@@ -27,7 +27,7 @@ def resource_attributes(defaults: JSONMapping, resource: JSONMapping) -> dict[st
     return {key: str(value) for key, value in {**defaults, **resource}.items() if value is not None}
 
 
-def client_of(exporter: JSONMapping, signal: Signal, settings: Settings) -> Sending:
+def client_of(exporter: JSONMapping, signal: Signal, settings: Settings) -> ExportClient:
     """Return the client for ``exporter::otlp``.
 
     Raises:

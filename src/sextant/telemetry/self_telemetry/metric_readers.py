@@ -7,8 +7,8 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.config import MetricsConfig, PeriodicReader, PrometheusReader
 from sextant.telemetry.meter import Instruments
-from sextant.telemetry.net.listeners import KeptListener
-from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.net.listeners import ReloadableListener
+from sextant.telemetry.reload_state import ReloadState
 from sextant.telemetry.self_telemetry.exposition import exposition
 from sextant.telemetry.self_telemetry.periodic_reader import Reporter
 from sextant.wire.http.dispatch import plain
@@ -18,7 +18,7 @@ from sextant.wire.http.server import HttpServer
 logger = logging.getLogger("sextant.telemetry")
 
 
-class MeasurementReaders:
+class MetricReaders:
     """One server or sender for each entry of ``service::telemetry::metrics::readers``."""
 
     def __init__(self, instruments: Instruments, about: dict[str, str], host: Host, settings: Settings) -> None:
@@ -26,8 +26,8 @@ class MeasurementReaders:
         self._instruments = instruments
         self._about = about
         self._host = host
-        self._kept = Kept()
-        self._running: dict[PrometheusReader, tuple[HttpServer, KeptListener]] = {}
+        self._kept = ReloadState()
+        self._running: dict[PrometheusReader, tuple[HttpServer, ReloadableListener]] = {}
         self._reporters: list[tuple[PeriodicReader, Reporter]] = []
 
     @property
@@ -73,7 +73,7 @@ class MeasurementReaders:
         for reader in list(self._running):
             await self._end(reader)
 
-    async def _serve(self, reader: PrometheusReader) -> tuple[HttpServer, KeptListener]:
+    async def _serve(self, reader: PrometheusReader) -> tuple[HttpServer, ReloadableListener]:
         async def handle(request: Request) -> Reply:
             if request.path != "/metrics":
                 return plain(404, "404 page not found")
@@ -81,7 +81,7 @@ class MeasurementReaders:
             return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], text.encode())
 
         host = "127.0.0.1" if reader.host == "localhost" else reader.host
-        listener = KeptListener(self._kept, f"{host}:{reader.port}", "measurements")
+        listener = ReloadableListener(self._kept, f"{host}:{reader.port}", "measurements")
         server = HttpServer(handle, [await listener.open()], clock=self._host.clock)
         await server.start(self._host)
         return server, listener

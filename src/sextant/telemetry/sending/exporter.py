@@ -8,15 +8,15 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
 from sextant.telemetry.interfaces import Storage
-from sextant.telemetry.reload_state import Kept
+from sextant.telemetry.reload_state import ReloadState
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
-from sextant.telemetry.sending.persistent_queue import LogStore
+from sextant.telemetry.sending.persistent_queue import PersistentQueueStore
 from sextant.telemetry.sending.queue import Queue
-from sextant.telemetry.sending.queue_sender import Channel, Counters
-from sextant.telemetry.sending.retry_sender import Attempts
+from sextant.telemetry.sending.queue_sender import Counters, QueueSender
+from sextant.telemetry.sending.retry_sender import RetrySender
 
 
-class Sending(Protocol):
+class ExportClient(Protocol):
     """The protocol-specific client that an exporter provides."""
 
     async def start(self, host: Host) -> None: ...
@@ -44,7 +44,7 @@ class SendingExporter:
 
     def __init__(
         self,
-        client: Sending,
+        client: ExportClient,
         settings: Settings,
         queue: QueueConfig | None,
         retry: RetryConfig,
@@ -53,8 +53,8 @@ class SendingExporter:
         self._client = client
         self._settings = settings
         self._queue = queue if queue is not None and queue.enabled else None
-        self._attempts = Attempts(client.push, retry, timeout_seconds, settings.clock, settings.logger)
-        self._channels: dict[Signal, Channel] = {}
+        self._attempts = RetrySender(client.push, retry, timeout_seconds, settings.clock, settings.logger)
+        self._channels: dict[Signal, QueueSender] = {}
         self._is_started = False
         self._is_stopping = False
 
@@ -63,8 +63,8 @@ class SendingExporter:
         self._is_started = True
         for signal in sorted(self._settings.signals):
             counters = Counters(self._settings.meter, signal)
-            held = None if self._queue is None else HeldQueue(self._settings, self._queue, signal, host)
-            self._channels[signal] = Channel(self._attempts, self._queue, held, counters, host)
+            held = None if self._queue is None else SharedQueue(self._settings, self._queue, signal, host)
+            self._channels[signal] = QueueSender(self._attempts, self._queue, held, counters, host)
 
     async def stop(self) -> None:
         if not self._is_started or self._is_stopping:
@@ -83,11 +83,11 @@ class SendingExporter:
         return channel.send(payload)
 
 
-class HeldQueue:
+class SharedQueue:
     """A handle on the queue of one exporter and signal. After a reload, the new exporter takes over the same queue."""
 
     def __init__(self, settings: Settings, config: QueueConfig, signal: Signal, host: Host) -> None:
-        self._kept: Kept = settings.kept
+        self._kept: ReloadState = settings.kept
         make: Callable[[], Queue]
         self._key: Hashable
         if config.storage is None:
@@ -99,7 +99,7 @@ class HeldQueue:
             self._key = ("queue", str(settings.id), signal, config.sizer, directory)
             make = lambda: Queue(  # noqa: E731 - one of two
                 config.queue_size,
-                LogStore(directory, signal, config, host.clock, host.logger, is_durable=storage.is_durable),
+                PersistentQueueStore(directory, signal, config, host.clock, host.logger, is_durable=storage.is_durable),
             )
         self.queue = self._kept.take(self._key, make)
         self.queue.capacity = config.queue_size

@@ -33,7 +33,7 @@ SPARE_BYTES: Final = 1 << 20
 """A fully drained segment of at least this size is replaced by a new one."""
 CACHED_BYTES: Final = 32 << 20
 """Maximum bytes of payloads kept in memory. The rest are read from disk when their turn comes."""
-MOST_DAMAGED: Final = 5
+MAX_DAMAGED: Final = 5
 
 
 @dataclass(slots=True)
@@ -48,7 +48,7 @@ class Segment:
     """Finished records that could not be marked as done because the disk was full."""
 
 
-class LogStore:
+class PersistentQueueStore:
     """A file-backed queue ``Store`` in ``directory``, owned by one process.
 
     ``add`` completes once a payload is written or, with ``is_durable``, synced by a group commit. Corrupt files are
@@ -310,7 +310,7 @@ class LogStore:
         aside = path.with_suffix(".damaged")
         aside.unlink(missing_ok=True)
         os.link(path, aside)
-        for old in sorted(self._directory.glob("*.damaged"))[:-MOST_DAMAGED]:
+        for old in sorted(self._directory.glob("*.damaged"))[:-MAX_DAMAGED]:
             old.unlink()
         self._logger.error("%s: %s; kept as %s, the rest is used", path, reason, aside.name)
 

@@ -69,7 +69,7 @@ class Store(Protocol):
     async def close(self) -> None: ...
 
 
-class Lane:
+class Partition:
     """The entries with one partition key, oldest first."""
 
     __slots__ = ("entries", "weight")
@@ -88,13 +88,13 @@ class Queue:
     def __init__(self, capacity: int, store: Store | None = None) -> None:
         self.capacity = capacity
         self.size = 0
-        self.lanes: dict[tuple[str, ...], Lane] = {}
+        self.partitions: dict[tuple[str, ...], Partition] = {}
         self.listeners: list[Callable[[], None]] = []
         self._room: deque[asyncio.Future[None]] = deque()
         self._store = store
         for entry in store.recovered() if store is not None else ():
             self.size += entry.size
-            self._lane(entry).entries.append(entry)
+            self._partition(entry).entries.append(entry)
 
     @property
     def is_persistent(self) -> bool:
@@ -105,7 +105,7 @@ class Queue:
         if self._store is not None or self.size + entry.size > self.capacity:
             return False
         self.size += entry.size
-        self._lane(entry).entries.append(entry)
+        self._partition(entry).entries.append(entry)
         self.notify()
         return True
 
@@ -135,16 +135,16 @@ class Queue:
                 written.add_done_callback(lambda done: self._enter(entry, done))
                 await asyncio.shield(written)
                 return
-        self._lane(entry).entries.append(entry)
+        self._partition(entry).entries.append(entry)
         self.notify()
 
     def take(self, key: tuple[str, ...], count: int) -> list[Entry]:
         """Dequeue ``count`` entries of a partition. They must later be finished or given back."""
-        lane = self.lanes[key]
-        taken = [lane.entries.popleft() for _ in range(count)]
-        lane.weight -= sum(entry.weight for entry in taken)
-        if not lane.entries:
-            del self.lanes[key]
+        partition = self.partitions[key]
+        taken = [partition.entries.popleft() for _ in range(count)]
+        partition.weight -= sum(entry.weight for entry in taken)
+        if not partition.entries:
+            del self.partitions[key]
         return taken
 
     def load(self, entry: Entry) -> Payload | None:
@@ -163,7 +163,7 @@ class Queue:
     def give_back(self, entries: Sequence[Entry]) -> None:
         """Put entries that were taken back to the front."""
         for entry in reversed(entries):
-            self._lane(entry).entries.appendleft(entry)
+            self._partition(entry).entries.appendleft(entry)
         self.notify()
 
     def notify(self) -> None:
@@ -178,15 +178,15 @@ class Queue:
         if written.cancelled() or written.exception() is not None:
             self._leave(entry)
             return
-        self._lane(entry).entries.append(entry)
+        self._partition(entry).entries.append(entry)
         self.notify()
 
-    def _lane(self, entry: Entry) -> Lane:
-        lane = self.lanes.get(entry.key)
-        if lane is None:
-            lane = self.lanes[entry.key] = Lane()
-        lane.weight += entry.weight
-        return lane
+    def _partition(self, entry: Entry) -> Partition:
+        partition = self.partitions.get(entry.key)
+        if partition is None:
+            partition = self.partitions[entry.key] = Partition()
+        partition.weight += entry.weight
+        return partition
 
     async def _wait_for_room(self) -> None:
         room = asyncio.get_running_loop().create_future()

@@ -12,8 +12,8 @@ from sextant.telemetry.meter import Meter, Series
 from sextant.telemetry.pdata.batches import halves, merged, split_bytes, split_items
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.queue import Entry, Lane, Queue, entry_of
-from sextant.telemetry.sending.retry_sender import Attempts, InterruptedSendError
+from sextant.telemetry.sending.queue import Entry, Partition, Queue, entry_of
+from sextant.telemetry.sending.retry_sender import InterruptedSendError, RetrySender
 
 ITEMS: Final = {
     Signal.TRACES: ("spans", "{span}"),
@@ -52,7 +52,7 @@ class Counters:
             self._meter.gauge(f"otelcol_exporter_queue_{name}", text, "{batch}", read, data_type=self.data_type)
 
 
-class Held(Protocol):
+class QueueHandle(Protocol):
     """A queue that another exporter may take over after a reload."""
 
     @property
@@ -62,11 +62,16 @@ class Held(Protocol):
     async def close(self) -> None: ...
 
 
-class Channel:
+class QueueSender:
     """Enqueues one signal's payloads and sends them from the queue."""
 
     def __init__(
-        self, attempts: Attempts, config: QueueConfig | None, held: Held | None, counters: Counters, host: Host
+        self,
+        attempts: RetrySender,
+        config: QueueConfig | None,
+        held: QueueHandle | None,
+        counters: Counters,
+        host: Host,
     ) -> None:
         self._attempts = attempts
         self._config = config or QueueConfig()
@@ -96,7 +101,7 @@ class Channel:
             return DONE
         return self._put(held, entry, payload)
 
-    async def _put(self, held: Held, entry: Entry, payload: Payload) -> None:
+    async def _put(self, held: QueueHandle, entry: Entry, payload: Payload) -> None:
         config = self._config
         if config.wait_for_result:
             entry.result = asyncio.get_running_loop().create_future()
@@ -116,7 +121,7 @@ class Channel:
         self._is_stopping = True
         if not held.queue.is_persistent and not held.has_successor:
             self._pump()
-            while held.queue.lanes:
+            while held.queue.partitions:
                 await self._is_idle.wait()
                 self._pump()
         held.queue.listeners.remove(self._pump)
@@ -131,9 +136,9 @@ class Channel:
             return
         queue = held.queue
         delay: float | None = None
-        for key, lane in list(queue.lanes.items()):
-            while lane.entries and self._running < self._config.num_consumers:
-                count, wait = self._ready(lane)
+        for key, partition in list(queue.partitions.items()):
+            while partition.entries and self._running < self._config.num_consumers:
+                count, wait = self._ready(partition)
                 if not count:
                     delay = wait if delay is None else min(delay, wait)
                     break
@@ -149,16 +154,16 @@ class Channel:
         self._timer_is_set = False
         self._pump()
 
-    def _ready(self, lane: Lane) -> tuple[int, float]:
+    def _ready(self, partition: Partition) -> tuple[int, float]:
         """Return how many entries form a batch now, or 0 and the seconds until one is due."""
         batch = self._batch
         if batch is None:
             return 1, 0.0
-        rest = batch.flush_timeout - (self._host.clock.monotonic() - lane.entries[0].entered)
-        if lane.weight < batch.min_size and rest > 0 and not self._is_stopping:
+        rest = batch.flush_timeout - (self._host.clock.monotonic() - partition.entries[0].entered)
+        if partition.weight < batch.min_size and rest > 0 and not self._is_stopping:
             return 0, rest
         count = total = 0
-        for entry in lane.entries:
+        for entry in partition.entries:
             if count and batch.max_size and total + entry.weight > batch.max_size:
                 break
             count += 1
@@ -167,7 +172,7 @@ class Channel:
                 break
         return count, 0.0
 
-    async def _deliver(self, held: Held, entries: list[Entry]) -> None:
+    async def _deliver(self, held: QueueHandle, entries: list[Entry]) -> None:
         is_over = False
         try:
             error = await self._send_entries(held.queue, entries)

@@ -16,7 +16,7 @@ class InterruptedSendError(RefusedError):
     """The exporter is being stopped while a payload waits for its next attempt."""
 
 
-class Attempts:
+class RetrySender:
     """Calls ``push`` with retries and exponential backoff. ``stop`` interrupts the waiting."""
 
     def __init__(

@@ -38,7 +38,7 @@ _decoder: Final = msgspec.msgpack.Decoder(_Meta)
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class RecordLocation:
     """An intact record's number and location in its segment."""
 
     number: int
@@ -92,7 +92,7 @@ def decode_record(record: bytes, signal: Signal) -> Payload | None:
     return Payload(signal, parts, Client(metadata=meta.metadata), counts=meta.counts)
 
 
-def scan(data: bytes) -> Iterator[Found | Damage]:
+def scan(data: bytes) -> Iterator[RecordLocation | Damage]:
     """Yield the records of a segment in order, and what lies between them if something was damaged."""
     end = HEAD_BYTES
     for record in intact_records(data, end, MARK, partial(_record_at, data), lambda found: found.offset + found.length):
@@ -104,7 +104,7 @@ def scan(data: bytes) -> Iterator[Found | Damage]:
         yield Damage(end, len(data) - end)
 
 
-def _record_at(data: bytes, position: int) -> Found | None:
+def _record_at(data: bytes, position: int) -> RecordLocation | None:
     end = position + _RECORD.size
     if end > len(data):
         return None
@@ -113,7 +113,7 @@ def _record_at(data: bytes, position: int) -> Found | None:
         return None
     if checksum != _checksum(number, memoryview(data)[end : end + length]):
         return None
-    return Found(number, position, _RECORD.size + length)
+    return RecordLocation(number, position, _RECORD.size + length)
 
 
 def _checksum(number: int, body: bytes | memoryview) -> int:

@@ -14,7 +14,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.otlp.handler import OtlpReceiver, from_json
-from sextant.metrics.remote.otlp.translator import MOST_INFOS, translate
+from sextant.metrics.remote.otlp.translator import MAX_INFOS, translate
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 from sextant.prometheus.model.labels import labels_of
@@ -136,7 +136,7 @@ def test_a_point_without_a_value_ends_its_series() -> None:
 def test_infos_stand_beside_all_points_but_not_without_end() -> None:
     metric = {"name": "x", "gauge": {"data_points": [point(as_int=1), point(as_int=1, time_unix_nano=5)]}}
     received = translate(request(metric, service__name="a", b="c"), parse("").otlp)
-    assert len([one for one in received.samples if one.labels[0][1] == "target_info"]) == MOST_INFOS + 1
+    assert len([one for one in received.samples if one.labels[0][1] == "target_info"]) == MAX_INFOS + 1
 
 
 async def post(body: bytes, storage: MemoryStorage | None = None, **headers: str) -> Response:

@@ -18,7 +18,7 @@ from sextant.metrics.promql import Engine
 from sextant.metrics.remote.chunked import FrameError, frame, frames
 from sextant.metrics.remote.compression import pack, unpack
 from sextant.metrics.remote.histograms import from_message, to_message
-from sextant.metrics.remote.read_client import JointStorage
+from sextant.metrics.remote.read_client import MergedStorage
 from sextant.metrics.remote.read_handler import ReadHandler
 from sextant.metrics.remote.read_response import encode_result, read_result, read_stream, stream
 from sextant.metrics.remote.rows import Row, grouped, row_of
@@ -61,7 +61,7 @@ class Other:
         self.asked: list[object] = []
         self.only_samples = False
         self.refusal: Response | None = None
-        self._handler = ReadHandler(self.storage, lambda: external_labels, most_samples=5000)
+        self._handler = ReadHandler(self.storage, lambda: external_labels, max_samples=5000)
 
     async def __call__(self, request: Request) -> Response:
         body = await request.body(10**6)
@@ -82,20 +82,20 @@ class Other:
 @asynccontextmanager
 async def reading(
     text: str = "", external_labels: dict[str, str] | None = None
-) -> AsyncIterator[tuple[JointStorage, MemoryStorage, Other]]:
+) -> AsyncIterator[tuple[MergedStorage, MemoryStorage, Other]]:
     external = external_labels or {}
     other, local = Other(external), MemoryStorage()
     async with AsyncExitStack() as stack:
         server = HttpServer(other, [TCPListener("127.0.0.1", 0)])
         await stack.enter_async_context(running({"server": server}))
         url = f"http://127.0.0.1:{server.addresses[0][1]}/api/v1/read"
-        storage = JointStorage(local, lambda: NOW + 600_000)
+        storage = MergedStorage(local, lambda: NOW + 600_000)
         await storage.apply(parse(f"remote_read: [{{url: '{url}', {text}}}]").remote_read, external)
         await stack.enter_async_context(running({"storage": storage}))
         yield storage, local, other
 
 
-async def ask(storage: JointStorage, matchers=EVERYTHING, start: int = NOW, end: int = 2 * NOW):
+async def ask(storage: MergedStorage, matchers=EVERYTHING, start: int = NOW, end: int = 2 * NOW):
     return await asyncio.to_thread(lambda: content(storage.select(matchers, start, end)))
 
 

@@ -12,9 +12,9 @@ from sextant.metrics.config.document import parse
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.fanout import HeardStorage
+from sextant.metrics.remote.fanout import FanoutStorage
 from sextant.metrics.remote.write_handler import WriteReceiver
-from sextant.metrics.remote.write_storage import RemoteWriters
+from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
@@ -75,15 +75,15 @@ class Receiver:
 @asynccontextmanager
 async def writing(
     text: str, *, has_past: bool = False
-) -> AsyncIterator[tuple[HeardStorage, Receiver, RemoteWriters, Store]]:
+) -> AsyncIterator[tuple[FanoutStorage, Receiver, WriteStorage, Store]]:
     receiver, store = Receiver(), Store()
     async with AsyncExitStack() as stack:
         server = HttpServer(receiver, [TCPListener("127.0.0.1", 0)])
         await stack.enter_async_context(running({"server": server}))
         url = f"http://127.0.0.1:{server.addresses[0][1]}/api/v1/write"
         settings = parse(f"remote_write: [{{url: '{url}', {text}}}]").remote_write
-        heard = HeardStorage(store)
-        writers = RemoteWriters(heard, store if has_past else None, flush_seconds=20)
+        heard = FanoutStorage(store)
+        writers = WriteStorage(heard, store if has_past else None, flush_seconds=20)
         await writers.apply(settings, {"cluster": "east"})
         await stack.enter_async_context(running({"writers": writers}))
         yield heard, receiver, writers, store

@@ -2,10 +2,20 @@
 
 import pytest
 
-from sextant.metrics.templates import AlertData, Sample, TemplateError, Where, check_alert, expand, expand_alert
+from sextant.metrics.templates import (
+    AlertData,
+    Sample,
+    TemplateContext,
+    TemplateError,
+    check_alert,
+    expand,
+    expand_alert,
+)
 
 DATA = AlertData({"job": "a", "instance": "h.example.com:9100"}, {"dc": "x"}, "http://p/x", 1234.5678)
-WHERE = Where(lambda query: [Sample({"a": "2", "q": query}, 2.0), Sample({"a": "1"}, 1.0)], 60.0, "http://p/x")
+WHERE = TemplateContext(
+    lambda query: [Sample({"a": "2", "q": query}, 2.0), Sample({"a": "1"}, 1.0)], 60.0, "http://p/x"
+)
 
 
 def filled(text):
@@ -92,7 +102,7 @@ def test_what_cannot_be_filled_is_told_in_place(text, problem):
 
 def test_work_and_output_are_bounded(monkeypatch):
     monkeypatch.setattr("sextant.metrics.templates.executor.MAX_STEPS", 20_000)
-    many = Where(lambda query: [Sample({}, 1.0)] * 2000, 0.0)
+    many = TemplateContext(lambda query: [Sample({}, 1.0)] * 2000, 0.0)
     with pytest.raises(TemplateError, match="more than 20000 steps"):
         expand("t", '{{ range query "a" }}{{ range query "b" }}{{ 1 }}{{ end }}{{ end }}', None, many)
     with pytest.raises(TemplateError, match="output is longer"):

@@ -29,7 +29,7 @@ def shown(found):
 
 
 def blocks_of(storage):
-    return storage._upkeep.blocks.all
+    return storage._compactor.blocks.all
 
 
 async def test_blocks_hold_what_the_head_held(open_storage):

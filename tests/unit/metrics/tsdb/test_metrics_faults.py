@@ -72,9 +72,9 @@ async def test_what_may_not_be_durable_goes_to_a_block(open_storage):
         with FaultyDisk(storage.directory / "log", Fault(1, FaultKind.EIO)), pytest.raises(OSError):
             log.sync()
         before = samples(storage)
-        await storage._upkeep.run_once()
+        await storage._compactor.run_once()
         assert not log.path.exists()
-        assert len(storage._upkeep.blocks.all) == 1
+        assert len(storage._compactor.blocks.all) == 1
         assert samples(storage) == before
 
 
@@ -126,7 +126,7 @@ async def test_a_damaged_block_is_named_and_the_rest_served(open_storage):
             target.write(row(number, series))
         before = samples(storage)
         await storage.write_blocks()
-        (block,) = storage._upkeep.blocks.all
+        (block,) = storage._compactor.blocks.all
         page = block.pages[1]
     path = block.directory / "samples"
     data = bytearray(path.read_bytes())
@@ -242,8 +242,8 @@ async def test_a_head_with_many_ended_series_is_written(open_storage, monkeypatc
             target.write(Batch(START + number * 1000, series, np.zeros(10), vanished=before))
             before = series
             await clock.advance(15)
-            await storage._upkeep.run_once()
-        assert storage.figures().series < 300
+            await storage._compactor.run_once()
+        assert storage.stats().series < 300
         assert len(samples(storage)) == 400
 
 
@@ -283,7 +283,7 @@ async def test_a_head_that_does_not_fit_leaves_no_blocks_and_a_durable_log(stora
         target.write(row(number, layout("a")))
     with pytest.raises(OSError, match="full"):
         await storage.write_blocks()
-    async with storage._upkeep._busy:
+    async with storage._compactor._busy:
         assert not list(storage.directory.glob("blocks/*"))
     assert log._synced == log.size
 
@@ -303,7 +303,7 @@ async def test_a_series_that_lags_does_not_make_a_block_each_time(storage):
     prompt, late = layout("a", "b")
     for time in range(START, START + 5000, 1000):
         assert not storage.append([Sample(prompt, time, 1.0), Sample(late, time - 2_400_000, 1.0)])
-        await storage._upkeep.run_once()
+        await storage._compactor.run_once()
     assert storage._writer.head.sample_count == 8
 
 

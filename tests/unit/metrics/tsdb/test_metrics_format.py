@@ -11,7 +11,7 @@ import pytest
 from sextant.metrics.tsdb.core.errors import DamagedError
 from sextant.metrics.tsdb.disk import blockwriter, sections
 from sextant.metrics.tsdb.wal import frames
-from sextant.metrics.tsdb.wal.log import LogWriter
+from sextant.metrics.tsdb.wal.log import WalWriter
 from sextant.metrics.tsdb.wal.records import Kind
 from sextant.metrics.tsdb.wal.replay import replay
 from sextant.prometheus.model.batch import Batch
@@ -89,7 +89,7 @@ async def test_files_of_version_1_are_read(open_storage, tmp_path):
     async with open_storage(directory=old) as storage:
         found = samples(storage)
         assert not storage.damages
-        assert len(storage._upkeep.blocks.all) == 1
+        assert len(storage._compactor.blocks.all) == 1
     for labels, values in expected.items():
         assert [time for time, _ in found[labels]] == [time for time, _ in values]
         assert found[labels][-1] == values[-1]
@@ -98,7 +98,7 @@ async def test_files_of_version_1_are_read(open_storage, tmp_path):
 
 def test_files_of_another_version_are_refused_by_name(tmp_path):
     path = tmp_path / "00000001.log"
-    LogWriter(path).close()
+    WalWriter(path).close()
     data = bytearray(path.read_bytes())
     data[8] = 2
     data[20:24] = frames.crc32(data[:20]).to_bytes(4, "little")

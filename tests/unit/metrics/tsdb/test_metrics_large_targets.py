@@ -6,7 +6,7 @@ import pytest
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.storage import Storage
-from sextant.prometheus.model.batch import Batch, ForewarnedSink
+from sextant.prometheus.model.batch import Batch, PreregisteringSink
 from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
 
 NOW = 1_700_000_000_000
@@ -29,7 +29,7 @@ def stored(storage: Storage) -> dict[str, list[float]]:
 def test_series_may_be_announced_in_parts(tmp_path, told: int) -> None:
     storage = Storage(tmp_path, Options(has_lock_file=False))
     target = storage.target(())
-    assert isinstance(target, ForewarnedSink)
+    assert isinstance(target, PreregisteringSink)
     first = layout("a", "b", "c")
     target.expect(first[:told])
     assert target.write(Batch(NOW, first, np.arange(3.0))) == 3

@@ -54,7 +54,7 @@ async def test_order_holds_across_heads_blocks_and_restarts(open_storage):
 
     async with open_storage() as storage:
         check(storage, 1)
-        storage._upkeep.turn()
+        storage._compactor.turn()
         check(storage, 2)
         await storage.write_blocks()
         check(storage, 3)

@@ -87,9 +87,9 @@ async def test_what_the_storage_says_of_itself(storage):
     assert counts.values_by_label == [("instance", 3), ("__name__", 2)]
     assert counts.bytes_by_label == [("__name__", 54), ("job", 12)]
     assert counts.series_by_pair == [("job=web", 4), ("__name__=requests_total", 3)]
-    figures = storage.figures()
-    assert (figures.series, figures.samples, figures.first_time, figures.blocks) == (4, 4, START, 0)
-    assert figures.refused[Refusal.OUT_OF_ORDER] == 1
+    stats = storage.stats()
+    assert (stats.series, stats.samples, stats.first_time, stats.blocks) == (4, 4, START, 0)
+    assert stats.refused[Refusal.OUT_OF_ORDER] == 1
 
 
 async def test_late_samples_are_taken_within_the_window(storage):
@@ -140,4 +140,4 @@ async def test_histograms_that_make_no_sense_are_refused(storage):
     ]
     assert storage.append(given) == [(sample, Refusal.HISTOGRAM) for sample in given[:-1]]
     assert len(samples(storage)[labels]) == 1
-    assert storage.figures().refused[Refusal.HISTOGRAM] == 6
+    assert storage.stats().refused[Refusal.HISTOGRAM] == 6

@@ -15,7 +15,7 @@ from sextant.telemetry.component import RefusedError
 from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.extensions.oauth2client.extension import OAuth2Client, OAuth2Config
 from sextant.telemetry.net.config import GRPCClientConfig, HTTPClientConfig
-from sextant.telemetry.net.http_client import Poster
+from sextant.telemetry.net.http_client import PostClient
 from sextant.testing.telemetry import settings_for
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -66,7 +66,7 @@ async def test_certificates_are_read_again(tmp_path: Path) -> None:
     tls = {"cert_file": str(own), "key_file": str(own), "insecure_skip_verify": True, "reload_interval": "1m"}
     config = decode({"tls": tls, "keepalive": {"enabled": False}}, HTTPClientConfig)
     async with running({"server": server}), StandaloneHost("test", clock) as host:
-        poster = Poster(f"https://127.0.0.1:{server.addresses[0][1]}", config, settings_for("otlphttp"), host)
+        poster = PostClient(f"https://127.0.0.1:{server.addresses[0][1]}", config, settings_for("otlphttp"), host)
         for content, name in ((old, b"old"), (new[:-60], b"old"), (new, b"new")):
             own.write_bytes(content)
             await clock.advance(61)

@@ -15,14 +15,14 @@ from sextant.telemetry.errors import RefusedError
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending import persistent_queue as log_module
 from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.persistent_queue import LogStore
+from sextant.telemetry.sending.persistent_queue import PersistentQueueStore
 from sextant.telemetry.sending.queue import Queue, entry_of
 from sextant.testing.telemetry import spans
 
 
 def open_queue(directory: Path, *, is_durable: bool = True) -> Queue:
     logger = logging.getLogger("sextant.telemetry.queue")
-    store = LogStore(directory, Signal.TRACES, QueueConfig(), SystemClock(), logger, is_durable=is_durable)
+    store = PersistentQueueStore(directory, Signal.TRACES, QueueConfig(), SystemClock(), logger, is_durable=is_durable)
     return Queue(10**9, store)
 
 
@@ -39,7 +39,7 @@ def name_of(payload: Payload | None) -> str:
 
 
 def waiting(queue: Queue) -> list[str]:
-    return [name_of(queue.load(entry)) for lane in queue.lanes.values() for entry in lane.entries]
+    return [name_of(queue.load(entry)) for partition in queue.partitions.values() for entry in partition.entries]
 
 
 @pytest.mark.parametrize("is_durable", [True, False])

@@ -20,7 +20,7 @@ from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import BatchConfig, PartitionConfig, QueueConfig, RetryConfig, SendingConfig
 from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry_sender import Attempts
+from sextant.telemetry.sending.retry_sender import RetrySender
 from sextant.testing.telemetry import counted, settings_for, spans
 
 
@@ -173,7 +173,7 @@ async def test_pauses_grow_and_the_servers_wish_is_kept_up_to_the_longest() -> N
             raise errors.pop(0)
 
     retry = RetryConfig(randomization_factor=0)
-    attempts = Attempts(push, retry, 5, clock, settings_for("x").logger, random.Random(1))
+    attempts = RetrySender(push, retry, 5, clock, settings_for("x").logger, random.Random(1))
     sending = asyncio.create_task(attempts.send(spans("a")))
     await clock.advance(300)
     await sending
@@ -187,7 +187,7 @@ async def test_attempts_end_after_a_time_or_at_the_stop() -> None:
         raise RefusedError("down")
 
     retry = RetryConfig(initial_interval=Duration(5), max_elapsed_time=Duration(30))
-    attempts = Attempts(push, retry, 5, clock, settings_for("x").logger)
+    attempts = RetrySender(push, retry, 5, clock, settings_for("x").logger)
     sending = asyncio.create_task(attempts.send(spans("a")))
     await clock.advance(40)
     with pytest.raises(RefusedError, match="no more retries left: down"):

@@ -13,7 +13,7 @@ from sextant.foundation.lifecycle import running as started
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.receivers.k8s_objects.receiver import NoObjectsError
-from sextant.telemetry.receivers.k8s_objects.watch import Following
+from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch
 from sextant.telemetry.receivers.receiver_creator import hints
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.collector import collector
@@ -146,8 +146,8 @@ async def test_objects_in_intervals(cluster: Cluster) -> None:
 
 
 async def test_changes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    watching, watch = asyncio.Event(), Following._watch
-    monkeypatch.setattr(Following, "_watch", lambda self: watching.set() or watch(self))
+    watching, watch = asyncio.Event(), ResumableWatch._watch
+    monkeypatch.setattr(ResumableWatch, "_watch", lambda self: watching.set() or watch(self))
 
     async def change() -> None:
         await watching.wait()

@@ -40,7 +40,7 @@ def catalogue(image: str) -> None:
 @connection_options
 def logs(run: str, connection: Connection) -> int:
     """Print the logs of all steps until the run has ended; fails if the run does."""
-    from sextant.addons.pipelines.logs import Follower
+    from sextant.addons.pipelines.logs import LogFollower
     from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
     from sextant.addons.pipelines.model.runs import condition_of, has_succeeded
     from sextant.cli.kubectl import session
@@ -51,7 +51,7 @@ def logs(run: str, connection: Connection) -> int:
         raise click.UsageError(f"{kind!r} is neither pipelinerun nor taskrun")
 
     async def follow(opened: "Session") -> int:
-        ended = await Follower(opened.client, opened.namespace, click.echo).follow(resource, name)
+        ended = await LogFollower(opened.client, opened.namespace, click.echo).follow(resource, name)
         click.echo("{reason}: {message}".format_map(condition_of(ended)), err=True)
         return exit_codes.OK if has_succeeded(ended) else exit_codes.FAILURE
 

@@ -48,8 +48,8 @@ def _some(windows: ColumnWindows, rows: NDArray[np.int64]) -> ColumnWindows:
 def _walked_sums(windows: ColumnWindows) -> Floats:
     total, rest = np.zeros(windows.shape), np.zeros(windows.shape)
     with np.errstate(all="ignore"):
-        for is_there, _, values in windows.walk():
-            total, rest = compensated_columns(np.where(is_there, values, 0.0), total, rest)
+        for is_present, _, values in windows.walk():
+            total, rest = compensated_columns(np.where(is_present, values, 0.0), total, rest)
         return np.where(np.isinf(total), total, total + rest)
 
 
@@ -122,12 +122,12 @@ def _variances(windows: ColumnWindows) -> Floats:
     start = windows.at(windows.block.values, windows.first)
     with np.errstate(all="ignore"):
         total = np.zeros(windows.shape)
-        for is_there, _, values in windows.walk():
-            total += np.where(is_there, values - start, 0.0)
+        for is_present, _, values in windows.walk():
+            total += np.where(is_present, values - start, 0.0)
         mean = total / windows.counts
         squares = np.zeros(windows.shape)
-        for is_there, _, values in windows.walk():
-            squares += np.where(is_there, (values - start - mean) ** 2, 0.0)
+        for is_present, _, values in windows.walk():
+            squares += np.where(is_present, (values - start - mean) ** 2, 0.0)
         return squares / windows.counts
 
 
@@ -197,8 +197,8 @@ def _regression(windows: ColumnWindows) -> tuple[Floats, Floats, Floats, Floats]
     start = windows.at(windows.block.values, windows.first)
     sum_x, sum_y, sum_xy, sum_xx = (np.zeros(windows.shape) for _ in range(4))
     with np.errstate(all="ignore"):
-        for is_there, seconds, values in windows.walk():
-            x, y = np.where(is_there, seconds, 0.0), np.where(is_there, values - start, 0.0)
+        for is_present, seconds, values in windows.walk():
+            x, y = np.where(is_present, seconds, 0.0), np.where(is_present, values - start, 0.0)
             sum_x, sum_y, sum_xy, sum_xx = sum_x + x, sum_y + y, sum_xy + x * y, sum_xx + x * x
         mean_x, mean_y = sum_x / windows.counts, sum_y / windows.counts
         slope = (sum_xy - sum_x * mean_y) / (sum_xx - sum_x * mean_x)

@@ -30,12 +30,12 @@ def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
         return 0.0
     amounts = np.where(drops[:, columns], values[:, columns], 0.0)
     first, last = np.searchsorted(columns, windows.first), np.searchsorted(columns, windows.last)
-    if (most := int((last - first).max())) > _FEW_RESETS:
+    if (limit := int((last - first).max())) > _FEW_RESETS:
         sums = np.zeros((len(values), len(columns) + 1), np.longdouble)
         np.cumsum(amounts, axis=1, dtype=np.longdouble, out=sums[:, 1:])
         return np.asarray(windows.at(sums, last) - windows.at(sums, first), np.float64)
     lost = np.zeros(windows.shape)
-    for place in range(most):
+    for place in range(limit):
         lost += windows.at(amounts, first + place) * (first + place < last)
     return lost
 

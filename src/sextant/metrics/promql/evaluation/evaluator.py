@@ -13,7 +13,7 @@ from sextant.metrics.promql.evaluation.info import InfoSelector, enriched
 from sextant.metrics.promql.evaluation.limit_ratio import limit_ratio
 from sextant.metrics.promql.evaluation.matrix import samples_in
 from sextant.metrics.promql.evaluation.operators import greater, lesser, of_scalars
-from sextant.metrics.promql.evaluation.plan import Constancy, common_shift
+from sextant.metrics.promql.evaluation.plan import StepInvariance, common_shift
 from sextant.metrics.promql.evaluation.ranges import Range
 from sextant.metrics.promql.evaluation.selectors import Lookup, joined_lookups, last_samples, smoothed_samples
 from sextant.metrics.promql.histograms.arithmetic import scaled
@@ -63,7 +63,7 @@ _UNPLACED: Final = (0, 0)
 class Evaluator:
     """Evaluates expressions on one grid of steps. Subqueries and step-invariant parts get their own evaluators."""
 
-    def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: Constancy) -> None:
+    def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: StepInvariance) -> None:
         self._grid = grid
         self._reader = reader
         self._notes = notes

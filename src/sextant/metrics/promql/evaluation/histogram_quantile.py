@@ -31,7 +31,7 @@ _AT_ONCE: Final = 1 << 17
 
 
 @dataclass(slots=True)
-class Classic:
+class ClassicHistograms:
     """Classic histograms with the same bounds. ``counts`` is indexed by histogram, bucket and step."""
 
     labels: list[Labels]
@@ -42,10 +42,10 @@ class Classic:
 
 
 @dataclass(slots=True)
-class Parts:
+class SplitHistograms:
     """A vector split into classic and native histograms."""
 
-    classic: list[Classic]
+    classic: list[ClassicHistograms]
     native: Frame | None
 
 
@@ -58,7 +58,7 @@ class HistogramFunctions:
         self._times = times
         self._removes_names_late = removes_names_late
 
-    def split(self, frame: Frame) -> Parts:
+    def split(self, frame: Frame) -> SplitHistograms:
         """Group ``le`` series into classic histograms. If a native one has the same labels, both are ignored."""
         is_histogram = frame.is_histogram
         floats = frame.floats_only()
@@ -73,7 +73,9 @@ class HistogramFunctions:
         native = Frame(frame.labels, frame.values, is_histogram, frame.histograms, frame.drops_name)
         if is_histogram.any():
             self._drop_conflicts(native, floats, by_labels)
-        return Parts(_same_bounds(floats, by_labels), native.without_empty_rows() if is_histogram.any() else None)
+        return SplitHistograms(
+            _same_bounds(floats, by_labels), native.without_empty_rows() if is_histogram.any() else None
+        )
 
     def _bound(self, labels: Labels) -> float | None:
         text = next((value for name, value in labels if name == BUCKET), "")
@@ -100,14 +102,14 @@ class HistogramFunctions:
                 native.present[row] &= ~both
                 floats.present[rows] &= ~both
 
-    def quantile(self, parts: Parts, q: Floats, label: tuple[str, str] | None = None) -> Frame:
+    def quantile(self, parts: SplitHistograms, q: Floats, label: tuple[str, str] | None = None) -> Frame:
         """Return a quantile of every histogram, with one more label if asked for."""
         frames = [self._classic_quantile(classic, q) for classic in parts.classic]
         if parts.native is not None:
             frames.append(self._native_quantile(parts.native, q))
         return self._finished(frames, len(q), label)
 
-    def fraction(self, parts: Parts, lower: Floats, upper: Floats) -> Frame:
+    def fraction(self, parts: SplitHistograms, lower: Floats, upper: Floats) -> Frame:
         """Return the fraction of each histogram's observations that lies between two limits."""
         frames: list[Frame] = []
         for classic in parts.classic:
@@ -150,7 +152,7 @@ class HistogramFunctions:
                 self._notes.info(text, self._span)
         return Frame(frame.labels, values, frame.present, None, frame.drops_name)
 
-    def _classic_quantile(self, classic: Classic, q: Floats) -> Frame:
+    def _classic_quantile(self, classic: ClassicHistograms, q: Floats) -> Frame:
         used: Bools = np.asarray(classic.present.any(axis=1))
         values, raised = np.empty(used.shape), np.empty(classic.present.shape, dtype=np.bool_)
         rows = max(_AT_ONCE // max(classic.counts[0].size, 1), 1)
@@ -164,7 +166,7 @@ class HistogramFunctions:
             self._notes.monotonicity(self._shown_name(classic.labels[row]), falls, self._span)
         return Frame(classic.labels, values, used, None, classic.drops_name)
 
-    def _monotonicity(self, classic: Classic, row: int, raised: Bools) -> Monotonicity:
+    def _monotonicity(self, classic: ClassicHistograms, row: int, raised: Bools) -> Monotonicity:
         buckets, columns = np.nonzero(raised)
         before = np.maximum.accumulate(np.where(classic.present[row], classic.counts[row], -np.inf), axis=0)
         differences = before[buckets, columns] - classic.counts[row, buckets, columns]
@@ -179,14 +181,14 @@ class HistogramFunctions:
         )
 
 
-def _same_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> list[Classic]:
+def _same_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> list[ClassicHistograms]:
     """Put histograms with the same bounds into one array; series of the same bound are added up."""
     by_bounds: dict[tuple[float, ...], list[tuple[Labels, dict[float, list[int]]]]] = {}
     for labels, rows in by_labels.items():
         by_bounds.setdefault(tuple(sorted(rows)), []).append((labels, rows))
     drops = drops_of(frame)
     values = np.where(frame.present, frame.values, 0.0)
-    found: list[Classic] = []
+    found: list[ClassicHistograms] = []
     for bounds, members in by_bounds.items():
         first = np.array([[rows[bound][0] for bound in bounds] for _, rows in members], dtype=np.int64)
         counts, present = values[first], frame.present[first]
@@ -196,7 +198,7 @@ def _same_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) 
                     counts[number, place] += values[row]
                     present[number, place] |= frame.present[row]
         names = [labels for labels, _ in members]
-        found.append(Classic(names, np.array(bounds), counts, present, drops[first[:, 0]]))
+        found.append(ClassicHistograms(names, np.array(bounds), counts, present, drops[first[:, 0]]))
     return found
 
 

@@ -168,7 +168,7 @@ def _power(base: float, exponent: float) -> float:
         return math.nan
 
 
-class Constancy:
+class StepInvariance:
     """Determines which subexpressions are step-invariant."""
 
     def __init__(self) -> None:

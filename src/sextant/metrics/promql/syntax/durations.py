@@ -9,7 +9,7 @@ from sextant.metrics.promql.syntax.ast import Duration, DurationExpr, DurationOp
 from sextant.metrics.promql.syntax.tokens import TokenReader
 from sextant.prometheus.model.durations import MAX_DURATION, parse_duration
 
-MOST_PARTS: Final = 100
+MAX_PARTS: Final = 100
 _PRECEDENCE: Final = {"+": 1, "-": 1, "*": 2, "/": 2, "%": 2, "^": 3}
 _WORDS: Final = ("step", "range", "min_of", "max_of")
 _EXPECTED: Final = "number, duration, step(), or range()"
@@ -67,8 +67,8 @@ class DurationParser:
 
     def _arithmetic(self, floor: int) -> DurationOperand:
         self._parts += 1
-        if self._parts > MOST_PARTS:
-            self._reader.fail(self._reader.peek.span, f"duration has more than {MOST_PARTS} parts")
+        if self._parts > MAX_PARTS:
+            self._reader.fail(self._reader.peek.span, f"duration has more than {MAX_PARTS} parts")
         sign = self._reader.accept("+", "-")
         return self._operations(_signed(sign.kind, sign.start, self._arithmetic(2)) if sign else self._atom(), floor)
 

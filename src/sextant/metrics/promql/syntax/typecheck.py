@@ -95,8 +95,8 @@ class Checker:
         elif function.variadic != 0 and count < wanted - 1:
             self._note(node.span, f"expected at least {wanted - 1} argument(s) in call to {name}, got {count}")
         elif function.variadic > 0 and count > wanted - 1 + function.variadic:
-            most = wanted - 1 + function.variadic
-            self._note(node.span, f"expected at most {most} argument(s) in call to {name}, got {count}")
+            limit = wanted - 1 + function.variadic
+            self._note(node.span, f"expected at most {limit} argument(s) in call to {name}, got {count}")
         if function.name == "info" and count > 1:
             node = self._info(node)
         for index, argument in enumerate(node.arguments if function.arguments else ()):

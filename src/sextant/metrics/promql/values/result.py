@@ -43,11 +43,11 @@ class Result:
     series: int = 0
     """How many series were read."""
 
-    def notes(self, most: int = 10) -> tuple[list[str], list[str]]:
+    def notes(self, limit: int = 10) -> tuple[list[str], list[str]]:
         """Return warnings and infos as the HTTP API lists them: the first ones, and how many more there are."""
-        return _first(self.warnings, most, "warning"), _first(self.infos, most, "info")
+        return _first(self.warnings, limit, "warning"), _first(self.infos, limit, "info")
 
 
-def _first(notes: Sequence[str], most: int, kind: str) -> list[str]:
-    rest = len(notes) - most
-    return [*notes[:most], *([f"{rest} more {kind} annotations omitted"] if rest > 0 else [])]
+def _first(notes: Sequence[str], limit: int, kind: str) -> list[str]:
+    rest = len(notes) - limit
+    return [*notes[:limit], *([f"{rest} more {kind} annotations omitted"] if rest > 0 else [])]

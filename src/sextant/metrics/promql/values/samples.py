@@ -130,8 +130,8 @@ def _sort_floats(group: SeriesGroup, rows: Bools, blocks: list[Block], loose: "_
             blocks.append(Block(labels, group.times[np.newaxis, :], values[chosen]))
         rows = rows & ~is_full
     for row in np.flatnonzero(rows).tolist():
-        is_there = ~is_missing[row]
-        loose.add(group.labels[row], group.times[is_there], values[row][is_there])
+        is_present = ~is_missing[row]
+        loose.add(group.labels[row], group.times[is_present], values[row][is_present])
 
 
 def _mixed(group: SeriesGroup, row: int, *, keeps_stale: bool, starts: bool) -> MixedSeries:

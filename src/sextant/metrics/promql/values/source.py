@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.model.storage import Incomplete, Queryable
+from sextant.metrics.model.storage import PartialResult, Queryable
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import (
     CostLimitError,
@@ -119,7 +119,7 @@ class Reader:
         waiting: list[SeriesGroup] = []
         size = rows = 0
         groups = self.source.select(matchers, first, last)
-        if isinstance(groups, Incomplete):
+        if isinstance(groups, PartialResult):
             self.warnings.update(groups.warnings)
         for group in groups:
             self.guard.check()

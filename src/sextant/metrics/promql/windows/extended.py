@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scaled
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
-from sextant.metrics.promql.windows.window import Floats, Points, Sample, Window, began_after, began_anew
+from sextant.metrics.promql.windows.window import Floats, Points, Sample, Window, began_after, is_start_time_reset
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
@@ -87,7 +87,7 @@ def _lost(window: Window, left: Edge, right: Edge, inner: range) -> float:
     lost = 0.0
     before, before_time, before_start = left.value, window.start, left.start
     for value, time, start in [*steps, (right.value, window.end, right.start)]:
-        if value < before or began_anew(before_start, before_time, start, time):
+        if value < before or is_start_time_reset(before_start, before_time, start, time):
             lost += before
         before, before_time, before_start = value, time, start
     return lost
@@ -109,7 +109,7 @@ def left_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
     next_value, next_time, next_start = points.values[index + 1], points.times[index + 1], points.start(index + 1)
     if is_counter and began_after(at, next_start, next_time):
         next_value, next_time = 0.0, next_start
-    elif is_counter and began_anew(start, time, next_start, next_time):
+    elif is_counter and is_start_time_reset(start, time, next_start, next_time):
         value, time, shown = 0.0, next_start, next_start
     if is_smoothed:
         value = _between(time, value, next_time, next_value, at, is_counter=is_counter)
@@ -132,7 +132,7 @@ def right_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
     before, before_time, before_start = points.values[index - 1], points.times[index - 1], points.start(index - 1)
     if is_counter and began_after(at, start, time):
         value, time, shown = 0.0, start, before_start
-    elif is_counter and began_anew(before_start, before_time, start, time):
+    elif is_counter and is_start_time_reset(before_start, before_time, start, time):
         before, before_time = 0.0, start
     if is_smoothed:
         before = _between(before_time, before, time, value, at, is_counter=is_counter)

@@ -24,7 +24,7 @@ from sextant.metrics.promql.values.annotations import (
     reconciled_bounds,
     reset_conflict,
 )
-from sextant.metrics.promql.windows.window import Sample, Window, began_anew
+from sextant.metrics.promql.windows.window import Sample, Window, is_start_time_reset
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 Point = tuple[int, int, Sample]
@@ -277,7 +277,7 @@ def _is_reset(before: Point, point: Point) -> bool:
     old, new = before[2], point[2]
     if isinstance(old, Histogram) != isinstance(new, Histogram):
         return True
-    if began_anew(before[1], before[0], point[1], point[0]):
+    if is_start_time_reset(before[1], before[0], point[1], point[0]):
         return True
     if isinstance(old, Histogram) and isinstance(new, Histogram):
         return is_reset(new, old)

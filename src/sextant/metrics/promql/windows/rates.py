@@ -5,7 +5,7 @@ from dataclasses import replace
 from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scaled, with_schema
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
-from sextant.metrics.promql.windows.window import Histograms, Sample, Window, began_anew, overlaps
+from sextant.metrics.promql.windows.window import Histograms, Sample, Window, is_start_time_reset, overlaps
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 
@@ -92,7 +92,7 @@ def _change(window: Window, *, is_counter: bool) -> Sample | None:
         if not has_overlap and points.starts and overlaps(*times):
             window.notes.overlap(window.metric, window.span)
             has_overlap = True
-        if value < before or began_anew(*times, points.times[index]):
+        if value < before or is_start_time_reset(*times, points.times[index]):
             result += before
     return result
 
@@ -128,7 +128,7 @@ def _note_hints(window: Window, first: Histogram, last: Histogram, *, is_counter
 
 def _is_reset_at(points: Histograms, index: int) -> bool:
     starts = (points.start(index - 1), points.times[index - 1], points.start(index), points.times[index])
-    return began_anew(*starts) or is_reset(points.values[index], points.values[index - 1])
+    return is_start_time_reset(*starts) or is_reset(points.values[index], points.values[index - 1])
 
 
 def _with_lost(window: Window, result: Histogram | None, first: Histogram) -> Histogram | None:
@@ -142,7 +142,7 @@ def _with_lost(window: Window, result: Histogram | None, first: Histogram) -> Hi
         if not has_overlap and points.starts and overlaps(*times):
             window.notes.overlap(window.metric, window.span)
             has_overlap = True
-        if result is not None and (began_anew(*times, points.times[index]) or is_reset(current, previous)):
+        if result is not None and (is_start_time_reset(*times, points.times[index]) or is_reset(current, previous)):
             result = window.added(result, previous)
         previous = current
     return result
@@ -168,7 +168,7 @@ def _last_change(window: Window, *, is_rate: bool) -> Sample | None:
     (before_time, before_start, before), (time, start, value) = sorted(points, key=lambda point: point[0])[-2:]
     if time == before_time:
         return None
-    is_anew = is_rate and began_anew(before_start, before_time, start, time)
+    is_anew = is_rate and is_start_time_reset(before_start, before_time, start, time)
     seconds = (time - before_time) / 1000
     if isinstance(value, Histogram) and isinstance(before, Histogram):
         found = _last_histogram_change(window, before, value, is_rate=is_rate, is_anew=is_anew)

@@ -95,7 +95,7 @@ class Window:
         return combined.histogram
 
 
-def began_anew(previous_start: int, previous: int, start: int, time: int) -> bool:
+def is_start_time_reset(previous_start: int, previous: int, start: int, time: int) -> bool:
     """Whether start timestamps indicate a counter reset between two samples.
 
     A start that is unknown (0), not before its own sample, or before the previous sample is ignored. A start equal to
@@ -109,7 +109,7 @@ def began_anew(previous_start: int, previous: int, start: int, time: int) -> boo
 
 def began_after(moment: int, start: int, time: int) -> bool:
     """Whether a counter's start timestamp lies between ``moment`` and its sample."""
-    return start > moment and time > moment and began_anew(moment, moment, start, time)
+    return start > moment and time > moment and is_start_time_reset(moment, moment, start, time)
 
 
 def overlaps(previous_start: int, previous: int, start: int) -> bool:

@@ -15,7 +15,7 @@ from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.storage import Appendable
 from sextant.metrics.remote.compression import LARGEST_BODY
 from sextant.metrics.remote.otlp.translator import translate
-from sextant.metrics.remote.write_handler import Received, WriteReceiver
+from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
 from sextant.prometheus.httpclient.errors import RequestError
@@ -59,7 +59,7 @@ class OtlpReceiver:
         return Response(200, [("content-type", kind)], b"{}" if kind == JSON else b"")
 
 
-def _read(body: bytes, kind: str, settings: Otlp) -> Received:
+def _read(body: bytes, kind: str, settings: Otlp) -> DecodedRequest:
     return translate(from_json(body) if kind == JSON else ExportMetricsServiceRequest.FromString(body), settings)
 
 

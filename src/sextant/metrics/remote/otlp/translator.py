@@ -9,7 +9,7 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.otlp.exemplars import exemplars_of, in_order
 from sextant.metrics.remote.otlp.histograms import custom, exponential
 from sextant.metrics.remote.otlp.labels import LabelMaker, Resource
-from sextant.metrics.remote.write_handler import Received
+from sextant.metrics.remote.write_handler import DecodedRequest
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
@@ -28,12 +28,12 @@ from sextant.prometheus.otlptranslator.points import (
 
 INFO_INTERVAL: Final = 150_000
 """Milliseconds between ``target_info`` samples, so that every data point has one within the lookback delta."""
-MOST_INFOS: Final = 1000
+MAX_INFOS: Final = 1000
 """Maximum ``target_info`` samples per resource. A data point with timestamp 0 would otherwise need them since 1970."""
 _INFO: Final = Metadata("gauge", "Target metadata")
 
 
-def translate(request: Any, settings: Otlp) -> Received:
+def translate(request: Any, settings: Otlp) -> DecodedRequest:
     """Translate an ``ExportMetricsServiceRequest`` to samples, with errors for what cannot be translated."""
     return _Request(settings).translated(request)
 
@@ -42,10 +42,10 @@ class _Request:
     def __init__(self, settings: Otlp) -> None:
         self._settings = settings
         self._labels = LabelMaker(settings)
-        self._received = Received()
+        self._received = DecodedRequest()
         self._infos: set[tuple[Labels, int]] = set()
 
-    def translated(self, request: Any) -> Received:
+    def translated(self, request: Any) -> DecodedRequest:
         for resource_metrics in request.resource_metrics:
             try:
                 resource = self._labels.resource(resource_metrics.resource)
@@ -123,7 +123,7 @@ class _Request:
         if labels is None:
             return
         self._received.metadata["target_info"] = _INFO
-        first = max(first, last - INFO_INTERVAL * MOST_INFOS)
+        first = max(first, last - INFO_INTERVAL * MAX_INFOS)
         for time in (*range(first, last, INFO_INTERVAL), last):
             if (labels, time) not in self._infos:
                 self._infos.add((labels, time))

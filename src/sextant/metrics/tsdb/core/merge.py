@@ -14,14 +14,14 @@ from sextant.metrics.tsdb.core.shapes import Refs, fingerprints, mix
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
-MOST_SAMPLES: Final = 4 << 20
+MAX_SAMPLES: Final = 4 << 20
 """Maximum samples read at once, unless a single series has more."""
 
-MOST_LABELS: Final = 1 << 16
+MAX_LABELS: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
-class Joined:
+class MergedGroup:
     """Merged series that share their timestamps. ``numbers`` identifies them within the merged series set."""
 
     numbers: NDArray[np.intp]
@@ -30,7 +30,7 @@ class Joined:
     histograms: Histograms
 
 
-class Found:
+class MergedSeriesSet:
     """The union of the series that match in several sources (newest first), with one number per distinct series."""
 
     def __init__(self, sources: Sequence[Source], matcher_sets: Sequence[Sequence[Matcher]] = ((),)) -> None:
@@ -40,7 +40,9 @@ class Found:
         self.count = 0
         if not self.sources:
             return
-        prints = np.concatenate([prints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)])
+        prints = np.concatenate(
+            [fingerprints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)]
+        )
         _, first, numbers = np.unique(prints, return_index=True, return_inverse=True)
         # numbered as they come: neighbours in a scrape stay neighbours
         order = np.argsort(first)
@@ -66,7 +68,7 @@ class Found:
                 labels[place] = found
         return labels
 
-    def read(self, start: int, end: int, wanted: NDArray[np.intp] | None = None) -> Iterator[Joined]:
+    def read(self, start: int, end: int, wanted: NDArray[np.intp] | None = None) -> Iterator[MergedGroup]:
         """Read the samples in a time range, for all series or only those in ``wanted``.
 
         For equal timestamps, the newer source wins.
@@ -83,7 +85,7 @@ class Found:
         if not parts:
             return
         for alike, numbers in _alike(parts, self.count):
-            step = max(1, MOST_SAMPLES // sum(len(part.piece.times) for part in alike))
+            step = max(1, MAX_SAMPLES // sum(len(part.piece.times) for part in alike))
             for at in range(0, len(numbers), step):
                 joined = _join(alike, numbers[at : at + step])
                 if len(joined.numbers):
@@ -91,9 +93,9 @@ class Found:
 
 
 def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
-    found = Found(sources, [matchers])
+    found = MergedSeriesSet(sources, [matchers])
     # all at once is quicker than group by group; of very many a query holds only those that it works on
-    known = found.labels(np.arange(found.count)) if 0 < found.count <= MOST_LABELS else None
+    known = found.labels(np.arange(found.count)) if 0 < found.count <= MAX_LABELS else None
     for joined in found.read(start, end):
         numbers = joined.numbers
         labels = found.labels(numbers) if known is None else [known[number] for number in numbers.tolist()]
@@ -101,7 +103,7 @@ def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, e
 
 
 def in_order(
-    found: Found, start: int, end: int, part_series: int = 4096
+    found: MergedSeriesSet, start: int, end: int, part_series: int = 4096
 ) -> Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]:
     """Return the samples series by series, in the order of their labels."""
     everyone = np.arange(found.count)
@@ -112,11 +114,11 @@ def in_order(
         samples: dict[int, list[tuple[int, float | Histogram]]] = {}
         for joined in found.read(start, end, np.array(numbers, np.intp)):
             times = joined.times.tolist()
-            is_there = ~is_absent(joined.values)
+            is_present = ~is_absent(joined.values)
             for row, number in enumerate(joined.numbers.tolist()):
                 values: dict[int, float | Histogram] = dict(enumerate(joined.values[row].tolist()))
                 histograms = joined.histograms.get(row, {})
-                present = sorted({*np.flatnonzero(is_there[row]).tolist(), *histograms})
+                present = sorted({*np.flatnonzero(is_present[row]).tolist(), *histograms})
                 samples[number] = [(times[place], histograms.get(place, values[place])) for place in present]
         for number in numbers:
             if samples.get(number):
@@ -128,7 +130,7 @@ def _selected(source: Source, matcher_sets: Sequence[Sequence[Matcher]]) -> Refs
     return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
 
 
-def prints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
+def fingerprints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
     """Return a 64-bit fingerprint of each series' labels, which is the same in every source."""
     result = np.zeros(len(refs), np.uint64)
     hashes = source.symbols.hashes()
@@ -167,10 +169,10 @@ def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], ND
         yield alike, order[edges[kind] : edges[kind + 1]]
 
 
-def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
+def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
     """Read ``numbers`` of all parts, which come newest first."""
     if len(parts) == 1:
-        return _without_empty(Joined(numbers, parts[0].piece.times, *parts[0].read(numbers)))
+        return _without_empty(MergedGroup(numbers, parts[0].piece.times, *parts[0].read(numbers)))
     in_order = sorted(parts, key=lambda part: int(part.piece.times[0]))
     times = np.concatenate([part.piece.times for part in in_order])
     if (times[1:] <= times[:-1]).any():
@@ -183,7 +185,7 @@ def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
         for series, by_time in found.items():
             _extend(histograms.setdefault(series, {}), {first + place: value for place, value in by_time.items()})
         first += len(part.piece.times)
-    return _without_empty(Joined(numbers, times, values, histograms))
+    return _without_empty(MergedGroup(numbers, times, values, histograms))
 
 
 def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
@@ -193,7 +195,7 @@ def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> No
     histograms.update(rechecked({at: histograms[at] for at in seam}))
 
 
-def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
+def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
     """Merge overlapping parts. For equal timestamps, the later part wins."""
     times = np.unique(np.concatenate([part.piece.times for part in parts]))
     values = np.full((len(numbers), len(times)), ABSENT)
@@ -210,10 +212,10 @@ def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> Joined:
             for place, histogram in by_place.items():
                 histograms.setdefault(series, {})[int(at[place])] = histogram
                 values[series, at[place]] = ABSENT
-    return Joined(numbers, times, values, {series: rechecked(found) for series, found in histograms.items()})
+    return MergedGroup(numbers, times, values, {series: rechecked(found) for series, found in histograms.items()})
 
 
-def _without_empty(joined: Joined) -> Joined:
+def _without_empty(joined: MergedGroup) -> MergedGroup:
     """Leave out the series that have no sample."""
     suspects = np.flatnonzero(is_absent(np.ascontiguousarray(joined.values[:, 0])))
     if not len(suspects):
@@ -225,4 +227,4 @@ def _without_empty(joined: Joined) -> Joined:
     kept = np.delete(np.arange(len(joined.numbers)), empty)
     renumbered = {old: new for new, old in enumerate(kept.tolist())}
     histograms = {renumbered[series]: found for series, found in joined.histograms.items() if found}
-    return Joined(joined.numbers[kept], joined.times, joined.values[kept], histograms)
+    return MergedGroup(joined.numbers[kept], joined.times, joined.values[kept], histograms)

@@ -12,7 +12,7 @@ from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import SymbolTable
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
-MOST_VERDICTS: Final = 64
+MAX_VERDICTS: Final = 64
 """Maximum number of matchers whose regular expression results are cached."""
 
 _UNKNOWN: Final = 0
@@ -29,7 +29,7 @@ class ShapeView(Protocol):
     def view(self) -> tuple[Ids, Refs]: ...
 
 
-class Verdicts:
+class MatcherCache:
     """A thread-safe cache of which symbols a regular expression matches."""
 
     def __init__(self, symbols: SymbolTable) -> None:
@@ -63,7 +63,7 @@ class Verdicts:
         elif len(verdicts) < count:
             verdicts = np.concatenate((verdicts, np.zeros(count - len(verdicts), np.uint8)))
         self._known[matcher] = verdicts
-        if len(self._known) > MOST_VERDICTS:
+        if len(self._known) > MAX_VERDICTS:
             del self._known[next(iter(self._known))]
         return verdicts
 
@@ -92,7 +92,7 @@ def _among(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_wanted
     return found
 
 
-def select(shapes: Iterable[ShapeView], verdicts: Verdicts, matchers: Sequence[Matcher]) -> Refs:
+def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
     """Return the series that fulfil all ``matchers``, in ascending order."""
     found = [refs for shape in shapes if len(refs := _select_in(shape, verdicts, matchers))]
     if not found:
@@ -100,7 +100,7 @@ def select(shapes: Iterable[ShapeView], verdicts: Verdicts, matchers: Sequence[M
     return np.sort(np.concatenate(found)) if len(found) > 1 else np.sort(found[0])
 
 
-def label_names(shapes: Iterable[ShapeView], verdicts: Verdicts, matchers: Sequence[Matcher]) -> set[str]:
+def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> set[str]:
     """Return the names of the labels of all series that fulfil ``matchers``."""
     found: set[str] = set()
     for shape in shapes:
@@ -110,7 +110,7 @@ def label_names(shapes: Iterable[ShapeView], verdicts: Verdicts, matchers: Seque
 
 
 def label_values(
-    shapes: Iterable[ShapeView], verdicts: Verdicts, name: str, matchers: Sequence[Matcher]
+    shapes: Iterable[ShapeView], verdicts: MatcherCache, name: str, matchers: Sequence[Matcher]
 ) -> NDArray[np.uint32]:
     """Return the symbol IDs of the values of label ``name`` in the matching series."""
     found = [np.zeros(0, np.uint32)]
@@ -121,11 +121,11 @@ def label_values(
     return np.unique(np.concatenate(found))
 
 
-def _select_in(shape: ShapeView, verdicts: Verdicts, matchers: Sequence[Matcher]) -> Refs:
+def _select_in(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
     return shape.view()[1][_places_in(shape, verdicts, matchers)]
 
 
-def _places_in(shape: ShapeView, verdicts: Verdicts, matchers: Sequence[Matcher]) -> NDArray[np.intp]:
+def _places_in(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> NDArray[np.intp]:
     rows, _ = shape.view()
     nothing: NDArray[np.intp] = np.zeros(0, np.intp)
     left: NDArray[np.intp] | None = None

@@ -11,7 +11,7 @@ from sextant.metrics.tsdb.core.series_set import Source
 from sextant.prometheus.model.labels import Labels, Matcher
 
 
-class Queries(ABC):
+class Querier(ABC):
     """A thread-safe ``metrics.model.storage.Queryable`` over heads and blocks."""
 
     @abstractmethod

@@ -4,7 +4,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-MOST_ALTERNATIVES: Final = 1024
+MAX_ALTERNATIVES: Final = 1024
 _ORDINARY: Final = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[.+*?()|\[\]{}^$\\/-])*")
 
 
@@ -13,7 +13,7 @@ def alternatives(pattern: str) -> tuple[str, ...] | None:
     """Return the literals that a pattern such as ``a|b`` or ``(a|b)`` matches, or None for other patterns."""
     body = pattern[1:-1] if pattern.startswith("(") and pattern.endswith(")") and pattern.count("(") == 1 else pattern
     parts = body.split("|")
-    if len(parts) > MOST_ALTERNATIVES or not all(_ORDINARY.fullmatch(part) for part in parts):
+    if len(parts) > MAX_ALTERNATIVES or not all(_ORDINARY.fullmatch(part) for part in parts):
         return None
     return tuple(_plain(part) for part in parts)
 

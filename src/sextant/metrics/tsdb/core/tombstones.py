@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.shapes import Refs
 
 
 @dataclass(frozen=True, slots=True)
-class Deletion:
+class Tombstone:
     """A tombstone for the sorted series ``refs``, from ``start`` to ``end`` inclusive."""
 
     refs: Refs
@@ -28,7 +28,7 @@ class MaskedPiece:
     piece: Piece
     refs: Refs
     """The series references of the members."""
-    deletions: Sequence[Deletion]
+    deletions: Sequence[Tombstone]
 
     @property
     def members(self) -> NDArray[np.intp]:
@@ -52,7 +52,7 @@ class MaskedPiece:
         return values, {series: by_time for series, by_time in left.items() if by_time}
 
 
-def masked(piece: Piece, refs: Refs, deletions: Sequence[Deletion]) -> Piece:
+def masked(piece: Piece, refs: Refs, deletions: Sequence[Tombstone]) -> Piece:
     """Apply tombstones to ``piece``, whose members are indexes into ``refs``."""
     if not deletions:
         return piece

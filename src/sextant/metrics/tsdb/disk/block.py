@@ -15,11 +15,11 @@ from numpy.typing import NDArray
 from sextant.foundation.files import write_atomic
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Damage, DamagedError
-from sextant.metrics.tsdb.core.postings import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, select
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import hash_text
-from sextant.metrics.tsdb.core.tombstones import Deletion, masked
+from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
 from sextant.metrics.tsdb.disk import pages
 from sextant.metrics.tsdb.disk.blockwriter import HISTOGRAMS, PAGE, PANEL, SAMPLES_MAGIC, SERIES_MAGIC, VERSION
 from sextant.metrics.tsdb.disk.meta import read_meta
@@ -30,7 +30,7 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
-MOST_TIMES: Final = 4096
+MAX_TIMES: Final = 4096
 """Maximum number of column blocks per block whose timestamps are cached."""
 
 _FIRST_TIME, _LAST_TIME, _ROWS, _SIZE, _OFFSET = map(
@@ -113,7 +113,7 @@ class Block:
         self._known_times: dict[int, Times] = {}
         self._column_ends: NDArray[np.uint32] = self._series.array("column_ends", np.dtype("<u4"))
         self._columns: NDArray[np.uint32] = self._series.array("columns", np.dtype("<u4"))
-        self._verdicts = Verdicts(self.symbols)
+        self._verdicts = MatcherCache(self.symbols)
         self._report = report
         self._reported: set[int] = set()
         self._lock = threading.Lock()
@@ -209,7 +209,7 @@ class Block:
         if times is None:
             page = self._page(panel[_OFFSET], panel[_SIZE])
             times = np.zeros(0, np.int64) if page is None else pages.decode_times(page, panel[_ROWS])
-            if len(self._known_times) >= MOST_TIMES:
+            if len(self._known_times) >= MAX_TIMES:
                 self._known_times = {}
             self._known_times[number] = times
         return times
@@ -273,18 +273,18 @@ class Block:
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
         """Add a tombstone and persist it."""
-        deletions = [*self.deletions, Deletion(refs, start, end)]
+        deletions = [*self.deletions, Tombstone(refs, start, end)]
         write_tombstones(self.directory / TOMBSTONES, deletions)
         self.deletions = deletions
 
 
-def write_tombstones(path: Path, deletions: Sequence[Deletion]) -> None:
+def write_tombstones(path: Path, deletions: Sequence[Tombstone]) -> None:
     found = [(len(gone.refs), pack_numbers(gone.refs), gone.start, gone.end) for gone in deletions]
     body = msgspec.msgpack.encode((VERSION, found))
     write_atomic(path, crc32(body).to_bytes(4, "little") + body)
 
 
-def read_tombstones(path: Path) -> list[Deletion]:
+def read_tombstones(path: Path) -> list[Tombstone]:
     """Read a block's tombstones.
 
     Raises:
@@ -299,4 +299,4 @@ def read_tombstones(path: Path) -> list[Deletion]:
     version, found = msgspec.msgpack.decode(data[4:])
     if version != VERSION:
         raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
-    return [Deletion(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in found]
+    return [Tombstone(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in found]

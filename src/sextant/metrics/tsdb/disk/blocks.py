@@ -16,7 +16,7 @@ from sextant.metrics.tsdb.disk.meta import Compaction
 from sextant.metrics.tsdb.disk.ulids import ULID, new_ulid
 from sextant.metrics.tsdb.head.head import Head
 
-MOST_LATE_BLOCKS: Final = 8
+MAX_LATE_BLOCKS: Final = 8
 """Number of small blocks that may overlap a large one before they are compacted with it."""
 
 _logger: Final = logging.getLogger(__name__)
@@ -128,11 +128,11 @@ class Blocks:
         gone = []
         if options.retention_time > 0:
             gone = [block for block in self.all if block.last_time < newest - options.retention_time]
-        most = self._most_bytes()
-        if most > 0:
+        limit = self._max_bytes()
+        if limit > 0:
             left = sorted((block for block in self.all if block not in gone), key=lambda block: block.last_time)
             size = other_bytes + sum(block.size for block in left)
-            while left and size > most:
+            while left and size > limit:
                 size -= left[0].size
                 gone.append(left.pop(0))
         self.all = tuple(block for block in self.all if block not in gone)
@@ -140,7 +140,7 @@ class Blocks:
             _logger.info("deleting block %s: it is beyond the retention", block.meta.ulid)
             remove_block(block.directory)
 
-    def _most_bytes(self) -> int:
+    def _max_bytes(self) -> int:
         """Return the retention size in bytes, or 0 for unlimited. A percentage overrides the size."""
         if self._options.retention_percentage > 0:
             return int(shutil.disk_usage(self.directory).total * self._options.retention_percentage / 100)
@@ -166,4 +166,4 @@ def _is_worth_joining(group: Sequence[Block]) -> bool:
     if len(group) < 2:
         return False
     largest = max(block.size for block in group)
-    return len(group) > MOST_LATE_BLOCKS or sum(block.size for block in group) >= largest + largest // 4
+    return len(group) > MAX_LATE_BLOCKS or sum(block.size for block in group) >= largest + largest // 4

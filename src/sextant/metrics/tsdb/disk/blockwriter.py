@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.core.merge import Found, Joined
+from sextant.metrics.tsdb.core.merge import MergedGroup, MergedSeriesSet
 from sextant.metrics.tsdb.core.options import DAY
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
@@ -66,7 +66,7 @@ class _Samples:
     sample_count: int = 0
     histogram_count: int = 0
 
-    def add(self, joined: Joined) -> None:
+    def add(self, joined: MergedGroup) -> None:
         """Write series that share their timestamps as one column block."""
         first = self.column_count
         times = joined.times
@@ -78,8 +78,8 @@ class _Samples:
             present = values[~is_absent(values)]
             offset, size = self._put(encode_values(values, self.level))
             finite = present[~np.isnan(present)]
-            least, most = (float(finite.min()), float(finite.max())) if len(finite) else (np.nan, np.nan)
-            self.pages.append((offset, size, first + at, len(values), len(present), least, most))
+            least, maximum = (float(finite.min()), float(finite.max())) if len(finite) else (np.nan, np.nan)
+            self.pages.append((offset, size, first + at, len(values), len(present), least, maximum))
             self.sample_count += len(present)
         for place, found in sorted(joined.histograms.items()):
             offset, size = self._put(encode_histograms(found, self.level))
@@ -112,7 +112,9 @@ def write_block(
     unfinished = directory.with_name(f"{directory.name}{UNFINISHED}")
     make_dir(unfinished)
     try:
-        meta = _write_files(unfinished, directory.name, Found(sources), range(start, end, DAY), compaction, go_on)
+        meta = _write_files(
+            unfinished, directory.name, MergedSeriesSet(sources), range(start, end, DAY), compaction, go_on
+        )
         if meta is not None:
             fsync_dir(unfinished)
             unfinished.replace(directory)
@@ -133,7 +135,7 @@ def remove_block(directory: Path) -> None:
 
 
 def _write_files(
-    directory: Path, ulid: str, found: Found, days: range, compaction: Compaction, go_on: Callable[[], None]
+    directory: Path, ulid: str, found: MergedSeriesSet, days: range, compaction: Compaction, go_on: Callable[[], None]
 ) -> BlockMeta | None:
     # quickly when it comes from memory, thoroughly when it stays
     level = 4 if compaction.level == 0 else 8
@@ -159,7 +161,7 @@ def _write_files(
     return meta
 
 
-def _series(found: Found, samples: _Samples) -> tuple[dict[str, bytes], dict[str, Any]]:
+def _series(found: MergedSeriesSet, samples: _Samples) -> tuple[dict[str, bytes], dict[str, Any]]:
     """Return the sections of the series index, with the series numbered in column order."""
     columns = np.concatenate(samples.columns)
     numbers, first = np.unique(columns, return_index=True)
@@ -200,7 +202,7 @@ def _series(found: Found, samples: _Samples) -> tuple[dict[str, bytes], dict[str
 
 
 def _tables(
-    found: Found, numbers: NDArray[np.intp]
+    found: MergedSeriesSet, numbers: NDArray[np.intp]
 ) -> Iterator[tuple[NDArray[np.uint64], NDArray[np.intp], NDArray[np.uint64]]]:
     """Yield the series grouped by label names, with symbols given as hashes."""
     for source, places, refs in found.origins(numbers):
@@ -209,7 +211,7 @@ def _tables(
             yield hashes[list(names)], places[members], hashes[rows]
 
 
-def _texts(found: Found, hashes: NDArray[np.uint64]) -> list[bytes]:
+def _texts(found: MergedSeriesSet, hashes: NDArray[np.uint64]) -> list[bytes]:
     """Return the symbols that have these sorted hashes."""
     texts = [b""] * len(hashes)
     is_missing = np.ones(len(hashes), np.bool_)

@@ -25,7 +25,7 @@ _HEAD: Final = struct.Struct("<BII")
 """Page header: the value encoding, and the byte sizes of the absent and stale masks."""
 
 
-class Coding(IntEnum):
+class PageEncoding(IntEnum):
     """The value encoding of a page."""
 
     EMPTY = 0
@@ -60,7 +60,7 @@ def encode_values(values: Values, level: int) -> bytes:
     is_absent, is_stale = bits == np.uint64(ABSENT_BITS), bits == np.uint64(STALE_BITS)
     is_marked = is_absent | is_stale
     if is_marked.all():
-        return _assemble(Coding.EMPTY, is_absent, is_stale, b"", level)
+        return _assemble(PageEncoding.EMPTY, is_absent, is_stale, b"", level)
     if is_marked.any():
         # the value before takes the place of a mark: that costs next to nothing
         places = np.where(is_marked, 0, np.arange(len(flat)))
@@ -68,24 +68,24 @@ def encode_values(values: Values, level: int) -> bytes:
         flat = flat[np.maximum.accumulate(places)]
         bits = flat.view(np.uint64)
     if (bits == bits[0]).all():
-        return _assemble(Coding.CONSTANT, is_absent, is_stale, flat[:1].tobytes(), level)
+        return _assemble(PageEncoding.CONSTANT, is_absent, is_stale, flat[:1].tobytes(), level)
     with np.errstate(invalid="ignore"):
         integers = flat.astype(np.int64)
     if (integers.astype(np.float64).view(np.uint64) == bits).all():
-        return _assemble(Coding.INTEGERS, is_absent, is_stale, pack(integers, level), level)
-    return _assemble(Coding.FLOATS, is_absent, is_stale, pack(flat, level), level)
+        return _assemble(PageEncoding.INTEGERS, is_absent, is_stale, pack(integers, level), level)
+    return _assemble(PageEncoding.FLOATS, is_absent, is_stale, pack(flat, level), level)
 
 
 def _assemble(
-    coding: Coding, is_absent: NDArray[np.bool_], is_stale: NDArray[np.bool_], values: bytes, level: int
+    coding: PageEncoding, is_absent: NDArray[np.bool_], is_stale: NDArray[np.bool_], values: bytes, level: int
 ) -> bytes:
     marks = [_encode_places(places, level) if places.any() else b"" for places in (is_absent, is_stale)]
     return b"".join((_HEAD.pack(coding, *map(len, marks)), *marks, values))
 
 
-def _encode_places(is_there: NDArray[np.bool_], level: int) -> bytes:
+def _encode_places(is_present: NDArray[np.bool_], level: int) -> bytes:
     """Run-length encode a mask, as the end positions of alternating runs starting with false."""
-    edges = np.flatnonzero(np.diff(is_there, prepend=False, append=False)).astype(np.uint32)
+    edges = np.flatnonzero(np.diff(is_present, prepend=False, append=False)).astype(np.uint32)
     return struct.pack("<I", len(edges)) + pack(edges, level)
 
 
@@ -109,12 +109,12 @@ def decode_values(data: memoryview, series: int, times: int) -> Values:
     absent_end = _HEAD.size + absent_size
     body = data[absent_end + stale_size :]
     values: Values
-    if coding == Coding.INTEGERS:
+    if coding == PageEncoding.INTEGERS:
         values = unpack(body, count, np.int64).astype(np.float64)
-    elif coding == Coding.FLOATS:
+    elif coding == PageEncoding.FLOATS:
         values = unpack(body, count, np.float64)
     else:
-        values = np.full(count, ABSENT if coding == Coding.EMPTY else np.frombuffer(body, np.float64, 1)[0])
+        values = np.full(count, ABSENT if coding == PageEncoding.EMPTY else np.frombuffer(body, np.float64, 1)[0])
     if absent_size:
         values[_decode_places(data[_HEAD.size : absent_end], count)] = ABSENT
     if stale_size:

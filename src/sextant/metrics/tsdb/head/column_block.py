@@ -17,7 +17,7 @@ KEY_ROWS: Final = 16
 _FIRST_ROWS: Final = 16
 
 
-class Panel:
+class ColumnBlock:
     """One target's samples in the head, with a row per scrape and a column per series.
 
     The file format calls this a *panel*. One thread writes and others may read: rows never change once ``count``
@@ -85,9 +85,9 @@ class Panel:
             if not len(left):
                 break
             found = self._values[row, columns[left]]
-            is_there = ~is_absent(found)
-            rows[left[is_there]] = row
-            values[left[is_there]] = found[is_there]
+            is_present = ~is_absent(found)
+            rows[left[is_present]] = row
+            values[left[is_present]] = found[is_present]
         return rows, values
 
     def key_row(self) -> Values | None:

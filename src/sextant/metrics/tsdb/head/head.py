@@ -11,10 +11,10 @@ from sextant.metrics.tsdb.core.counter_resets import LastHistograms
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import Symbols
-from sextant.metrics.tsdb.core.tombstones import Deletion, masked
-from sextant.metrics.tsdb.head.column_block import Panel
+from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
+from sextant.metrics.tsdb.head.column_block import ColumnBlock
 from sextant.metrics.tsdb.head.index import HeadIndex
-from sextant.metrics.tsdb.head.sample_buffer import Loose
+from sextant.metrics.tsdb.head.sample_buffer import SampleBuffer
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
@@ -23,12 +23,12 @@ _NO_PANEL: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
-class PanelPiece:
+class ColumnBlockPiece:
     """Selected series of one column block in the head."""
 
     members: NDArray[np.intp]
     times: Times
-    panel: Panel
+    panel: ColumnBlock
     columns: NDArray[np.intp]
     first: int
 
@@ -41,10 +41,10 @@ class Head:
 
     def __init__(self) -> None:
         self.index = HeadIndex()
-        self.panels: list[Panel] = []
-        self.loose = Loose()
+        self.panels: list[ColumnBlock] = []
+        self.loose = SampleBuffer()
         self.last_histograms = LastHistograms()
-        self.deletions: tuple[Deletion, ...] = ()
+        self.deletions: tuple[Tombstone, ...] = ()
         self.first_time = -NEVER - 1
         self.last_time = NEVER
         self.sample_count = 0
@@ -65,13 +65,13 @@ class Head:
 
     # writing
 
-    def add_panel(self, refs: Refs) -> Panel:
-        panel = Panel(len(self.panels), refs[:0])
+    def add_panel(self, refs: Refs) -> ColumnBlock:
+        panel = ColumnBlock(len(self.panels), refs[:0])
         self.panels.append(panel)
         self.add_columns(panel, refs)
         return panel
 
-    def add_columns(self, panel: Panel, refs: Refs) -> None:
+    def add_columns(self, panel: ColumnBlock, refs: Refs) -> None:
         first = len(panel.refs)
         panel.add_columns(refs)
         self._reserve()
@@ -82,7 +82,7 @@ class Head:
         for ref, column in zip(refs[~is_new].tolist(), columns[~is_new].tolist(), strict=True):
             self._others.setdefault(ref, []).append((panel.number, column))
 
-    def add_row(self, panel: Panel, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
+    def add_row(self, panel: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
         panel.append(time, values, histograms)
         self.sample_count += len(values)
         self._cover(time, time)
@@ -98,7 +98,7 @@ class Head:
         self._cover(int(times.min()), int(times.max()))
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        self.deletions = (*self.deletions, Deletion(refs, start, end))
+        self.deletions = (*self.deletions, Tombstone(refs, start, end))
 
     def _cover(self, first: int, last: int) -> None:
         self.first_time = min(self.first_time, first)
@@ -203,4 +203,4 @@ class Head:
         panel = self.panels[number]
         first, last = panel.between(start, end)
         if first < last:
-            yield PanelPiece(members, panel.times[first:last], panel, columns.astype(np.intp), first)
+            yield ColumnBlockPiece(members, panel.times[first:last], panel, columns.astype(np.intp), first)

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.postings import ShapeView, Verdicts, label_names, label_values, select
+from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, select
 from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown
 from sextant.metrics.tsdb.core.symbols import Symbols
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
@@ -16,7 +16,7 @@ UNKNOWN: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Addition:
+class NewSeries:
     """A batch of newly added series, in a form that another index can replay."""
 
     first_text: int
@@ -38,7 +38,7 @@ class HeadIndex:
         self._shape_of: Refs = np.zeros(64, np.int32)
         self._row_of: Refs = np.zeros(64, np.int32)
         self._labels: list[Labels | None] = []
-        self._verdicts = Verdicts(self.symbols)
+        self._verdicts = MatcherCache(self.symbols)
 
     def find(self, series: Sequence[Labels]) -> Refs:
         """Return the reference of each series, or ``UNKNOWN`` if it is not in the index."""
@@ -57,7 +57,7 @@ class HeadIndex:
             found[np.array(places)[at[is_found]]] = refs[rows[is_found]]
         return found
 
-    def resolve(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> tuple[Refs, Addition | None]:
+    def resolve(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> tuple[Refs, NewSeries | None]:
         """Return the references of distinct series, creating new ones as needed, and a record of those added.
 
         ``keeps_objects`` keeps the label objects, so that queries need not rebuild them. That costs memory unless the
@@ -70,7 +70,7 @@ class HeadIndex:
             tables.append((names, np.array(places, np.intp), rows))
         return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
 
-    def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, Addition | None]:
+    def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
         """Like ``resolve``, but much faster, for series that have the references ``refs`` in another index."""
         known_texts = len(self.symbols)
         tables = []
@@ -88,7 +88,7 @@ class HeadIndex:
         tables: Sequence[tuple[tuple[str, ...], NDArray[np.intp], Ids]],
         objects: Sequence[Labels | None],
         known_texts: int,
-    ) -> tuple[Refs, Addition | None]:
+    ) -> tuple[Refs, NewSeries | None]:
         """Find or add series, given by names, places in ``objects``, and values."""
         found: Refs = np.full(len(objects), UNKNOWN, np.int32)
         for names, places, rows in tables:
@@ -111,9 +111,9 @@ class HeadIndex:
                 added.append((tuple(self.symbols.add(names)), *new))
                 self._add_rows(names, *new)
         self.count = first + len(missing)
-        return found, Addition(known_texts, self.symbols.since(known_texts), added)
+        return found, NewSeries(known_texts, self.symbols.since(known_texts), added)
 
-    def repeat(self, addition: Addition) -> None:
+    def repeat(self, addition: NewSeries) -> None:
         """Replay an addition made to another index. Series of earlier additions that were lost stay missing."""
         self.symbols.skip(addition.first_text - len(self.symbols))
         for text in addition.texts:

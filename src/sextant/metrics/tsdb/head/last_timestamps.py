@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.core.merge import prints_of
+from sextant.metrics.tsdb.core.merge import fingerprints_of
 from sextant.metrics.tsdb.core.series_set import Piece, Source
 from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.prometheus.model.histogram import Histogram
@@ -16,7 +16,7 @@ Last = tuple[int, float, Histogram | None]
 """Time and value of a series' last sample."""
 
 
-class Earlier:
+class LastSampleLookup:
     """Finds the last samples of series outside the current head.
 
     ``sources`` returns the heads and blocks with samples at or after a time, which is usually just the current head.
@@ -37,7 +37,7 @@ class Earlier:
         for source in self._sources(since):
             if source is head:
                 continue
-            places, theirs = self._find(source, prints_of(head, refs))
+            places, theirs = self._find(source, fingerprints_of(head, refs))
             for piece in source.pieces(theirs, since, source.last_time):
                 for member, last in _last_of(piece):
                     place = int(places[member])
@@ -49,7 +49,7 @@ class Earlier:
         """Return which of the fingerprints a source contains, and their references there in ascending order."""
         if source not in self._tables:
             refs = source.select(())
-            prints = prints_of(source, refs)
+            prints = fingerprints_of(source, refs)
             order = np.argsort(prints)
             self._tables[source] = prints[order], refs[order]
         prints, refs = self._tables[source]

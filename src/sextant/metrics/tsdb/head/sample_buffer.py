@@ -52,7 +52,7 @@ def merged(runs: Sequence[Run]) -> Run:
 
 
 @dataclass(frozen=True, slots=True)
-class LoosePiece:
+class BufferPiece:
     """Series of a run that have identical timestamps."""
 
     members: NDArray[np.intp]
@@ -88,10 +88,10 @@ def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histo
     for kind, example in enumerate(one_of.tolist()):
         mine = order[edges[kind] : edges[kind + 1]]
         times = run.times[firsts[example] : firsts[example] + counts[example]]
-        yield LoosePiece(places[mine], times, firsts[mine], run, histograms)
+        yield BufferPiece(places[mine], times, firsts[mine], run, histograms)
 
 
-class Loose:
+class SampleBuffer:
     """The head's individually appended samples, as sorted runs. One thread writes; others may read."""
 
     def __init__(self) -> None:

@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.core.merge import Found
+from sextant.metrics.tsdb.core.merge import MergedSeriesSet
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
 from sextant.metrics.tsdb.disk.sections import create_file, sync_file
@@ -16,7 +16,7 @@ from sextant.metrics.tsdb.prometheus.blockfiles import CHUNKS_MAGIC
 from sextant.metrics.tsdb.prometheus.chunks import Encoding
 from sextant.metrics.tsdb.prometheus.decoding import checksums, encode_uvarint
 from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
-from sextant.metrics.tsdb.prometheus.indexfile import ChunkPlace
+from sextant.metrics.tsdb.prometheus.indexfile import ChunkMeta
 from sextant.metrics.tsdb.prometheus.indexwriter import write_index
 from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
 from sextant.prometheus.model.histogram import Histogram
@@ -37,18 +37,18 @@ def write_prometheus_block(directory: Path, sources: Sequence[Source], start: in
     """
     unfinished = directory.with_name(f"{directory.name}.tmp-for-creation")
     make_dir(unfinished / "chunks")
-    found = Found(sources)
+    found = MergedSeriesSet(sources)
     everyone = np.arange(found.count)
     labels = found.labels(everyone) if found.count else []
     order = sorted(everyone.tolist(), key=labels.__getitem__)
     files = _ChunkFiles(unfinished / "chunks")
-    series: list[tuple[Labels, list[ChunkPlace]]] = []
+    series: list[tuple[Labels, list[ChunkMeta]]] = []
     samples = histograms = 0
     for at in range(0, len(order), PART_SERIES):
         numbers = order[at : at + PART_SERIES]
         part = _Part(found, numbers, start, end - 1)
         samples, histograms = samples + part.samples, histograms + part.histograms
-        places: list[list[ChunkPlace]] = [[] for _ in numbers]
+        places: list[list[ChunkMeta]] = [[] for _ in numbers]
         for place, written in files.write(sorted(part.chunks(), key=lambda chunk: chunk[:2])):
             places[place].append(written)
         series += [(labels[number], chunks) for number, chunks in zip(numbers, places, strict=True) if chunks]
@@ -77,17 +77,17 @@ def write_prometheus_block(directory: Path, sources: Sequence[Source], start: in
 class _Part:
     """The samples of some series."""
 
-    def __init__(self, found: Found, numbers: Sequence[int], start: int, end: int) -> None:
+    def __init__(self, found: MergedSeriesSet, numbers: Sequence[int], start: int, end: int) -> None:
         place_of = {number: place for place, number in enumerate(numbers)}
         self._histograms: dict[int, list[tuple[int, Histogram]]] = {}
         refs, times, values = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)], [np.zeros(0)]
         for joined in found.read(start, end, np.array(numbers, np.intp)):
             places = np.array([place_of[number] for number in joined.numbers.tolist()], np.int64)
-            is_there = ~is_absent(joined.values)
-            row, column = np.nonzero(is_there)
+            is_present = ~is_absent(joined.values)
+            row, column = np.nonzero(is_present)
             refs.append(places[row])
             times.append(joined.times[column])
-            values.append(joined.values[is_there])
+            values.append(joined.values[is_present])
             for series, by_time in joined.histograms.items():
                 mine = self._histograms.setdefault(int(places[series]), [])
                 mine += [(int(joined.times[at]), histogram) for at, histogram in by_time.items()]
@@ -141,7 +141,7 @@ class _ChunkFiles:
         self._number = -1
         self._file: BinaryIO | None = None
 
-    def write(self, chunks: Sequence[Chunk]) -> Iterator[tuple[int, ChunkPlace]]:
+    def write(self, chunks: Sequence[Chunk]) -> Iterator[tuple[int, ChunkMeta]]:
         """Write chunks, and yield each one's series index and location."""
         if not chunks:
             return
@@ -150,7 +150,7 @@ class _ChunkFiles:
         found = checksums(np.frombuffer(b"".join(bodies), np.uint8), np.cumsum(sizes) - sizes, sizes)
         for (series, first, last, _, data), body, crc in zip(chunks, bodies, found.tolist(), strict=True):
             file = self._open()
-            place = ChunkPlace(first, last, self._number, file.tell())
+            place = ChunkMeta(first, last, self._number, file.tell())
             file.write(encode_uvarint(len(data)) + body + crc.to_bytes(4, "big"))
             yield series, place
 

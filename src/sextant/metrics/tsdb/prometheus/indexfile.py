@@ -14,7 +14,7 @@ MAGIC: Final = 0xBAAAD700
 TOC_BYTES: Final = 52
 
 
-class ChunkPlace(NamedTuple):
+class ChunkMeta(NamedTuple):
     """A chunk's first and last timestamp, its segment file (counted from 0) and its offset there."""
 
     first_time: int
@@ -28,7 +28,7 @@ class IndexedSeries(NamedTuple):
 
     ref: int
     labels: Labels
-    chunks: tuple[ChunkPlace, ...]
+    chunks: tuple[ChunkMeta, ...]
 
 
 def read_index(path: Path) -> Iterator[IndexedSeries]:
@@ -92,5 +92,5 @@ def _one_series(decoder: Decoder, ref: int, symbols: dict[int, str]) -> IndexedS
         first_time = last_time + uvarint() if number else decoder.varint()
         last_time = first_time + uvarint()
         place = place + decoder.varint() if number else uvarint()
-        chunks.append(ChunkPlace(first_time, last_time, place >> 32, place & 0xFFFFFFFF))
+        chunks.append(ChunkMeta(first_time, last_time, place >> 32, place & 0xFFFFFFFF))
     return IndexedSeries(ref, labels, tuple(chunks))

@@ -10,12 +10,12 @@ from numpy.typing import NDArray
 from sextant.foundation.crc32c import checksum
 from sextant.metrics.tsdb.disk.sections import create_file, sync_file
 from sextant.metrics.tsdb.prometheus.decoding import checksums, encode_uvarint, encode_varint
-from sextant.metrics.tsdb.prometheus.indexfile import MAGIC, ChunkPlace
+from sextant.metrics.tsdb.prometheus.indexfile import MAGIC, ChunkMeta
 from sextant.prometheus.model.labels import Labels
 
 _ALIGNMENT: Final = 16
 
-Series = tuple[Labels, Sequence[ChunkPlace]]
+Series = tuple[Labels, Sequence[ChunkMeta]]
 
 
 def write_index(path: Path, series: Sequence[Series]) -> None:
@@ -67,7 +67,7 @@ def _write_series(file: BinaryIO, series: Sequence[Series], numbers: dict[str, i
     return refs
 
 
-def _series_body(labels: Labels, chunks: Sequence[ChunkPlace], numbers: dict[str, int]) -> bytes:
+def _series_body(labels: Labels, chunks: Sequence[ChunkMeta], numbers: dict[str, int]) -> bytes:
     pieces = [encode_uvarint(len(labels))]
     for name, value in labels:
         pieces += (encode_uvarint(numbers[name]), encode_uvarint(numbers[value]))

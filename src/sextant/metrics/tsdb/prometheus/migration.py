@@ -11,7 +11,7 @@ from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.blockfiles import is_prometheus_block, read_block
 from sextant.metrics.tsdb.prometheus.headchunks import read_head_chunks
 from sextant.metrics.tsdb.prometheus.walfiles import read_records
-from sextant.metrics.tsdb.prometheus.walrecords import LogContent
+from sextant.metrics.tsdb.prometheus.walrecords import WalReplayer
 
 ASIDE: Final = "prometheus.old"
 """The directory that Prometheus' files are moved to after the import. It may be deleted."""
@@ -31,13 +31,13 @@ def has_prometheus_log(directory: Path) -> bool:
     return (directory / "wal").is_dir()
 
 
-def read_log(directory: Path, report: Callable[[Damage], None]) -> LogContent:
+def read_log(directory: Path, report: Callable[[Damage], None]) -> WalReplayer:
     """Read Prometheus' head data: its write-ahead logs and head chunks."""
 
     def report_record(text: str) -> None:
         report(Damage(str(directory / "wal"), 0, 0, text))
 
-    content = LogContent(report_record)
+    content = WalReplayer(report_record)
     content.read(read_records(directory / "wal", report))
     content.read(read_records(directory / "wbl", report))
     try:

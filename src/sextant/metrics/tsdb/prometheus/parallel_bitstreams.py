@@ -17,7 +17,7 @@ def padded(data: bytes | memoryview) -> NDArray[np.uint8]:
     return np.frombuffer(b"".join((data, bytes(PADDING))), np.uint8)
 
 
-class Lanes:
+class ParallelBitReader:
     """Reads many bit streams that start at the bit offsets ``at``. ``who`` selects the streams of each call."""
 
     def __init__(self, data: NDArray[np.uint8], at: Places) -> None:
@@ -75,7 +75,7 @@ def shifted(words: Numbers, count: NDArray[np.int64]) -> Numbers:
     return result
 
 
-class Fields:
+class ParallelBitWriter:
     """Collects bit fields for many streams and packs them. Each stream's fields must be added in order."""
 
     def __init__(self, streams: int) -> None:

@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING, Lanes
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING, ParallelBitReader
 
 _HEAD_BYTES = 17
 """The record type, then the base series reference and timestamp that the samples are relative to."""
@@ -21,14 +21,14 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
     data = np.frombuffer(b"".join([*records, bytes(PADDING)]), np.uint8)
     ends = np.cumsum([len(record) for record in records])
     starts, counts = _starts(data, (ends - [len(record) for record in records]).tolist(), ends.tolist())
-    lanes = Lanes(data, starts * 8)
+    streams = ParallelBitReader(data, starts * 8)
     everyone = np.arange(len(starts))
     bases = np.array(
         [[int.from_bytes(record[1:9], "big"), int.from_bytes(record[9:17], "big")] for record in records]
     ).T
-    refs = lanes.varint(everyone) + np.repeat(bases[0].astype(np.int64), counts)
-    times = lanes.varint(everyone) + np.repeat(bases[1].astype(np.int64), counts)
-    return refs, times, lanes.take(everyone, 64).view(np.float64)
+    refs = streams.varint(everyone) + np.repeat(bases[0].astype(np.int64), counts)
+    times = streams.varint(everyone) + np.repeat(bases[1].astype(np.int64), counts)
+    return refs, times, streams.take(everyone, 64).view(np.float64)
 
 
 def _starts(data: NDArray[np.uint8], firsts: list[int], ends: list[int]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
@@ -50,7 +50,7 @@ def _starts(data: NDArray[np.uint8], firsts: list[int], ends: list[int]) -> tupl
     return np.array(starts, np.int64), np.array(counts, np.int64)
 
 
-class Counter:
+class SampleHeaderDecoder:
     """Reads each sample's series reference and timestamp in version 2 records, which may have start timestamps."""
 
     def __init__(self, decoder: Decoder) -> None:
@@ -73,7 +73,7 @@ class Counter:
 
 def decode_samples_2(record: bytes) -> tuple[NDArray[np.int64], Times, Values]:
     decoder = Decoder(record, 1)
-    counter = Counter(decoder)
+    counter = SampleHeaderDecoder(decoder)
     found = []
     while not decoder.is_at_end:
         found.append((*counter.next(), decoder.float()))

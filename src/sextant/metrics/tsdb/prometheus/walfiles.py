@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import checksums
 
 PAGE_BYTES: Final = 32 << 10
-MOST_RECORD_BYTES: Final = 256 << 20
+MAX_RECORD_BYTES: Final = 256 << 20
 _HEAD_BYTES: Final = 7
 _FULL: Final = 1
 _FIRST: Final = 2
@@ -89,5 +89,5 @@ def _unpacked(record: bytes, head: int) -> bytes:
     if head & _SNAPPY:
         return bytes(cramjam.snappy.decompress_raw(record))
     if head & _ZSTD:
-        return zstandard.ZstdDecompressor().decompress(record, max_output_size=MOST_RECORD_BYTES)
+        return zstandard.ZstdDecompressor().decompress(record, max_output_size=MAX_RECORD_BYTES)
     return record

@@ -17,12 +17,12 @@ from sextant.metrics.tsdb.head.index import UNKNOWN
 from sextant.metrics.tsdb.prometheus.blockfiles import PART_CHUNKS, add_samples
 from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.prometheus.samplerecords import Counter, decode_samples, decode_samples_2
+from sextant.metrics.tsdb.prometheus.samplerecords import SampleHeaderDecoder, decode_samples, decode_samples_2
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
 from sextant.prometheus.model.labels import NAME, Labels
 
-MOST_WAITING_BYTES: Final = 32 << 20
+MAX_WAITING_BYTES: Final = 32 << 20
 """Bytes of sample records that are buffered and then decoded together."""
 
 _TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
@@ -51,7 +51,7 @@ _HISTOGRAMS: Final = (Kind.HISTOGRAMS, Kind.CUSTOM_HISTOGRAMS, Kind.HISTOGRAMS_2
 _FLOAT_HISTOGRAMS: Final = (Kind.FLOAT_HISTOGRAMS, Kind.CUSTOM_FLOAT_HISTOGRAMS, Kind.FLOAT_HISTOGRAMS_2)
 
 
-class LogContent:
+class WalReplayer:
     """Puts records into a head. ``flush`` must be called at the end."""
 
     def __init__(self, report: Callable[[str], None]) -> None:
@@ -78,7 +78,7 @@ class LogContent:
         if kind is Kind.SAMPLES:
             self._waiting.append(record)
             self._waiting_bytes += len(record)
-            if self._waiting_bytes > MOST_WAITING_BYTES:
+            if self._waiting_bytes > MAX_WAITING_BYTES:
                 self.flush()
         elif kind is Kind.SAMPLES_2:
             self._add(*decode_samples_2(record), {})
@@ -132,7 +132,7 @@ class LogContent:
 
     def _histograms(self, record: bytes, kind: Kind) -> None:
         decoder = Decoder(record, 1)
-        counter = Counter(decoder) if kind in (Kind.HISTOGRAMS_2, Kind.FLOAT_HISTOGRAMS_2) else None
+        counter = SampleHeaderDecoder(decoder) if kind in (Kind.HISTOGRAMS_2, Kind.FLOAT_HISTOGRAMS_2) else None
         first = (0, 0) if counter or decoder.is_at_end else (decoder.signed(8), decoder.signed(8))
         found: list[tuple[int, int]] = []
         histograms: dict[int, Histogram] = {}

@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import STALE_BITS
 from sextant.metrics.tsdb.core.series_set import Times, Values
-from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Lanes, Numbers, Places
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Numbers, ParallelBitReader, Places
 
 _TIME_BITS: Final = {1: 14, 2: 17, 3: 20, 4: 64}
 """Bit widths of a timestamp's delta of deltas, by the number of leading one bits."""
@@ -19,11 +19,11 @@ class _Decoder:
     """Decodes chunks in lockstep. Results have a row per sample index, so that each step writes contiguously."""
 
     def __init__(self, data: NDArray[np.uint8], starts: Places, counts: Places) -> None:
-        self.lanes = Lanes(data, starts * 8)
+        self.streams = ParallelBitReader(data, starts * 8)
         self.counts = counts
-        chunks, most = len(starts), int(counts.max(initial=0))
-        self.times = np.zeros((most, chunks), np.int64)
-        self.bits = np.zeros((most, chunks), np.uint64)
+        chunks, limit = len(starts), int(counts.max(initial=0))
+        self.times = np.zeros((limit, chunks), np.int64)
+        self.bits = np.zeros((limit, chunks), np.uint64)
         self.base = np.zeros(chunks, np.uint64)
         """The previous value, which the next one is XORed with."""
         self._deltas = np.zeros(chunks, np.int64)
@@ -32,8 +32,8 @@ class _Decoder:
 
     def first(self) -> Places:
         who = np.flatnonzero(self.counts > 0)
-        self.times[0, who] = self.lanes.varint(who)
-        self.bits[0, who] = self.base[who] = self.lanes.take(who, 64)
+        self.times[0, who] = self.streams.varint(who)
+        self.bits[0, who] = self.base[who] = self.streams.take(who, 64)
         return who
 
     def move(self, step: int, who: Places, change: Places) -> None:
@@ -46,19 +46,19 @@ class _Decoder:
     def change(self, step: int, who: Places, is_new: NDArray[np.bool_]) -> None:
         """Read a value's XOR bits, with either a new or the previous window of significant bits."""
         new = who[is_new]
-        self._leading[new] = self.lanes.take(new, 5).astype(np.int64)
-        significant = self.lanes.take(new, 6).astype(np.int64)
+        self._leading[new] = self.streams.take(new, 5).astype(np.int64)
+        significant = self.streams.take(new, 6).astype(np.int64)
         self._significant[new] = np.where(significant == 0, 64, significant)
         count = self._significant[who]
         trailing = 64 - self._leading[who] - count
         if len(who) and int(trailing.min()) < 0:
             raise ValueError("a value has more than 64 bits")
-        self.base[who] ^= self.lanes.take(who, count) << trailing.astype(np.uint64)
+        self.base[who] ^= self.streams.take(who, count) << trailing.astype(np.uint64)
         self.bits[step, who] = self.base[who]
 
     def result(self) -> tuple[Times, Values]:
-        is_there = np.arange(len(self.times))[None, :] < self.counts[:, None]
-        return self.times.T[is_there], self.bits.T[is_there].view(np.float64)
+        is_present = np.arange(len(self.times))[None, :] < self.counts[:, None]
+        return self.times.T[is_present], self.bits.T[is_present].view(np.float64)
 
 
 def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
@@ -69,13 +69,13 @@ def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple
 
     """
     reader = _Decoder(data, starts, counts)
-    lanes = reader.lanes
+    streams = reader.streams
     reader.first()
     for step in range(1, len(reader.times)):
         who = np.flatnonzero(counts > step)
-        reader.move(step, who, lanes.uvarint(who).astype(np.int64) if step == 1 else _coded(lanes, who, _TIME_BITS))
-        ones = _ones(lanes.peek(who), 2)
-        lanes.at[who] += np.minimum(ones + 1, 2)
+        reader.move(step, who, streams.uvarint(who).astype(np.int64) if step == 1 else _coded(streams, who, _TIME_BITS))
+        ones = _ones(streams.peek(who), 2)
+        streams.at[who] += np.minimum(ones + 1, 2)
         reader.keep(step, who[ones == 0])
         reader.change(step, who[ones > 0], ones[ones > 0] == 2)
     return reader.result()
@@ -87,65 +87,65 @@ def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tupl
     Start timestamps are skipped.
     """
     reader = _Decoder(data, starts + 1, counts)
-    lanes = reader.lanes
+    streams = reader.streams
     heads = data[starts]
     changes_at = (heads & 0x7F).astype(np.int64)
     who = reader.first()
-    lanes.varint(who[heads[who] >= 0x80])
+    streams.varint(who[heads[who] >= 0x80])
     for step in range(1, len(reader.times)):
         who = np.flatnonzero(counts > step)
         if step == 1:
-            reader.move(step, who, lanes.uvarint(who).astype(np.int64))
+            reader.move(step, who, streams.uvarint(who).astype(np.int64))
             _second_value(reader, step, who)
         else:
             _joint(reader, step, who)
-        _coded(lanes, who[(changes_at[who] > 0) & (changes_at[who] <= step)], _START_BITS)
+        _coded(streams, who[(changes_at[who] > 0) & (changes_at[who] <= step)], _START_BITS)
     return reader.result()
 
 
 def _joint(reader: _Decoder, step: int, who: Places) -> None:
     """Read a sample whose control prefix covers both timestamp and value."""
-    lanes = reader.lanes
-    ones = _ones(lanes.peek(who), 5)
-    lanes.at[who] += np.minimum(ones + 1, 5)
+    streams = reader.streams
+    ones = _ones(streams.peek(who), 5)
+    streams.at[who] += np.minimum(ones + 1, 5)
     change = np.zeros(len(who), np.int64)
     for number, bits in _JOINT_BITS.items():
         mine = np.flatnonzero(ones == number)
-        difference = lanes.take(who[mine], bits).astype(np.int64)
+        difference = streams.take(who[mine], bits).astype(np.int64)
         change[mine] = difference if bits == 64 else difference - ((difference >> (bits - 1)) << bits)
     reader.move(step, who, change)
     reader.keep(step, who[ones == 0])
     reader.bits[step, who[ones == 5]] = STALE_BITS
     changed = who[ones == 1]
-    reader.change(step, changed, lanes.take(changed, 1) == 1)
+    reader.change(step, changed, streams.take(changed, 1) == 1)
     _second_value(reader, step, who[(ones > 1) & (ones < 5)])
 
 
 def _second_value(reader: _Decoder, step: int, who: Places) -> None:
-    ones = _ones(reader.lanes.peek(who), 3)
-    reader.lanes.at[who] += np.minimum(ones + 1, 3)
+    ones = _ones(reader.streams.peek(who), 3)
+    reader.streams.at[who] += np.minimum(ones + 1, 3)
     reader.keep(step, who[ones == 0])
     reader.bits[step, who[ones == 3]] = STALE_BITS
     is_changed = (ones == 1) | (ones == 2)
     reader.change(step, who[is_changed], ones[is_changed] == 2)
 
 
-def _ones(head: Numbers, most: int) -> Places:
+def _ones(head: Numbers, limit: int) -> Places:
     """Count the leading one bits of each word, up to a limit."""
     count = np.zeros(len(head), np.int64)
-    for ones in range(1, most + 1):
+    for ones in range(1, limit + 1):
         count += head >> np.uint64(64 - ones) == (1 << ones) - 1
     return count
 
 
-def _coded(lanes: Lanes, who: Places, sizes: dict[int, int]) -> Places:
+def _coded(streams: ParallelBitReader, who: Places, sizes: dict[int, int]) -> Places:
     """Read varbit numbers, whose width is given by a unary prefix. An empty prefix means 0."""
-    most = max(sizes)
-    ones = _ones(lanes.peek(who), most)
-    lanes.at[who] += np.minimum(ones + 1, most)
+    limit = max(sizes)
+    ones = _ones(streams.peek(who), limit)
+    streams.at[who] += np.minimum(ones + 1, limit)
     numbers = np.zeros(len(who), np.int64)
     for count, bits in sizes.items():
         mine = np.flatnonzero(ones == count)
         if len(mine):
-            numbers[mine] = lanes.signed(who[mine], bits)
+            numbers[mine] = streams.signed(who[mine], bits)
     return numbers

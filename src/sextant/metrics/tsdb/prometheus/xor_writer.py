@@ -5,7 +5,7 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.tsdb.core.series_set import Times, Values
-from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Fields, Numbers, Places, shifted
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Numbers, ParallelBitWriter, Places, shifted
 
 _TIME_BITS: Final = (14, 17, 20, 64)
 """Bit widths of a timestamp's delta of deltas, by the number of leading one bits."""
@@ -15,7 +15,7 @@ def encode_xor(times: Times, values: Values, counts: Places) -> tuple[bytes, Pla
     """Encode chunks of ``counts`` samples each, without their sample count headers. Also return their end offsets."""
     ends = np.cumsum(counts)
     first = ends - counts
-    fields = Fields(len(counts))
+    fields = ParallelBitWriter(len(counts))
     everyone = np.arange(len(counts))
     bits = values.view(np.uint64)
     _put_varint(fields, everyone, (times[first] << 1 ^ times[first] >> 63).view(np.uint64))
@@ -33,14 +33,14 @@ def encode_xor(times: Times, values: Values, counts: Places) -> tuple[bytes, Pla
     return fields.pack()
 
 
-def _put_varint(fields: Fields, who: Places, values: Numbers) -> None:
+def _put_varint(fields: ParallelBitWriter, who: Places, values: Numbers) -> None:
     while len(who):
         rest = values >> np.uint64(7)
         fields.put(who, (values & np.uint64(0x7F)) | np.where(rest > 0, np.uint64(0x80), np.uint64(0)), 8)
         who, values = who[rest > 0], rest[rest > 0]
 
 
-def _put_difference(fields: Fields, who: Places, change: Places) -> None:
+def _put_difference(fields: ParallelBitWriter, who: Places, change: Places) -> None:
     is_left = change != 0
     fields.put(who[~is_left], np.zeros(int((~is_left).sum()), np.uint64), 1)
     for number, bits in enumerate(_TIME_BITS, 1):
@@ -52,7 +52,9 @@ def _put_difference(fields: Fields, who: Places, change: Places) -> None:
         is_left &= ~fits
 
 
-def _put_value(fields: Fields, who: Places, difference: Numbers, leading: Places, significant: Places) -> None:
+def _put_value(
+    fields: ParallelBitWriter, who: Places, difference: Numbers, leading: Places, significant: Places
+) -> None:
     """Write XORed values. ``leading`` and ``significant`` hold each chunk's previous bit window."""
     is_same = difference == 0
     fields.put(who[is_same], np.zeros(int(is_same.sum()), np.uint64), 1)

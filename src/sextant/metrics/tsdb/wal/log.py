@@ -23,7 +23,7 @@ TORN: Final = "the last record is not whole"
 """The reason given for a torn write: an unacknowledged partial record left by a crash."""
 
 
-class LogWriter:
+class WalWriter:
     """Writes one WAL file. ``append`` hands data to the operating system, and ``sync`` makes it durable."""
 
     def __init__(self, path: Path) -> None:

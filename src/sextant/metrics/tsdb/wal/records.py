@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.head.index import Addition
+from sextant.metrics.tsdb.head.index import NewSeries
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 from sextant.prometheus.model.labels import Labels
@@ -55,15 +55,15 @@ def unpack_numbers(data: bytes, count: int, dtype: type[np.generic]) -> NDArray[
     return np.ascontiguousarray(raw.reshape(size, count).T).view(dtype).reshape(count)
 
 
-def series_record(addition: Addition) -> bytes:
+def series_record(addition: NewSeries) -> bytes:
     tables = [
         (names, len(refs), pack_numbers(rows.reshape(-1)), pack_numbers(refs)) for names, rows, refs in addition.tables
     ]
     return _encode((Kind.SERIES, addition.first_text, addition.texts, tables))
 
 
-def read_series(first_text: int, texts: list[str], tables: list[Any]) -> Addition:
-    return Addition(
+def read_series(first_text: int, texts: list[str], tables: list[Any]) -> NewSeries:
+    return NewSeries(
         first_text,
         texts,
         [

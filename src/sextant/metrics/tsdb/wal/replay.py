@@ -21,7 +21,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 @dataclass
-class Replayed:
+class ReplayResult:
     """The result of replaying a WAL file."""
 
     head: Head = field(default_factory=Head)
@@ -30,7 +30,7 @@ class Replayed:
     damages: list[Damage] = field(default_factory=list)
 
 
-def replay(path: Path) -> Replayed:
+def replay(path: Path) -> ReplayResult:
     """Replay a WAL file. Corruption is listed in the result, and all data independent of it is restored."""
     reader = _Reader()
     try:
@@ -48,7 +48,7 @@ def replay(path: Path) -> Replayed:
 
 class _Reader:
     def __init__(self) -> None:
-        self.result = Replayed()
+        self.result = ReplayResult()
         self._panels: dict[int, int] = {}
         self._keys: dict[int, tuple[int, Values]] = {}
         """The last key row of each column block, with its row number."""

@@ -8,7 +8,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans
 from sextant.telemetry.component import Consumer, Outlets, Payload, PermanentError, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.routing.config import RoutingConfig
-from sextant.telemetry.connectors.routing.splitter import Sorter
+from sextant.telemetry.connectors.routing.splitter import MessageSplitter
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
@@ -22,7 +22,7 @@ _NOTHING: Final = Context(ResourceSpans())
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class CompiledRoute:
     """A compiled route. ``target`` identifies its pipelines."""
 
     context: str
@@ -41,9 +41,9 @@ class Routing(Connector):
         self._signal = signal
         self._mode = config.error_mode
         self._logger = settings.logger
-        self._sorter = Sorter(signal)
+        self._sorter = MessageSplitter(signal)
         self._default = tuple(config.default_pipelines)
-        self._ways: list[Way] = []
+        self._ways: list[CompiledRoute] = []
         seen: set[tuple[str, str]] = set()
         surroundings = environment(settings.clock)
         for route in config.table:
@@ -57,7 +57,7 @@ class Routing(Connector):
                 )
                 continue
             seen.add((context, statement.text))
-            self._ways.append(Way(context, statement, route.action == "copy", tuple(route.pipelines)))
+            self._ways.append(CompiledRoute(context, statement, route.action == "copy", tuple(route.pipelines)))
         targets = {self._default, *(way.target for way in self._ways)} - {()}
         self._consumers: dict[tuple[str, ...], Consumer] = {target: next_.to(*target) for target in targets}
 
@@ -97,7 +97,7 @@ class Routing(Connector):
         else:
             groups[target] = found
 
-    def _taken(self, way: Way, message: Any) -> Any:
+    def _taken(self, way: CompiledRoute, message: Any) -> Any:
         """Return the data that matches a route: ``message`` itself, or a new message with parts of it."""
         if way.context != "otelcol":
             return self._sorter.taken(
@@ -111,7 +111,7 @@ class Routing(Connector):
         copy.CopyFrom(message)
         return copy
 
-    def _matches(self, way: Way, context: Context) -> bool:
+    def _matches(self, way: CompiledRoute, context: Context) -> bool:
         try:
             return way.statement.execute(context)
         except OttlError as error:

@@ -13,7 +13,7 @@ Test = Callable[[Context], bool]
 _ROLES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}
 
 
-class Sorter:
+class MessageSplitter:
     """Splits messages of one signal by a predicate."""
 
     def __init__(self, signal: Signal) -> None:

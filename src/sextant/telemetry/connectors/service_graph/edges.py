@@ -46,13 +46,13 @@ class Edge:
         other.is_matched = True
 
 
-class Edges:
+class EdgeStore:
     """A bounded store of incomplete edges, each of which expires after ``ttl`` seconds."""
 
     def __init__(
-        self, most: int, ttl: float, on_complete: Callable[[Edge], None], on_expire: Callable[[Edge], None]
+        self, limit: int, ttl: float, on_complete: Callable[[Edge], None], on_expire: Callable[[Edge], None]
     ) -> None:
-        self._most = most
+        self._limit = limit
         self._ttl = ttl
         self._on_complete = on_complete
         self._on_expire = on_expire
@@ -83,18 +83,18 @@ class Edges:
                 self._on_complete(other)
         if known is not None:
             return False
-        if len(self._edges) >= self._most:
-            self.expire(now, most=1)
-            if len(self._edges) >= self._most:
+        if len(self._edges) >= self._limit:
+            self.expire(now, limit=1)
+            if len(self._edges) >= self._limit:
                 raise FullError
         self._edges[key] = edge
         if edge.producer is not None:
             self._waiting.setdefault(edge.producer, {})[key] = None
         return True
 
-    def expire(self, now: float, most: int | None = None) -> None:
+    def expire(self, now: float, limit: int | None = None) -> None:
         """Give up edges that are too old."""
-        while self._edges and most != 0:
+        while self._edges and limit != 0:
             edge = next(iter(self._edges.values()))
             if edge.expires_at >= now:
                 return
@@ -105,4 +105,4 @@ class Edges:
                 if not waiting:
                     self._waiting.pop(edge.producer, None)
             self._on_expire(edge)
-            most = None if most is None else most - 1
+            limit = None if limit is None else limit - 1

@@ -14,7 +14,7 @@ from sextant.telemetry.component import Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
 from sextant.telemetry.connectors.service_graph.config import ServiceGraphConfig
-from sextant.telemetry.connectors.service_graph.edges import Edge, EdgeKey, Edges, FullError
+from sextant.telemetry.connectors.service_graph.edges import Edge, EdgeKey, EdgeStore, FullError
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
@@ -26,7 +26,7 @@ _STALE_SECONDS: Final = 900.0
 
 
 @dataclass(slots=True)
-class Calls:
+class EdgeMetrics:
     """The request counts and latency histograms for one pair of services."""
 
     attributes: list[KeyValue]
@@ -46,8 +46,8 @@ class ServiceGraph(Connector):
         self._settings = settings
         self._clock = settings.clock
         self._started_at = int(settings.clock.now() * 1e9)
-        self._edges = Edges(config.store.max_items, config.store.ttl, self._complete, self._expire)
-        self._calls: dict[tuple[tuple[str, str], ...], Calls] = {}
+        self._edges = EdgeStore(config.store.max_items, config.store.ttl, self._complete, self._expire)
+        self._calls: dict[tuple[tuple[str, str], ...], EdgeMetrics] = {}
         self._histogram = histogram_maker(config.bounds, config.exponential_histogram_max_size)
         name, meter = "otelcol_connector_servicegraph", settings.meter
         self._dropped = meter.counter(
@@ -166,7 +166,7 @@ class ServiceGraph(Connector):
             for name, value in texts.items():
                 attributes.put(name, value)
             attributes.put("failed", edge.is_failed)
-            calls = self._calls[key] = Calls(list(attributes), self._histogram(), self._histogram())
+            calls = self._calls[key] = EdgeMetrics(list(attributes), self._histogram(), self._histogram())
         calls.seen_at = self._clock.monotonic()
         calls.total += 1
         calls.failed += edge.is_failed
@@ -206,7 +206,7 @@ class ServiceGraph(Connector):
                 getattr(calls, side).write(self._point(data, calls, now))
         return message
 
-    def _point(self, data: Any, calls: Calls, now: int) -> Any:
+    def _point(self, data: Any, calls: EdgeMetrics, now: int) -> Any:
         point = data.data_points.add(start_time_unix_nano=self._started_at, time_unix_nano=now)
         point.attributes.extend(calls.attributes)
         return point

@@ -9,7 +9,7 @@ from sextant.telemetry.connectors.span_metrics.dimensions import Dimension, chec
 
 _MILLISECONDS: Final = (2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000)
 DELTA: Final = "AGGREGATION_TEMPORALITY_DELTA"
-_MOST_BUCKETS: Final = 160
+_MAX_BUCKETS: Final = 160
 
 
 class Exponential(Config, frozen=True):
@@ -50,7 +50,7 @@ class HistogramConfig(Config, frozen=True):
 
     @property
     def most(self) -> int:
-        return (self.exponential.max_size if self.exponential is not None else 0) or _MOST_BUCKETS
+        return (self.exponential.max_size if self.exponential is not None else 0) or _MAX_BUCKETS
 
 
 class Exemplars(Config, frozen=True):

@@ -38,10 +38,10 @@ class Series(Generic[V]):
 class Table(Generic[V]):
     """The series of one metric. Those beyond ``limit`` are merged into one overflow series; 0 means no limit."""
 
-    def __init__(self, make: Callable[[], V], limit: int, most_exemplars: int) -> None:
+    def __init__(self, make: Callable[[], V], limit: int, max_exemplars: int) -> None:
         self.make = make
         self._limit = limit
-        self._most_exemplars = most_exemplars
+        self._max_exemplars = max_exemplars
         self._series: dict[Key, Series[V]] = {}
 
     def get(self, key: Key, attributes: Callable[[], list[KeyValue]], now: float, span: Any, value: float) -> V:
@@ -57,7 +57,7 @@ class Table(Generic[V]):
                 found[0].value.bool_value = True
             series = self._series[key] = Series(found, self.make(), int(now * 1e9), now)
         series.seen_at = now
-        if not is_overflow and len(series.exemplars) < self._most_exemplars and any(span.trace_id):
+        if not is_overflow and len(series.exemplars) < self._max_exemplars and any(span.trace_id):
             series.exemplars.append(Exemplar(trace_id=span.trace_id, span_id=span.span_id, as_double=value))
         return series.value
 

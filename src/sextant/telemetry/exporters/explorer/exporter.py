@@ -7,7 +7,7 @@ from typing import Final
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, RefusedError, Settings, Signal
 from sextant.telemetry.exporters.explorer.config import ExplorerConfig
-from sextant.telemetry.exporters.explorer.router import Site
+from sextant.telemetry.exporters.explorer.router import ExplorerRouter
 from sextant.telemetry.exporters.explorer.rows import log_rows, span_rows
 from sextant.telemetry.exporters.explorer.store import Store, StoreError
 from sextant.telemetry.net.servers import HTTPEndpoint
@@ -27,7 +27,7 @@ class Explorer:
         self._clock = settings.clock
         self._store = Store(Path(config.directory).expanduser(), config.max_size_mib << 20, settings.logger)
         self._writing = asyncio.Lock()
-        self.http = HTTPEndpoint(config, settings, Site(self._store, settings.clock, config.endpoint).answer)
+        self.http = HTTPEndpoint(config, settings, ExplorerRouter(self._store, settings.clock, config.endpoint).answer)
 
     async def start(self, host: Host) -> None:
         await self._expire()

@@ -12,7 +12,7 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.exporters.explorer import queries
 from sextant.telemetry.exporters.explorer.search import Search
 from sextant.telemetry.exporters.explorer.store import Store, StoreError
-from sextant.telemetry.net.servers import Incoming
+from sextant.telemetry.net.servers import IncomingRequest
 from sextant.wire.http.messages import Request, Response
 
 _PAGES: Final = frozenset({"/", "/traces", "/trace", "/logs", "/map"})
@@ -27,7 +27,7 @@ _TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript"
 _POLICY: Final = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 
 
-class Site:
+class ExplorerRouter:
     """Answers the browsers that come to ``endpoint``."""
 
     def __init__(self, store: Store, clock: Clock, endpoint: str) -> None:
@@ -37,7 +37,7 @@ class Site:
         self._reading = asyncio.Lock()
         self._assets = {f"/assets/{file.name}": file for file in (files(__package__) / "assets").iterdir()}
 
-    async def answer(self, incoming: Incoming) -> Response:
+    async def answer(self, incoming: IncomingRequest) -> Response:
         request = incoming.request
         if request.method not in ("GET", "HEAD"):
             refusal = _error(405, f"method {request.method} is not allowed")

@@ -7,7 +7,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.config import HTTPClientConfig
-from sextant.telemetry.net.http_client import Poster
+from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.net.responses import error_of_http, tell_partial_success
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig, check_timeout
@@ -57,14 +57,16 @@ class OTLPHTTPClient:
         for signal, url in self._urls.items():
             if not url:
                 raise ValueError(f"either endpoint or {signal}_endpoint must be specified")
-        self._posters: dict[Signal, Poster] = {}
+        self._posters: dict[Signal, PostClient] = {}
         self._packing = "" if config.compression == "none" else config.compression
         self._headers = [("content-type", _TYPES[config.encoding])]
         if self._packing:
             self._headers.append(("content-encoding", self._packing))
 
     async def start(self, host: Host) -> None:
-        self._posters = {signal: Poster(url, self._config, self._settings, host) for signal, url in self._urls.items()}
+        self._posters = {
+            signal: PostClient(url, self._config, self._settings, host) for signal, url in self._urls.items()
+        }
 
     async def stop(self) -> None:
         for poster in self._posters.values():

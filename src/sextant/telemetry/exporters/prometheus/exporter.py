@@ -8,9 +8,9 @@ from sextant.telemetry.component import Payload, Settings
 from sextant.telemetry.exporters.prometheus.accumulator import Accumulator
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
 from sextant.telemetry.exporters.prometheus.families import Families
-from sextant.telemetry.exporters.prometheus.text import TextForm
+from sextant.telemetry.exporters.prometheus.text import TextEncoder
 from sextant.telemetry.net.compression import compress
-from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.telemetry.sending.config import RetryConfig
 from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.wire.http.messages import Headers, Response
@@ -45,7 +45,7 @@ class MetricsPage:
         self._accumulator.add(payload.message().resource_metrics, now)
         self._accumulator.expire(now)
 
-    async def _answer(self, incoming: Incoming) -> Response:
+    async def _answer(self, incoming: IncomingRequest) -> Response:
         if incoming.request.path != "/metrics":
             return Response(404, [("content-type", "text/plain; charset=utf-8")], _NOT_FOUND)
         now = self._clock.monotonic()
@@ -54,7 +54,7 @@ class MetricsPage:
         if media_type.startswith(_PROTOBUF):
             body = b"".join(_delimited(family) for family in families)
         else:
-            form = TextForm(is_openmetrics=media_type.startswith(_OPENMETRICS), is_utf8=escaping == "allow-utf-8")
+            form = TextEncoder(is_openmetrics=media_type.startswith(_OPENMETRICS), is_utf8=escaping == "allow-utf-8")
             body = form.written(families).encode()
         headers = [("content-type", f"{media_type}; escaping={escaping}")]
         if _accepts_gzip(incoming.request.headers):

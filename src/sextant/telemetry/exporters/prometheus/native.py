@@ -6,7 +6,7 @@ from typing import Final
 from sextant.telemetry.processors.buckets import Buckets
 
 LEAST_SCALE: Final = -4
-MOST_SCALE: Final = 8
+MAX_SCALE: Final = 8
 _MOST_EMPTY: Final = 2
 """Up to this many empty buckets are written out instead of starting a new span."""
 

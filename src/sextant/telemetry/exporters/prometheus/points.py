@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError
-from sextant.telemetry.exporters.prometheus.native import LEAST_SCALE, MOST_SCALE, spans
+from sextant.telemetry.exporters.prometheus.native import LEAST_SCALE, MAX_SCALE, spans
 from sextant.telemetry.processors.buckets import Buckets
 
 COUNTER, GAUGE, SUMMARY, UNTYPED, HISTOGRAM = range(5)
@@ -68,11 +68,11 @@ def _write_native(histogram: Any, point: Any) -> None:
         raise DuplicateLabelError("cannot convert exponential to native histogram: sum is not set")
     histogram.sample_count = point.count
     histogram.sample_sum = point.sum
-    histogram.schema = min(point.scale, MOST_SCALE)
+    histogram.schema = min(point.scale, MAX_SCALE)
     histogram.zero_threshold = point.zero_threshold
     histogram.zero_count = point.zero_count
     for name in ("positive", "negative"):
-        found = spans(Buckets.of(getattr(point, name)).coarser(max(0, point.scale - MOST_SCALE)))
+        found = spans(Buckets.of(getattr(point, name)).coarser(max(0, point.scale - MAX_SCALE)))
         for offset, length in found.spans:
             getattr(histogram, f"{name}_span").add(offset=offset, length=length)
         getattr(histogram, f"{name}_delta").extend(found.deltas)

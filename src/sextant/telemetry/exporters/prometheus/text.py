@@ -15,7 +15,7 @@ _NO_NAME_CHARACTER: Final = re.compile(r"[^a-zA-Z0-9_:]")
 Pairs = Sequence[tuple[str, str]]
 
 
-class TextForm:
+class TextEncoder:
     """Writes metric families as text. Non-legacy names are quoted if ``is_utf8``, and escaped otherwise."""
 
     def __init__(self, *, is_openmetrics: bool, is_utf8: bool) -> None:

@@ -7,7 +7,7 @@ from sextant.prometheus.prompb import V1, V2
 from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, Labels, NativeHistogram, Series
 
 
-def requests_v1(series: AllSeries, most_bytes: int, *, has_metadata: bool) -> Iterator[bytes]:
+def requests_v1(series: AllSeries, max_bytes: int, *, has_metadata: bool) -> Iterator[bytes]:
     """Encode for version 1; descriptions of metrics go in requests of their own, after the samples."""
     batch = V1["WriteRequest"]()
     size = 0
@@ -20,22 +20,22 @@ def requests_v1(series: AllSeries, most_bytes: int, *, has_metadata: bool) -> It
             written = entry.exemplars.add(value=exemplar.value, timestamp=exemplar.time)
             for name, value in exemplar.labels:
                 written.labels.add(name=name, value=value)
-        if size and size + entry.ByteSize() >= most_bytes:
+        if size and size + entry.ByteSize() >= max_bytes:
             yield batch.SerializeToString()
             batch, size = V1["WriteRequest"](), 0
         size += entry.ByteSize()
         batch.timeseries.append(entry)
     yield batch.SerializeToString()
     if has_metadata:
-        yield from _metadata(series, most_bytes)
+        yield from _metadata(series, max_bytes)
 
 
-def _metadata(series: AllSeries, most_bytes: int) -> Iterator[bytes]:
+def _metadata(series: AllSeries, max_bytes: int) -> Iterator[bytes]:
     batch = V1["WriteRequest"]()
     size = 0
     for one in dict.fromkeys(timeseries.description for timeseries in series.values()):
         entry = V1["Metadata"](type=one.type, metric_family_name=one.name, help=one.help, unit=one.unit)
-        if size and size + entry.ByteSize() >= most_bytes:
+        if size and size + entry.ByteSize() >= max_bytes:
             yield batch.SerializeToString()
             batch, size = V1["WriteRequest"](), 0
         size += entry.ByteSize()
@@ -60,12 +60,12 @@ class _Symbols:
         return [self.of(text) for pair in labels for text in pair]
 
 
-def requests_v2(series: AllSeries, most_bytes: int) -> Iterator[bytes]:
+def requests_v2(series: AllSeries, max_bytes: int) -> Iterator[bytes]:
     """Encode for version 2, where each text is in a request once."""
     batch = V2["Request"]()
     symbols, size = _Symbols(), 0
     for labels, one in series.items():
-        if size + symbols.size >= most_bytes:
+        if size + symbols.size >= max_bytes:
             yield _finished(batch, symbols)
             batch, symbols, size = V2["Request"](), _Symbols(), 0
         entry = batch.timeseries.add()

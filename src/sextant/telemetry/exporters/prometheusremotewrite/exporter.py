@@ -11,12 +11,12 @@ from sextant.telemetry.exporters.prometheusremotewrite.config import V2, Prometh
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
 from sextant.telemetry.net.compression import compress
-from sextant.telemetry.net.http_client import Poster
+from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.net.responses import error_of_http
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.sending.config import QueueConfig, RetryConfig
 from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry_sender import Attempts
+from sextant.telemetry.sending.retry_sender import RetrySender
 
 _SERVER_ERRORS: Final = range(500, 600)
 
@@ -32,8 +32,8 @@ class RemoteWriter:
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f'invalid endpoint: "{self._url}"')
         self._translator = Translator(config)
-        self._client: Poster | None = None
-        self._running: set[Attempts] = set()
+        self._client: PostClient | None = None
+        self._running: set[RetrySender] = set()
         self._is_stopping = False
         is_second = config.protobuf_message == V2
         self._headers = [
@@ -43,7 +43,7 @@ class RemoteWriter:
         ]
 
     async def start(self, host: Host) -> None:
-        self._client = Poster(self._url, self._config.client, self._settings, host)
+        self._client = PostClient(self._url, self._config.client, self._settings, host)
 
     async def stop(self) -> None:
         if self._client is not None:
@@ -87,7 +87,7 @@ class RemoteWriter:
     async def _send(self, request: bytes, payload: Payload) -> None:
         """Send one request, with retries."""
         body = compress("snappy", request)
-        attempts = Attempts(
+        attempts = RetrySender(
             lambda given: self._post(body, given.client),
             self._config.retry_on_failure,
             self._config.attempt_seconds,

@@ -9,7 +9,7 @@ import orjson
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Duration, Settings
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.wire.http.messages import Response
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -59,7 +59,7 @@ class HealthCheck:
     def pipelines_not_ready(self) -> None:
         self._since = None
 
-    async def _answer(self, incoming: Incoming) -> Response:
+    async def _answer(self, incoming: IncomingRequest) -> Response:
         if incoming.request.path != self._config.path:
             return Response(404, [("content-type", "text/plain; charset=utf-8")], b"404 page not found\n")
         status = 503 if self._since is None else 200

@@ -12,7 +12,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Duration, RefusedError, Secret, Settings
 from sextant.telemetry.extensions.credentials_file import WatchedFile
 from sextant.telemetry.net.config import ClientTLSConfig, HTTPClientConfig
-from sextant.telemetry.net.http_client import Poster
+from sextant.telemetry.net.http_client import PostClient
 from sextant.wire.http.oauth2 import Token, TokenCache, TokenError, client_credentials_grant
 
 
@@ -51,11 +51,11 @@ class OAuth2Client:
         self._settings = settings
         self._id = WatchedFile(config.client_id_file, config.client_id)
         self._secret = WatchedFile(config.client_secret_file, str(config.client_secret))
-        self._poster: Poster | None = None
+        self._poster: PostClient | None = None
         self._cache = TokenCache(self._fetch, settings.clock)
 
     async def start(self, host: Host) -> None:
-        self._poster = Poster(self._config.token_url, HTTPClientConfig(tls=self._config.tls), self._settings, host)
+        self._poster = PostClient(self._config.token_url, HTTPClientConfig(tls=self._config.tls), self._settings, host)
 
     async def stop(self) -> None:
         if self._poster is not None:

@@ -7,10 +7,10 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.extensions.pprof.sampling import Sampler, encode
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.wire.http.messages import Response
 
-MOST_SECONDS = 300.0
+MAX_SECONDS = 300.0
 
 
 class PprofConfig(HTTPServerConfig, frozen=True):
@@ -36,7 +36,7 @@ class Pprof:
     async def stop(self) -> None:
         await self.http.stop()
 
-    async def _answer(self, incoming: Incoming) -> Response:
+    async def _answer(self, incoming: IncomingRequest) -> Response:
         path = incoming.request.path.rstrip("/")
         if path == "/debug/pprof/profile":
             return await self._profile(incoming.request.query().get("seconds", ["30"])[0])
@@ -54,8 +54,8 @@ class Pprof:
             seconds = float(text)
         except ValueError:
             seconds = -1.0
-        if not 0 < seconds <= MOST_SECONDS:
-            return Response(400, plain, f"invalid seconds: want a number up to {MOST_SECONDS:g}\n".encode())
+        if not 0 < seconds <= MAX_SECONDS:
+            return Response(400, plain, f"invalid seconds: want a number up to {MAX_SECONDS:g}\n".encode())
         if self._is_sampling:
             return Response(500, plain, b"Could not enable CPU profiling: cpu profiling already in use\n")
         self._is_sampling = True

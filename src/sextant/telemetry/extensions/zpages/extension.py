@@ -11,7 +11,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.introspection import Overview
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.wire.http.messages import Response
 
 _STYLE: Final = (
@@ -48,7 +48,7 @@ class ZPages:
     async def stop(self) -> None:
         await self.http.stop()
 
-    async def _answer(self, incoming: Incoming) -> Response:
+    async def _answer(self, incoming: IncomingRequest) -> Response:
         pages = {
             "/debug/servicez": _service,
             "/debug/pipelinez": _pipelines,

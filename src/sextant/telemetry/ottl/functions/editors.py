@@ -112,12 +112,12 @@ def build_limit(_: Environment, target: Expression, limit: Expression, priority_
         _check_limit(limit.constant, priority_keys.constant)
 
     def run(context: Context) -> None:
-        most, kept = limit.get(context), priority_keys.get(context)
-        _check_limit(most, kept)
+        maximum, kept = limit.get(context), priority_keys.get(context)
+        _check_limit(maximum, kept)
         attributes = target.get(context)
-        if len(attributes) <= most:
+        if len(attributes) <= maximum:
             return
-        room = most - sum(attributes.find(key) is not None for key in kept)
+        room = maximum - sum(attributes.find(key) is not None for key in kept)
         others = [pair.key for pair in attributes if pair.key not in kept][:room]
         allowed = {*kept, *others}
         attributes.keep_if(lambda pair: pair.key in allowed)
@@ -178,14 +178,14 @@ def build_truncate_all(
     """Cut long strings at a whole character; an OTLP string cannot hold a part of one, whatever ``utf8_safe`` says."""
 
     def run(context: Context) -> None:
-        most, marker = limit.get(context), truncation_marker.get(context)
+        maximum, marker = limit.get(context), truncation_marker.get(context)
         utf8_safe.get(context)
-        room = most - len(marker.encode())
+        room = maximum - len(marker.encode())
         if room < 0:
-            raise EvalError(f"truncation_marker is longer than the limit {most}")
+            raise EvalError(f"truncation_marker is longer than the limit {maximum}")
         for pair in target.get(context):
             text = pair.value.string_value
-            if len(text) > most or (not text.isascii() and len(text.encode()) > most):
+            if len(text) > maximum or (not text.isascii() and len(text.encode()) > maximum):
                 pair.value.string_value = text.encode()[:room].decode(errors="ignore") + marker
 
     return run
@@ -252,8 +252,8 @@ def build_flatten(
 ) -> Getter:
     def run(context: Context) -> None:
         found = target.get(context)
-        most = depth.get(context)
-        flat = _Flat(most if most is not None else len(found) + 1_000, is_resolving=resolve_conflicts.get(context))
+        limit = depth.get(context)
+        flat = _Flat(limit if limit is not None else len(found) + 1_000, is_resolving=resolve_conflicts.get(context))
         before = prefix.get(context)
         flat.add_map(f"{before}." if before else "", found, 0)
         found.replace(list(flat.result))

@@ -11,7 +11,7 @@ from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.processors.batch.config import BatchConfig
 
 
-class Lane:
+class Shard:
     """The pending batch of one combination of ``metadata_keys`` values."""
 
     def __init__(self, client: Client) -> None:
@@ -37,7 +37,7 @@ class Batcher(Processor):
         self._config = config
         self._logger = settings.logger
         self._keys = [key.lower() for key in config.metadata_keys]
-        self._lanes: dict[tuple[tuple[str, ...], ...], Lane] = {}
+        self._shards: dict[tuple[tuple[str, ...], ...], Shard] = {}
         self._host: Host | None = None
         name = "otelcol_processor_batch"
         meter = settings.meter
@@ -45,87 +45,87 @@ class Batcher(Processor):
         self._by_size = meter.counter(f"{name}_batch_size_trigger_send", "Batches sent for their size.", "{time}")
         self._by_time = meter.counter(f"{name}_timeout_trigger_send", "Batches sent for their age.", "{time}")
         text = "Number of distinct metadata value combinations being processed."
-        meter.gauge(f"{name}_metadata_cardinality", text, "{combination}", lambda: float(len(self._lanes)))
+        meter.gauge(f"{name}_metadata_cardinality", text, "{combination}", lambda: float(len(self._shards)))
 
     async def start(self, host: Host) -> None:
         self._host = host
 
     async def stop(self) -> None:
-        for lane in self._lanes.values():
-            while lane.sending is not None:
-                await lane.sending.wait()
-            if lane.payloads:
-                await self._send(lane)
+        for shard in self._shards.values():
+            while shard.sending is not None:
+                await shard.sending.wait()
+            if shard.payloads:
+                await self._send(shard)
 
     def consume(self, payload: Payload) -> Awaitable[None]:
-        lane = self._lane(payload)
-        if lane.sending is not None and lane.count >= max(self._config.send_batch_size, 1):
-            return self._join_later(lane, payload)
-        self._join(lane, payload)
+        shard = self._shard(payload)
+        if shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
+            return self._join_later(shard, payload)
+        self._join(shard, payload)
         return DONE
 
-    async def _join_later(self, lane: Lane, payload: Payload) -> None:
-        while lane.sending is not None and lane.count >= max(self._config.send_batch_size, 1):
-            await lane.sending.wait()
-        self._join(lane, payload)
+    async def _join_later(self, shard: Shard, payload: Payload) -> None:
+        while shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
+            await shard.sending.wait()
+        self._join(shard, payload)
 
-    def _join(self, lane: Lane, payload: Payload) -> None:
-        lane.payloads.append(payload.shared())
-        lane.count += payload.item_count
+    def _join(self, shard: Shard, payload: Payload) -> None:
+        shard.payloads.append(payload.shared())
+        shard.count += payload.item_count
         assert self._host is not None
-        if lane.sending is not None:
+        if shard.sending is not None:
             return
         size = self._config.send_batch_size
-        if not self._config.timeout or lane.count >= size:
+        if not self._config.timeout or shard.count >= size:
             self._by_size.add()
-            self._begin(lane, self._host)
-        elif not lane.is_timed:
-            lane.is_timed = True
-            self._host.spawn(self._wait(lane, self._host), name="timeout")
+            self._begin(shard, self._host)
+        elif not shard.is_timed:
+            shard.is_timed = True
+            self._host.spawn(self._wait(shard, self._host), name="timeout")
 
-    def _lane(self, payload: Payload) -> Lane:
+    def _shard(self, payload: Payload) -> Shard:
         metadata = payload.client.metadata
         key = tuple(metadata.get(name, ()) for name in self._keys)
-        lane = self._lanes.get(key)
-        if lane is None:
+        shard = self._shards.get(key)
+        if shard is None:
             limit = self._config.metadata_cardinality_limit
-            if self._keys and limit and len(self._lanes) >= limit:
+            if self._keys and limit and len(self._shards) >= limit:
                 raise PermanentError("too many batcher metadata-value combinations")
             kept = {name: metadata[name] for name in self._keys if name in metadata}
-            lane = self._lanes[key] = Lane(Client(metadata=kept))
-        return lane
+            shard = self._shards[key] = Shard(Client(metadata=kept))
+        return shard
 
-    async def _wait(self, lane: Lane, host: Host) -> None:
+    async def _wait(self, shard: Shard, host: Host) -> None:
         await host.clock.sleep(self._config.timeout)
-        lane.is_timed = False
-        if lane.payloads and lane.sending is None:
+        shard.is_timed = False
+        if shard.payloads and shard.sending is None:
             self._by_time.add()
-            self._begin(lane, host)
+            self._begin(shard, host)
 
-    def _begin(self, lane: Lane, host: Host) -> None:
+    def _begin(self, shard: Shard, host: Host) -> None:
         """Send in the processor's own task, so that a disconnecting client cannot cancel the batch."""
-        lane.sending = asyncio.Event()
-        host.spawn(self._run(lane, host), name="send")
+        shard.sending = asyncio.Event()
+        host.spawn(self._run(shard, host), name="send")
 
-    async def _run(self, lane: Lane, host: Host) -> None:
-        done = lane.sending
+    async def _run(self, shard: Shard, host: Host) -> None:
+        done = shard.sending
         try:
-            await self._send(lane)
+            await self._send(shard)
         finally:
-            lane.sending = None
+            shard.sending = None
             if done is not None:
                 done.set()
-        if lane.payloads and (not self._config.timeout or lane.count >= self._config.send_batch_size):
-            self._begin(lane, host)
-        elif lane.payloads and not lane.is_timed:
-            lane.is_timed = True
-            host.spawn(self._wait(lane, host), name="timeout")
+        if shard.payloads and (not self._config.timeout or shard.count >= self._config.send_batch_size):
+            self._begin(shard, host)
+        elif shard.payloads and not shard.is_timed:
+            shard.is_timed = True
+            host.spawn(self._wait(shard, host), name="timeout")
 
-    async def _send(self, lane: Lane) -> None:
-        payloads, lane.payloads, lane.count = lane.payloads, [], 0
-        batch = merged(payloads, lane.client)
-        most = self._config.send_batch_max_size
-        for piece in split_items(batch, most) if most else [batch]:
+    async def _send(self, shard: Shard) -> None:
+        payloads, shard.payloads, shard.count = shard.payloads, [], 0
+        batch = merged(payloads, shard.client)
+        limit = self._config.send_batch_max_size
+        for piece in split_items(batch, limit) if limit else [batch]:
             self._sizes.record(piece.item_count)
             try:
                 await self.next.consume(piece)

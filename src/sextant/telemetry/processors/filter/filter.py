@@ -21,7 +21,7 @@ _COUNTERS: Final = {
 }
 
 
-class Sieve:
+class MessageFilter:
     """Removes the items that match their context's conditions from a message."""
 
     def __init__(self, signal: Signal, tests: Mapping[str, Predicate]) -> None:
@@ -80,12 +80,12 @@ class Filter(Processor):
     def __init__(self, signal: Signal, config: FilterConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
         surroundings = environment(settings.clock)
-        self._sieves = [Sieve(signal, tests) for tests in unwanted(signal, config) if tests]
+        self._sieves = [MessageFilter(signal, tests) for tests in unwanted(signal, config) if tests]
         for group in config.groups(signal):
             mode = group.error_mode or config.error_mode
             found = group.read(signal, surroundings)
             sequences = {name: ConditionSequence(texts, mode, settings.logger) for name, texts in found.items()}
-            self._sieves.append(Sieve(signal, {name: one.matches for name, one in sequences.items()}))
+            self._sieves.append(MessageFilter(signal, {name: one.matches for name, one in sequences.items()}))
         name, text = _COUNTERS[signal]
         self._dropped = settings.meter.counter(
             f"otelcol_processor_filter_{name}.filtered", f"Number of {text} dropped by the filter processor"

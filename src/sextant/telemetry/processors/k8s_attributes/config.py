@@ -9,7 +9,7 @@ from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.cluster import ClusterAccess
 from sextant.telemetry.component import Config, Duration
 
-MOST_SOURCES: Final = 4
+MAX_SOURCES: Final = 4
 _WORKLOADS: Final = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob")
 DEFAULT_METADATA: Final = (
     *("container.image.name", "container.image.tags", "k8s.deployment.name", "k8s.namespace.name", "k8s.node.name"),
@@ -123,8 +123,8 @@ class Association(Config, frozen=True):
     sources: list[Source] = msgspec.field(default_factory=list)
 
     def __post_init__(self) -> None:
-        if len(self.sources) > MOST_SOURCES:
-            raise ValueError(f"too many association sources. limit is {MOST_SOURCES}")
+        if len(self.sources) > MAX_SOURCES:
+            raise ValueError(f"too many association sources. limit is {MAX_SOURCES}")
 
 
 class ExcludedPod(Config, frozen=True):

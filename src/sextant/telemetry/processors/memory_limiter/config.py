@@ -40,13 +40,13 @@ class MemoryLimiterConfig(Config, frozen=True):
 
     def _pauses_problem(self) -> str:
         soft, hard = self.min_gc_interval_when_soft_limited, self.min_gc_interval_when_hard_limited
-        most_soft, most_hard = self.max_gc_interval_when_soft_limited, self.max_gc_interval_when_hard_limited
+        max_soft, max_hard = self.max_gc_interval_when_soft_limited, self.max_gc_interval_when_hard_limited
         if soft < hard:
             return "'min_gc_interval_when_soft_limited' should be larger than 'min_gc_interval_when_hard_limited'"
-        if most_soft < 0 or most_hard < 0:
+        if max_soft < 0 or max_hard < 0:
             return "'max_gc_interval_when_soft_limited' and 'max_gc_interval_when_hard_limited' must be non-negative"
-        if 0 < most_soft < soft or 0 < most_hard < hard:
+        if 0 < max_soft < soft or 0 < max_hard < hard:
             return "a 'max_gc_interval' should not be smaller than its 'min_gc_interval'"
-        if 0 < most_soft < most_hard:
+        if 0 < max_soft < max_hard:
             return "'max_gc_interval_when_soft_limited' should not be smaller than 'max_gc_interval_when_hard_limited'"
         return ""

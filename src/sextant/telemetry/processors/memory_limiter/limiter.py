@@ -108,8 +108,8 @@ class MemoryLimiter(Processor):
     def _learn(self, *, is_effective: bool) -> None:
         """Back off garbage collection if it was ineffective."""
         config = self._config
-        most = {True: config.max_gc_interval_when_hard_limited, False: config.max_gc_interval_when_soft_limited}
-        for is_hard, limit in most.items():
+        maximum = {True: config.max_gc_interval_when_hard_limited, False: config.max_gc_interval_when_soft_limited}
+        for is_hard, limit in maximum.items():
             least = max(self._least(is_hard=is_hard), config.check_interval * 0.95)
             grown = min(max(self._pauses[is_hard], least) * 2, max(limit, least))
             self._pauses[is_hard] = 0.0 if is_effective or not limit else grown

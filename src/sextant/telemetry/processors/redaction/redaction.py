@@ -7,7 +7,7 @@ from sextant.telemetry.ottl.values import Map, Slice, get_value, set_value, to_t
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.masking import Masker, database_system
-from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, Found, Summary
+from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, RedactedKeys, Summary
 
 _DEEPEST: Final = 64
 
@@ -54,7 +54,7 @@ class Redaction(Processor):
     def _attributes(self, pairs: Any) -> None:
         if not pairs and not self._summary.is_on:
             return
-        system, found = database_system(pairs), Found()
+        system, found = database_system(pairs), RedactedKeys()
         for pair in pairs:
             key = pair.key
             if key in SUMMARY_KEYS:
@@ -72,7 +72,7 @@ class Redaction(Processor):
             attributes.keep_if(lambda pair: pair.key not in gone)
         self._summary.write(attributes, found, KINDS)
 
-    def _value(self, pair: Any, system: str, found: Found) -> None:
+    def _value(self, pair: Any, system: str, found: RedactedKeys) -> None:
         value = get_value(pair.value)
         text = to_text(value) if self._config.redact_all_types or isinstance(value, str) else ""
         if self._allows_value(text):
@@ -85,12 +85,12 @@ class Redaction(Processor):
             set_value(pair.value, changed)
 
     def _body(self, record: Any) -> None:
-        found = Found()
+        found = RedactedKeys()
         self._inner(record.body, "", found, 0)
         body_kinds = {name: keys.replace("redaction.", "redaction.body.") for name, keys in KINDS.items()}
         self._summary.write(Map(record.attributes), found, body_kinds)
 
-    def _inner(self, value: Any, path: str, found: Found, depth: int) -> None:
+    def _inner(self, value: Any, path: str, found: RedactedKeys, depth: int) -> None:
         """Go through a body; what lies too deep to be looked at is masked."""
         content = get_value(value)
         if isinstance(content, Map) and depth < _DEEPEST:
@@ -115,7 +115,7 @@ class Redaction(Processor):
         else:
             self._text(value, to_text(content), path or "body", found)
 
-    def _text(self, value: Any, text: str, path: str, found: Found) -> None:
+    def _text(self, value: Any, text: str, path: str, found: RedactedKeys) -> None:
         if self._allows_value(text):
             found.allowed.append(path)
             return

@@ -23,7 +23,7 @@ SUMMARY_KEYS: Final = frozenset(
 
 
 @dataclass(slots=True)
-class Found:
+class RedactedKeys:
     """Attribute keys, grouped by what redaction did with them."""
 
     redacted: list[str] = field(default_factory=list)
@@ -39,7 +39,7 @@ class Summary:
         self._has_keys = level == "debug"
         self.is_on = level in {"debug", "info"}
 
-    def write(self, attributes: Map, found: Found, names: Mapping[str, str]) -> None:
+    def write(self, attributes: Map, found: RedactedKeys, names: Mapping[str, str]) -> None:
         """Record ``found`` in the summary attributes with the prefixes ``names``."""
         if not self.is_on:
             return

@@ -131,7 +131,7 @@ class Detection:
         if not endpoint:
             self._settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
             raise MissingError(f"'{name}::endpoint' is not set")
-        calls: dict[str, Callable[[remote_detectors.Ask], Awaitable[dict[str, Value]]]] = {
+        calls: dict[str, Callable[[remote_detectors.MetadataRequest], Awaitable[dict[str, Value]]]] = {
             "docker": lambda ask: remote_detectors.docker(ask, config.wanted("docker")),
             "ec2": lambda ask: remote_detectors.ec2(ask, config.ec2.tags),
             "eks": lambda ask: remote_detectors.eks(ask, config.wanted("eks")),

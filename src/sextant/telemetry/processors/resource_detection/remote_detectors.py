@@ -14,13 +14,13 @@ _KEY: Final = "x-aws-ec2-metadata-token"
 _GOOGLE: Final = [("metadata-flavor", "Google")]
 
 
-class Ask(Protocol):
+class MetadataRequest(Protocol):
     """Sends a request for a path and returns the answer's text, or raises ``DetectionError``."""
 
     async def __call__(self, path: str, headers: Sequence[tuple[str, str]] = (), method: str = "GET") -> str: ...
 
 
-async def _json(ask: Ask, path: str, headers: Sequence[tuple[str, str]] = ()) -> Mapping[str, Any]:
+async def _json(ask: MetadataRequest, path: str, headers: Sequence[tuple[str, str]] = ()) -> Mapping[str, Any]:
     try:
         answer = json.loads(await ask(path, headers))
     except ValueError as error:
@@ -30,7 +30,7 @@ async def _json(ask: Ask, path: str, headers: Sequence[tuple[str, str]] = ()) ->
     return answer
 
 
-async def docker(ask: Ask, wanted: frozenset[str]) -> dict[str, Value]:
+async def docker(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
     """Return what Docker's daemon says of the host, and of the container this runs in."""
     info = await _json(ask, "/info")
     found: dict[str, Value] = {"os.type": str(info.get("OSType", "")).lower(), "host.name": info.get("Name", "")}
@@ -41,7 +41,7 @@ async def docker(ask: Ask, wanted: frozenset[str]) -> dict[str, Value]:
     return found
 
 
-async def ec2(ask: Ask, tags: Sequence[str]) -> dict[str, Value]:
+async def ec2(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
     """Return what the metadata server of an EC2 instance says."""
     token = await ask("/latest/api/token", [(f"{_KEY}-ttl-seconds", "60")], "PUT")
     headers = [(_KEY, token)]
@@ -65,14 +65,14 @@ async def ec2(ask: Ask, tags: Sequence[str]) -> dict[str, Value]:
     return found
 
 
-async def eks(ask: Ask, wanted: frozenset[str]) -> dict[str, Value]:
+async def eks(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
     """Return what is known of a node of EKS; the cluster's name is among its tags."""
     found = await ec2(ask, ["^(aws:)?eks:cluster-name$"] if "k8s.cluster.name" in wanted else [])
     named = {"k8s.cluster.name" if key.startswith("ec2.tag.") else key: value for key, value in found.items()}
     return named | {"cloud.platform": "aws_eks"}
 
 
-async def aks(ask: Ask) -> dict[str, Value]:
+async def aks(ask: MetadataRequest) -> dict[str, Value]:
     """Return what is known of a node of AKS, whose resource group is called ``MC_group_cluster_location``."""
     group = (await azure(ask, [])).get("azure.resourcegroup.name", "")
     parts = group.split("_")
@@ -80,7 +80,7 @@ async def aks(ask: Ask) -> dict[str, Value]:
     return {"cloud.provider": "azure", "cloud.platform": "azure_aks", "k8s.cluster.name": name}
 
 
-async def gcp(ask: Ask) -> dict[str, Value]:
+async def gcp(ask: MetadataRequest) -> dict[str, Value]:
     """Return what the metadata server of a Google Cloud machine says; on a node of GKE also the cluster's name."""
     instance = await _json(ask, "/computeMetadata/v1/instance/?recursive=true", _GOOGLE)
     project = await ask("/computeMetadata/v1/project/project-id", _GOOGLE)
@@ -103,7 +103,7 @@ async def gcp(ask: Ask) -> dict[str, Value]:
     return found | {"cloud.platform": "gcp_compute_engine"}
 
 
-async def azure(ask: Ask, tags: Sequence[str]) -> dict[str, Value]:
+async def azure(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
     """Return what the metadata server of an Azure machine says."""
     path = "/metadata/instance/compute?api-version=2020-09-01&format=json"
     compute = await _json(ask, path, [("metadata", "true")])

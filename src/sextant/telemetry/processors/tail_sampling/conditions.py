@@ -54,10 +54,10 @@ def numeric_attribute(config: NumericAttribute) -> Policy:
     """
     if not config.min_value and not config.max_value:
         raise ValueError("at least one of min_value or max_value must be set")
-    least, most = config.min_value or _INT64[0], config.max_value or _INT64[1]
+    least, maximum = config.min_value or _INT64[0], config.max_value or _INT64[1]
 
     def meets(value: Value) -> bool:
-        return least <= (value if type(value) is int else 0) <= most
+        return least <= (value if type(value) is int else 0) <= maximum
 
     return _attribute(config.key, meets, is_inverted=config.invert_match)
 

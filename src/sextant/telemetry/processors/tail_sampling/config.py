@@ -10,7 +10,7 @@ from sextant.telemetry.component import Config, Duration
 from sextant.telemetry.processors.tail_sampling.policies import PolicyReader
 from sextant.telemetry.processors.tail_sampling.policy_config import PolicyConfig
 
-MOST_SHARDS = 256
+MAX_SHARDS = 256
 
 
 class DecisionCache(Config, frozen=True):
@@ -38,8 +38,8 @@ class TailSamplingConfig(Config, frozen=True):
     policies: list[PolicyConfig] = msgspec.field(default_factory=list)
 
     def __post_init__(self) -> None:
-        if self.num_shards > MOST_SHARDS:
-            raise ValueError(f"num_shards ({self.num_shards}) must not exceed {MOST_SHARDS}")
+        if self.num_shards > MAX_SHARDS:
+            raise ValueError(f"num_shards ({self.num_shards}) must not exceed {MAX_SHARDS}")
         if self.num_traces < 1:
             raise ValueError(f"num_traces must be at least 1, found {self.num_traces}")
         policies = PolicyReader(SystemClock(), logging.getLogger(__name__)).read(self.policies)

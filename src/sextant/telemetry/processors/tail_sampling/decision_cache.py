@@ -9,7 +9,7 @@ from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragme
 
 
 @dataclass(slots=True)
-class Waiting:
+class PendingTrace:
     """A buffered trace, with the tick at which its decision is due."""
 
     due: int
@@ -24,20 +24,20 @@ class Waiting:
         self.size += arrival.size
 
 
-class WaitingTraces:
+class PendingTraces:
     """Traces by id, the oldest first, and by the tick of their decision."""
 
     def __init__(self) -> None:
-        self._traces: dict[bytes, Waiting] = {}
+        self._traces: dict[bytes, PendingTrace] = {}
         self._due: dict[int, dict[bytes, None]] = {}
 
     def __len__(self) -> int:
         return len(self._traces)
 
-    def get(self, id_: bytes) -> Waiting | None:
+    def get(self, id_: bytes) -> PendingTrace | None:
         return self._traces.get(id_)
 
-    def add(self, id_: bytes, trace: Waiting) -> None:
+    def add(self, id_: bytes, trace: PendingTrace) -> None:
         self._traces[id_] = trace
         self._due.setdefault(trace.due, {})[id_] = None
 
@@ -49,15 +49,15 @@ class WaitingTraces:
             trace.due = due
             self._due.setdefault(due, {})[id_] = None
 
-    def remove(self, id_: bytes) -> Waiting:
+    def remove(self, id_: bytes) -> PendingTrace:
         trace = self._traces.pop(id_)
         self._forget_tick(id_, trace.due)
         return trace
 
-    def remove_oldest(self) -> Waiting:
+    def remove_oldest(self) -> PendingTrace:
         return self.remove(next(iter(self._traces)))
 
-    def take_due(self, tick: int) -> Iterator[tuple[bytes, Waiting]]:
+    def take_due(self, tick: int) -> Iterator[tuple[bytes, PendingTrace]]:
         """Take out the traces of one tick, one by one."""
         for id_ in list(self._due.get(tick, ())):
             if id_ in self._traces:
@@ -75,7 +75,7 @@ class WaitingTraces:
 
 
 @dataclass(frozen=True, slots=True)
-class Decided:
+class CachedDecision:
     """A sampling decision, kept for late spans."""
 
     is_sampled: bool
@@ -87,11 +87,11 @@ class Decisions:
     """Recent sampling decisions: those that fit in the trace buffer's spare capacity, plus the LRU caches."""
 
     def __init__(self, sizes: DecisionCache) -> None:
-        self.recent: OrderedDict[bytes, Decided] = OrderedDict()
+        self.recent: OrderedDict[bytes, CachedDecision] = OrderedDict()
         self._sizes = {True: sizes.sampled_cache_size, False: sizes.non_sampled_cache_size}
-        self._caches: dict[bool, OrderedDict[bytes, Decided]] = {True: OrderedDict(), False: OrderedDict()}
+        self._caches: dict[bool, OrderedDict[bytes, CachedDecision]] = {True: OrderedDict(), False: OrderedDict()}
 
-    def get(self, id_: bytes) -> Decided | None:
+    def get(self, id_: bytes) -> CachedDecision | None:
         for cache in self._caches.values():
             if id_ in cache:
                 cache.move_to_end(id_)
@@ -99,11 +99,11 @@ class Decisions:
         return self.recent.get(id_)
 
     def put(self, id_: bytes, at: float, *, is_sampled: bool) -> None:
-        most = self._sizes[is_sampled]
-        if most <= 0:
-            self.recent[id_] = Decided(is_sampled, at)
+        limit = self._sizes[is_sampled]
+        if limit <= 0:
+            self.recent[id_] = CachedDecision(is_sampled, at)
             return
         cache = self._caches[is_sampled]
-        cache[id_] = Decided(is_sampled, at, is_cached=True)
-        if len(cache) > most:
+        cache[id_] = CachedDecision(is_sampled, at, is_cached=True)
+        if len(cache) > limit:
             cache.popitem(last=False)

@@ -11,7 +11,7 @@ _AGES: Final = (5, 10, 20, 30, 60, 120, 300, 600, 1800)
 _MILLISECONDS: Final = (1, 5, 10, 50, 100, 500, 1000, 5000, 10000)
 
 
-class Measurements:
+class SamplerMetrics:
     """The processor's self-metrics, under otelcol's names."""
 
     def __init__(self, settings: Settings, policies: Sequence[str]) -> None:

@@ -14,13 +14,13 @@ def rate_limited(
     per_second: int, capacity: int, cost: Callable[[Trace], int], monotonic: Callable[[], float]
 ) -> Policy:
     """Return a policy that samples while there are tokens; they come back ``per_second`` up to ``capacity``."""
-    most = capacity or 2 * per_second
-    tokens, seen = float(most), monotonic()
+    limit = capacity or 2 * per_second
+    tokens, seen = float(limit), monotonic()
 
     def decide(trace: Trace) -> Decision:
         nonlocal tokens, seen
         now = monotonic()
-        tokens, seen = min(float(most), tokens + (now - seen) * per_second), now
+        tokens, seen = min(float(limit), tokens + (now - seen) * per_second), now
         price = cost(trace)
         if price > tokens:
             return Decision.NOT_SAMPLED

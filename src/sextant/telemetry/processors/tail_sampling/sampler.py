@@ -9,9 +9,14 @@ from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.processors.tail_sampling.config import TailSamplingConfig
-from sextant.telemetry.processors.tail_sampling.decision_cache import Decided, Decisions, Waiting, WaitingTraces
+from sextant.telemetry.processors.tail_sampling.decision_cache import (
+    CachedDecision,
+    Decisions,
+    PendingTrace,
+    PendingTraces,
+)
 from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment, joined, split
-from sextant.telemetry.processors.tail_sampling.metrics import Measurements
+from sextant.telemetry.processors.tail_sampling.metrics import SamplerMetrics
 from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
 from sextant.telemetry.processors.tail_sampling.trace import Decision, Trace
 
@@ -30,8 +35,8 @@ class TailSampler(Processor):
         self._clock = settings.clock
         self._policies = PolicyReader(settings.clock, settings.logger).read(config.policies)
         self._drops = [policy for policy in self._policies if policy.is_drop]
-        self._measurements = Measurements(settings, [policy.name for policy in self._policies])
-        self._waiting = WaitingTraces()
+        self._measurements = SamplerMetrics(settings, [policy.name for policy in self._policies])
+        self._waiting = PendingTraces()
         self._decisions = Decisions(config.decision_cache)
         self._tick = 0
         self._wait = max(1, int(config.decision_wait))
@@ -75,7 +80,7 @@ class TailSampler(Processor):
             else:
                 self._measurements.forgotten(self._clock.monotonic() - self._waiting.remove_oldest().arrived_at)
 
-    async def _follow(self, decided: Decided, arrival: Arrival) -> None:
+    async def _follow(self, decided: CachedDecision, arrival: Arrival) -> None:
         if decided.is_cached:
             self._measurements.early(arrival.span_count, is_sampled=decided.is_sampled)
         else:
@@ -86,21 +91,21 @@ class TailSampler(Processor):
     async def _take(self, id_: bytes, arrival: Arrival) -> None:
         trace = self._waiting.get(id_)
         if trace is None:
-            trace = Waiting(self._tick + self._wait, self._clock.monotonic())
+            trace = PendingTrace(self._tick + self._wait, self._clock.monotonic())
             self._waiting.add(id_, trace)
             self._measurements.arrived()
         trace.add(arrival)
         if arrival.has_root and self._config.decision_wait_after_root_received:
             self._waiting.hasten(id_, self._tick + int(self._config.decision_wait_after_root_received))
-        most = self._config.maximum_trace_size_bytes
-        if most and trace.size > most:
+        limit = self._config.maximum_trace_size_bytes
+        if limit and trace.size > limit:
             self._measurements.too_large()
             self._waiting.remove(id_)
             self._decisions.put(id_, self._clock.monotonic(), is_sampled=False)
         elif self._config.sampling_strategy == "span-ingest":
             await self._take_at_once(id_, trace, arrival)
 
-    async def _take_at_once(self, id_: bytes, trace: Waiting, arrival: Arrival) -> None:
+    async def _take_at_once(self, id_: bytes, trace: PendingTrace, arrival: Arrival) -> None:
         """Evaluate newly arrived spans at once. Without a drop or sample decision, the trace keeps waiting."""
         decision = self._decide(id_, arrival.fragments, trace.span_count, trace.size)[0]
         if decision is not Decision.NOT_SAMPLED:

@@ -73,19 +73,19 @@ def _of_histogram(point: Any, target: int) -> float | None:
             f" length ({len(bounds)}) + 1"
         )
     least: float | None = point.min if point.HasField("min") else None
-    most: float | None = point.max if point.HasField("max") else None
+    maximum: float | None = point.max if point.HasField("max") else None
     if not bounds:
-        return None if least is None or most is None else float(least + target / counts[0] * (most - least))
+        return None if least is None or maximum is None else float(least + target / counts[0] * (maximum - least))
     before = 0
     for index, count in enumerate(counts):
         if before + count >= target:
-            low, high = _limits(bounds, index, least, most)
+            low, high = _limits(bounds, index, least, maximum)
             return float(low + (target - before) / count * (high - low))
         before += count
     raise EvalError(f"calculating histogram percentile: malformed data: targetCount={target}, total count={before}")
 
 
-def _limits(bounds: Sequence[float], index: int, least: float | None, most: float | None) -> tuple[float, float]:
+def _limits(bounds: Sequence[float], index: int, least: float | None, maximum: float | None) -> tuple[float, float]:
     """Return between which values a bucket's observations lie; the outermost ones end at minimum and maximum."""
     if index == 0:
         if least is not None and least < bounds[0]:
@@ -94,7 +94,7 @@ def _limits(bounds: Sequence[float], index: int, least: float | None, most: floa
     low = bounds[index - 1]
     if index < len(bounds):
         return low, bounds[index]
-    return low, low if most is None or most <= low else most
+    return low, low if maximum is None or maximum <= low else maximum
 
 
 def bucket_bound(index: int, scale: int) -> float:

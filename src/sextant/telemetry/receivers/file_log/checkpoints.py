@@ -11,7 +11,7 @@ _POLLS_KEPT: Final = 3
 
 
 @dataclass(slots=True, eq=False)
-class Mark:
+class Checkpoint:
     """A file's checkpoint: its fingerprint, and the offset after the last emitted record."""
 
     fingerprint: bytes
@@ -30,13 +30,13 @@ class Mark:
     """The file's modification time and size at the last poll."""
 
 
-class Marks:
+class Checkpoints:
     """Checkpoints by fingerprint. Those that match no file for several polls are dropped."""
 
     def __init__(self) -> None:
-        self._by_size: dict[int, dict[bytes, Mark]] = {}
+        self._by_size: dict[int, dict[bytes, Checkpoint]] = {}
 
-    def find(self, fingerprint: bytes) -> Mark | None:
+    def find(self, fingerprint: bytes) -> Checkpoint | None:
         """Return the checkpoint with the longest fingerprint that is a prefix of this one."""
         for size in sorted(self._by_size, reverse=True):
             if size <= len(fingerprint):
@@ -45,10 +45,10 @@ class Marks:
                     return mark
         return None
 
-    def add(self, mark: Mark) -> None:
+    def add(self, mark: Checkpoint) -> None:
         self._by_size.setdefault(len(mark.fingerprint), {})[mark.fingerprint] = mark
 
-    def extend(self, mark: Mark, fingerprint: bytes) -> None:
+    def extend(self, mark: Checkpoint, fingerprint: bytes) -> None:
         """Extend a checkpoint's fingerprint now that the file has grown."""
         if len(fingerprint) > len(mark.fingerprint):
             self._remove(mark)
@@ -60,7 +60,7 @@ class Marks:
             if mark.seen < poll - _POLLS_KEPT:
                 self._remove(mark)
 
-    def _remove(self, mark: Mark) -> None:
+    def _remove(self, mark: Checkpoint) -> None:
         marks = self._by_size[len(mark.fingerprint)]
         if marks.get(mark.fingerprint) is mark:
             del marks[mark.fingerprint]
@@ -71,7 +71,7 @@ class Marks:
         return (mark for marks in self._by_size.values() for mark in marks.values())
 
 
-def save(path: Path, marks: Iterable[Mark]) -> None:
+def save(path: Path, marks: Iterable[Checkpoint]) -> None:
     """Save checkpoints atomically."""
     kept = ("offset", "records", "attributes", "is_in_header", "is_cut")
     rows = [
@@ -86,7 +86,7 @@ def save(path: Path, marks: Iterable[Mark]) -> None:
     new.replace(path)
 
 
-def load(path: Path) -> list[Mark]:
+def load(path: Path) -> list[Checkpoint]:
     """Load the checkpoints of an earlier run.
 
     Raises:
@@ -97,6 +97,6 @@ def load(path: Path) -> list[Mark]:
         return []
     try:
         rows = json.loads(path.read_text())
-        return [Mark(bytes.fromhex(row.pop("fingerprint")), **row) for row in rows]
+        return [Checkpoint(bytes.fromhex(row.pop("fingerprint")), **row) for row in rows]
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise ValueError(f"read known files from {path}: {error}") from error

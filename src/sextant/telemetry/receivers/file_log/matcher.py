@@ -14,7 +14,7 @@ from sextant.telemetry.component import Config
 from sextant.telemetry.receivers.stanza.times import by_layout, local_zone, zone
 
 _BRACES: Final = re.compile(r"\{([^{}]*)\}")
-_MOST_EXPANSIONS: Final = 1000
+_MAX_EXPANSIONS: Final = 1000
 
 
 class Sort(Config, frozen=True):
@@ -73,7 +73,7 @@ class FileMatcher:
         if ordering.top_n is not None and ordering.top_n < 0:
             raise ValueError("'top_n' must not be negative")
         self._keys = [self._sort_key(sort) for sort in ordering.sort_by]
-        self._most = (1 if ordering.top_n is None else ordering.top_n) if self._keys else ordering.top_n or 0
+        self._limit = (1 if ordering.top_n is None else ordering.top_n) if self._keys else ordering.top_n or 0
 
     def find(self, now: float) -> list[str]:
         """Return the paths, in their order."""
@@ -83,7 +83,7 @@ class FileMatcher:
                 if not any(excluded.fullmatch(path) for excluded in self._excluded):
                     paths[path] = None
         found = [path for path in paths if self._is_young(path, now)]
-        if not self._keys and not self._most:
+        if not self._keys and not self._limit:
             return found
         groups: dict[Any, list[str]] = {}
         for path in found:
@@ -103,7 +103,7 @@ class FileMatcher:
         for key, ascending in reversed(self._keys):
             keyed = [(found, path) for path in paths if (found := key(path)) is not None]
             paths = [path for _, path in sorted(keyed, key=lambda pair: pair[0], reverse=not ascending)]
-        return paths[: self._most] if self._most else paths
+        return paths[: self._limit] if self._limit else paths
 
     def _sort_key(self, sort: Sort) -> tuple[Callable[[str], Any], bool]:
         if sort.sort_type == "mtime":
@@ -149,8 +149,8 @@ def expanded(pattern: str) -> Iterator[str]:
     while waiting:
         one = waiting.pop()
         found = _BRACES.search(one)
-        if len(waiting) + len(done) > _MOST_EXPANSIONS:
-            raise ValueError(f"glob '{pattern}' stands for more than {_MOST_EXPANSIONS} patterns")
+        if len(waiting) + len(done) > _MAX_EXPANSIONS:
+            raise ValueError(f"glob '{pattern}' stands for more than {_MAX_EXPANSIONS} patterns")
         if found is None and one not in done:
             done.add(one)
             yield one

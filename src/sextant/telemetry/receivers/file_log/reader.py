@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from sextant.telemetry.receivers.file_log.checkpoints import Mark
+from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.stanza.splitter import Splitter
 
@@ -79,7 +79,7 @@ class LogFile:
             os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         self._file.close()
 
-    def records(self, mark: Mark, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
+    def records(self, mark: Checkpoint, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
         """Return the next records after the checkpoint, without advancing it.
 
         ``is_last`` includes an incomplete one.
@@ -87,7 +87,7 @@ class LogFile:
         if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
             mark.offset = len(splitter.byte_order_mark)
         is_whole = is_last or splitter.encoding == "nop"
-        size, most = _CHUNK, self._config.max_log_size
+        size, limit = _CHUNK, self._config.max_log_size
         while mark.is_cut:
             data = self._read(mark.offset, size)
             piece = next(splitter.split(data), None)
@@ -100,10 +100,10 @@ class LogFile:
             places = [
                 place for piece in splitter.split(data) for place in self._cut(piece.begin, piece.end, piece.next)
             ]
-            if not places and len(data) > most:
+            if not places and len(data) > limit:
                 mark.is_cut = self._config.max_log_size_behavior == "truncate"
-                ends = [most] if mark.is_cut else range(most, len(data), most)
-                places = [(end - most, end, end) for end in ends]
+                ends = [limit] if mark.is_cut else range(limit, len(data), limit)
+                places = [(end - limit, end, end) for end in ends]
             if places:
                 mark.waiting = 0
                 return [
@@ -141,16 +141,16 @@ class LogFile:
 
     def _cut(self, begin: int, end: int, next_: int) -> Iterator[tuple[int, int, int]]:
         """Yield where a record is, in pieces if it is too long."""
-        most = self._config.max_log_size
+        limit = self._config.max_log_size
         if self._config.max_log_size_behavior == "truncate":
-            yield begin, min(end, begin + most), next_
+            yield begin, min(end, begin + limit), next_
             return
-        while end - begin > most:
-            yield begin, begin + most, begin + most
-            begin += most
+        while end - begin > limit:
+            yield begin, begin + limit, begin + limit
+            begin += limit
         yield begin, end, next_
 
-    def _has_rested(self, mark: Mark, size: int, now: float) -> bool:
+    def _has_rested(self, mark: Checkpoint, size: int, now: float) -> bool:
         """Whether the incomplete last record has stopped growing for ``force_flush_period``."""
         if size != mark.waiting:
             mark.waiting, mark.waiting_since = size, now

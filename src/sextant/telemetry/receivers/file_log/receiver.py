@@ -12,7 +12,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.interfaces import Storage
-from sextant.telemetry.receivers.file_log.checkpoints import Mark, Marks, load, save
+from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint, Checkpoints, load, save
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.file_log.matcher import FileMatcher
 from sextant.telemetry.receivers.file_log.reader import LogFile, Record
@@ -38,8 +38,8 @@ class FileLog:
         self._attributes = {key: template(value) for key, value in config.attributes.items()}
         self._resource = {key: template(value) for key, value in config.resource.items()}
         self._header = None if config.header is None else Regex(config.header.pattern)
-        self._marks = Marks()
-        self._open: dict[Mark, LogFile] = {}
+        self._marks = Checkpoints()
+        self._open: dict[Checkpoint, LogFile] = {}
         self._unreadable: set[str] = set()
         self._store: Path | None = None
         self._poll = 0
@@ -82,11 +82,11 @@ class FileLog:
     async def _look(self) -> None:
         self._poll += 1
         paths = await asyncio.to_thread(self._matcher.find, self._clock.now())
-        most = max(1, self._config.max_concurrent_files // 2)
-        for batch, first in enumerate(range(0, len(paths), most), 1):
+        limit = max(1, self._config.max_concurrent_files // 2)
+        for batch, first in enumerate(range(0, len(paths), limit), 1):
             if self._config.max_batches and batch > self._config.max_batches:
                 break
-            await self._read_batch(paths[first : first + most], is_all=len(paths) <= most)
+            await self._read_batch(paths[first : first + limit], is_all=len(paths) <= limit)
         if not paths:
             await self._read_batch([], is_all=True)
         await self._sender.send(self._pipeline.flush(self._now()))
@@ -127,8 +127,8 @@ class FileLog:
         except OSError as error:
             self._settings.logger.warning("could not delete %s: %s", file.path, error.strerror)
 
-    def _opened(self, paths: Iterable[str]) -> dict[Mark, LogFile]:
-        found: dict[Mark, LogFile] = {}
+    def _opened(self, paths: Iterable[str]) -> dict[Checkpoint, LogFile]:
+        found: dict[Checkpoint, LogFile] = {}
         for path in paths:
             try:
                 file = LogFile(path, self._config)
@@ -145,7 +145,7 @@ class FileLog:
                 found[mark] = file
         return found
 
-    def _mark_of(self, file: LogFile) -> Mark | None:
+    def _mark_of(self, file: LogFile) -> Checkpoint | None:
         """Return a file's checkpoint, creating one if the file is new. Return None if the file is empty."""
         fingerprint = file.fingerprint()
         if not fingerprint:
@@ -153,7 +153,7 @@ class FileLog:
         mark = self._marks.find(fingerprint)
         if mark is None:
             self._settings.logger.info("Started watching file %s", file.path)
-            mark = Mark(fingerprint, 0 if self._from_beginning else file.end())
+            mark = Checkpoint(fingerprint, 0 if self._from_beginning else file.end())
             mark.is_in_header = self._header is not None
             self._marks.add(mark)
             self._is_dirty = True
@@ -174,7 +174,7 @@ class FileLog:
 
     # records
 
-    async def _read(self, mark: Mark, file: LogFile, *, is_last: bool) -> None:
+    async def _read(self, mark: Checkpoint, file: LogFile, *, is_last: bool) -> None:
         attributes = await asyncio.to_thread(self._about, file)
         while not self._is_ending:
             records = await asyncio.to_thread(
@@ -193,7 +193,7 @@ class FileLog:
             mark.records += len(records)
             self._is_dirty = True
 
-    def _is_header(self, mark: Mark, record: Record) -> bool:
+    def _is_header(self, mark: Checkpoint, record: Record) -> bool:
         """Whether a record is part of the header. If so, its attributes are saved for later records."""
         if not mark.is_in_header or self._header is None or self._config.header is None:
             return False

@@ -11,14 +11,14 @@ from sextant.telemetry.processors.matching import RegexpOptions, text_test
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
 from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
 from sextant.telemetry.receivers.scraping.catalog import Catalog
-from sextant.telemetry.receivers.scraping.settings import MeasureSettings, check_measures
+from sextant.telemetry.receivers.scraping.settings import MetricSettings, check_measures
 
 
 class ScraperConfig(Config, frozen=True):
     """Settings common to all scrapers."""
 
     catalog: ClassVar[Catalog]
-    metrics: dict[str, MeasureSettings] = msgspec.field(default_factory=dict)
+    metrics: dict[str, MetricSettings] = msgspec.field(default_factory=dict)
 
     def __post_init__(self) -> None:
         check_measures([self.catalog], self.metrics)

@@ -9,14 +9,14 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, IncomingRequest
 from sextant.telemetry.net.status import grpc_error
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.receivers.jaeger.config import JaegerConfig, UDPProtocol
 from sextant.telemetry.receivers.jaeger.model import JaegerSpan, spans_of_protobuf, spans_of_thrift
 from sextant.telemetry.receivers.jaeger.translation import traces
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
-from sextant.telemetry.receivers.sockets.datagrams import Datagrams
+from sextant.telemetry.receivers.sockets.datagrams import DatagramServer
 from sextant.telemetry.receivers.thrift import BinaryReader, CompactReader, Fields, ThriftError
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status
@@ -110,7 +110,7 @@ class JaegerReceiver:
 
         services.unary(METHOD, post_spans)
 
-    async def _post(self, incoming: Incoming) -> Response:
+    async def _post(self, incoming: IncomingRequest) -> Response:
         request = incoming.request
         if request.path != "/api/traces" or request.method != "POST":
             return _text(404, "404 page not found")
@@ -143,7 +143,7 @@ class Agent:
         self._waiting: deque[tuple[bytes, str]] = deque()
         self._arrived = asyncio.Event()
         self._tasks = TaskSet(self._on_failure)
-        self._datagrams = Datagrams(settings, config.endpoint, self._receive)
+        self._datagrams = DatagramServer(settings, config.endpoint, self._receive)
 
     async def start(self) -> None:
         await self._datagrams.start()

@@ -7,7 +7,7 @@ import msgspec
 from sextant.telemetry.cluster import ClusterAccess
 from sextant.telemetry.component import Duration
 from sextant.telemetry.receivers.scraping.catalog import catalog
-from sextant.telemetry.receivers.scraping.settings import AttributeSettings, MeasureSettings, check_measures
+from sextant.telemetry.receivers.scraping.settings import AttributeSettings, MetricSettings, check_measures
 
 CATALOG: Final = catalog(
     "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/k8sclusterreceiver",
@@ -85,7 +85,7 @@ class K8sClusterConfig(ClusterAccess, frozen=True):
     metadata_collection_interval: Duration = Duration(300)
     namespace: str = ""
     namespaces: list[str] = msgspec.field(default_factory=list)
-    metrics: dict[str, MeasureSettings] = msgspec.field(default_factory=dict)
+    metrics: dict[str, MetricSettings] = msgspec.field(default_factory=dict)
     resource_attributes: dict[str, AttributeSettings] = msgspec.field(default_factory=dict)
     k8s_leader_elector: str = ""
 

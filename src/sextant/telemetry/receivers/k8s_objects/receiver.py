@@ -17,7 +17,7 @@ from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
 from sextant.telemetry.receivers.k8s_objects.records import records
-from sextant.telemetry.receivers.k8s_objects.watch import Following
+from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
@@ -116,7 +116,9 @@ class K8sObjects:
             self._versions[key] = found["metadata"]["resourceVersion"]
             await self._save()
 
-        following = Following(client, resource, namespace, (one.label_selector, one.field_selector), changed, version)
+        following = ResumableWatch(
+            client, resource, namespace, (one.label_selector, one.field_selector), changed, version
+        )
         await following.run(
             self._settings.clock, self._settings.logger, has_initial_state=self._config.include_initial_state
         )

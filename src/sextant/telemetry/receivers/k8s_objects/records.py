@@ -6,7 +6,7 @@ from typing import Any, Final
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.telemetry.ottl.values import set_value
-from sextant.telemetry.receivers.sanitize import fitting
+from sextant.telemetry.receivers.sanitize import sanitize_value
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/k8sobjectsreceiver"
 
@@ -30,5 +30,5 @@ def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, chang
             attributes |= {"event.domain": "k8s", "event.name": metadata["name"]}
         for key, value in attributes.items():
             record.attributes.add(key=key).value.string_value = value
-        set_value(record.body, fitting({"type": change, "object": obj} if change else dict(obj)))
+        set_value(record.body, sanitize_value({"type": change, "object": obj} if change else dict(obj)))
     return message

@@ -18,7 +18,7 @@ _LEAST_PAUSE: Final = 0.1
 _LONGEST_PAUSE: Final = 30.0
 
 
-class Following:
+class ResumableWatch:
     """Watches a resource and calls ``changed`` for each event. ``version`` is the resource version; "" means now."""
 
     def __init__(

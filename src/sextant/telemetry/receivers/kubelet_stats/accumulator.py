@@ -7,7 +7,13 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
 from sextant.telemetry.receivers.kubelet_stats.config import CATALOG, KubeletStatsConfig
-from sextant.telemetry.receivers.kubelet_stats.pod_metadata import CLAIM, Allowance, Facts, Size, volume_type
+from sextant.telemetry.receivers.kubelet_stats.pod_metadata import (
+    CLAIM,
+    NodeCapacity,
+    PodMetadata,
+    RequestsAndLimits,
+    volume_type,
+)
 from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
 
 Stats = Mapping[str, Any]
@@ -38,7 +44,7 @@ _VOLUME: Final = {
 }
 
 
-class Collection:
+class MetricAccumulator:
     """Builds metrics from a kubelet summary. ``claimed`` returns a claim's volume type by namespace and name."""
 
     def __init__(self, config: KubeletStatsConfig) -> None:
@@ -52,7 +58,7 @@ class Collection:
         names = (name for name in CATALOG.measures if name.endswith(("_limit_utilization", "_request_utilization")))
         return bool(self._config.extra_metadata_labels) or self._builder.is_enabled(*names)
 
-    def metrics(self, summary: Stats, facts: Facts, now: int, claimed: Callable[[str, str], str]) -> MetricsData:
+    def metrics(self, summary: Stats, facts: PodMetadata, now: int, claimed: Callable[[str, str], str]) -> MetricsData:
         """Return everything that is wanted."""
         self._now = now
         message, groups = MetricsData(), self._config.metric_groups
@@ -67,7 +73,7 @@ class Collection:
                 "k8s.namespace.name": reference["namespace"],
             }
             if "pod" in groups:
-                self._add_common("k8s.pod", "k8s.pod", pod, facts.pods.get(uid, Allowance()), facts.node)
+                self._add_common("k8s.pod", "k8s.pod", pod, facts.pods.get(uid, RequestsAndLimits()), facts.node)
                 self._add_space("k8s.pod.filesystem", pod.get("ephemeral-storage") or {})
                 self._add_network("k8s.pod", pod, has_all=self._config.collect_all_network_interfaces.pod)
                 self._emit(message, pod, resource)
@@ -79,7 +85,7 @@ class Collection:
 
     def _add_node(self, message: MetricsData, node: Stats) -> None:
         resource = {"k8s.node.name": node.get("nodeName", "")}
-        self._add_common("k8s.node", "k8s.node", node, Allowance(), Size())
+        self._add_common("k8s.node", "k8s.node", node, RequestsAndLimits(), NodeCapacity())
         self._add_space("k8s.node.filesystem", node.get("fs") or {})
         self._add_network("k8s.node", node, has_all=self._config.collect_all_network_interfaces.node)
         limits = node.get("rlimit") or {}
@@ -87,11 +93,11 @@ class Collection:
         self._add("k8s.node.pid.usage", limits.get("curproc"))
         self._emit(message, node, resource)
         for container in node.get("systemContainers") or ():
-            self._add_common("k8s.node.system_container", "", container, Allowance(), Size())
+            self._add_common("k8s.node.system_container", "", container, RequestsAndLimits(), NodeCapacity())
             self._emit(message, container, resource | {"k8s.node.system_container.name": container["name"]})
 
     def _add_container(
-        self, message: MetricsData, container: Stats, uid: str, resource: Mapping[str, str], facts: Facts
+        self, message: MetricsData, container: Stats, uid: str, resource: Mapping[str, str], facts: PodMetadata
     ) -> None:
         key = (uid, container["name"])
         own = {**resource, "k8s.container.name": container["name"]}
@@ -99,7 +105,9 @@ class Collection:
             if not facts.ids.get(key):
                 return  # not running yet: it has another id every time
             own["container.id"] = facts.ids[key]
-        self._add_common("container", "k8s.container", container, facts.containers.get(key, Allowance()), facts.node)
+        self._add_common(
+            "container", "k8s.container", container, facts.containers.get(key, RequestsAndLimits()), facts.node
+        )
         self._add_space("container.filesystem", container.get("rootfs") or {})
         for kind in ("rootfs", "logs"):
             used = (container.get(kind) or {}).get("usedBytes")
@@ -111,7 +119,7 @@ class Collection:
         message: MetricsData,
         volume: Stats,
         resource: Mapping[str, str],
-        facts: Facts,
+        facts: PodMetadata,
         claimed: Callable[[str, str], str],
     ) -> None:
         own = {**resource, "k8s.volume.name": volume["name"]}
@@ -126,7 +134,9 @@ class Collection:
             self._add(name, volume.get(key))
         self._emit(message, {}, own)
 
-    def _add_common(self, name: str, shares: str, stats: Stats, allowance: Allowance, node: Size) -> None:
+    def _add_common(
+        self, name: str, shares: str, stats: Stats, allowance: RequestsAndLimits, node: NodeCapacity
+    ) -> None:
         """Record CPU, memory and uptime metrics. ``shares`` is the name prefix of the utilization metrics."""
         cpu, memory = stats.get("cpu") or {}, stats.get("memory") or {}
         if "usageCoreNanoSeconds" in cpu:

@@ -10,7 +10,7 @@ from sextant.telemetry.receivers.scraping.catalog import catalog
 from sextant.telemetry.receivers.scraping.settings import (
     AttributeSettings,
     IntervalConfig,
-    MeasureSettings,
+    MetricSettings,
     check_measures,
 )
 
@@ -122,7 +122,7 @@ class KubeletStatsConfig(IntervalConfig, frozen=True):
     k8s_api_config: Section[ClusterAccess] = None
     node: str = ""
     collect_all_network_interfaces: AllInterfaces = AllInterfaces()
-    metrics: dict[str, MeasureSettings] = msgspec.field(default_factory=dict)
+    metrics: dict[str, MetricSettings] = msgspec.field(default_factory=dict)
     resource_attributes: dict[str, AttributeSettings] = msgspec.field(default_factory=dict)
 
     def __post_init__(self) -> None:

@@ -22,7 +22,7 @@ CLAIM: Final = "persistentVolumeClaim"
 
 
 @dataclass(frozen=True, slots=True)
-class Allowance:
+class RequestsAndLimits:
     """Requests and limits; 0 for none."""
 
     cpu_request: float = 0.0
@@ -32,7 +32,7 @@ class Allowance:
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class NodeCapacity:
     """The node's CPU and memory capacity, or 0 if unknown."""
 
     cpu: float = 0.0
@@ -40,19 +40,19 @@ class Size:
 
 
 @dataclass(slots=True)
-class Facts:
+class PodMetadata:
     """Pod metadata, by pod UID and container or volume name."""
 
-    pods: dict[str, Allowance] = field(default_factory=dict)
-    containers: dict[tuple[str, str], Allowance] = field(default_factory=dict)
+    pods: dict[str, RequestsAndLimits] = field(default_factory=dict)
+    containers: dict[tuple[str, str], RequestsAndLimits] = field(default_factory=dict)
     ids: dict[tuple[str, str], str] = field(default_factory=dict)
     volumes: dict[tuple[str, str], Mapping[str, Any]] = field(default_factory=dict)
-    node: Size = Size()
+    node: NodeCapacity = NodeCapacity()
 
 
-def facts_of(pods: Iterable[Mapping[str, Any]], node: Size) -> Facts:
+def facts_of(pods: Iterable[Mapping[str, Any]], node: NodeCapacity) -> PodMetadata:
     """Read pods as the API has them."""
-    facts = Facts(node=node)
+    facts = PodMetadata(node=node)
     for pod in pods:
         uid, spec, status = pod["metadata"]["uid"], pod.get("spec") or {}, pod.get("status") or {}
         allowances = []
@@ -64,10 +64,10 @@ def facts_of(pods: Iterable[Mapping[str, Any]], node: Size) -> Facts:
             # one container without a limit has none for the whole pod
             values = {
                 name: sum(amounts) if all(amounts) else 0.0
-                for name in Allowance.__dataclass_fields__
+                for name in RequestsAndLimits.__dataclass_fields__
                 if (amounts := [getattr(allowance, name) for allowance in allowances])
             }
-            facts.pods[uid] = Allowance(**values)
+            facts.pods[uid] = RequestsAndLimits(**values)
         for key in ("initContainerStatuses", "containerStatuses"):
             for entry in status.get(key) or ():
                 facts.ids[uid, entry["name"]] = plain_id(entry)
@@ -76,15 +76,15 @@ def facts_of(pods: Iterable[Mapping[str, Any]], node: Size) -> Facts:
     return facts
 
 
-def size_of(node: Mapping[str, Any]) -> Size:
+def size_of(node: Mapping[str, Any]) -> NodeCapacity:
     """Return a node's capacity."""
     capacity = (node.get("status") or {}).get("capacity") or {}
-    return Size(_amount(capacity.get("cpu")), _amount(capacity.get("memory")))
+    return NodeCapacity(_amount(capacity.get("cpu")), _amount(capacity.get("memory")))
 
 
-def _allowance(resources: Mapping[str, Any]) -> Allowance:
+def _allowance(resources: Mapping[str, Any]) -> RequestsAndLimits:
     requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
-    return Allowance(*(_amount(part.get(name)) for name in ("cpu", "memory") for part in (requests, limits)))
+    return RequestsAndLimits(*(_amount(part.get(name)) for name in ("cpu", "memory") for part in (requests, limits)))
 
 
 def _amount(text: Any) -> float:

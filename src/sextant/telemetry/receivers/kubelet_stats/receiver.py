@@ -6,10 +6,17 @@ from typing import Any, Final
 from sextant.foundation.component import Host
 from sextant.telemetry.cluster import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, RestClient
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.receivers.kubelet_stats.accumulator import Collection
+from sextant.telemetry.receivers.kubelet_stats.accumulator import MetricAccumulator
 from sextant.telemetry.receivers.kubelet_stats.config import KubeletStatsConfig
 from sextant.telemetry.receivers.kubelet_stats.kubelet import Kubelet
-from sextant.telemetry.receivers.kubelet_stats.pod_metadata import CLAIM, Facts, Size, facts_of, size_of, volume_type
+from sextant.telemetry.receivers.kubelet_stats.pod_metadata import (
+    CLAIM,
+    NodeCapacity,
+    PodMetadata,
+    facts_of,
+    size_of,
+    volume_type,
+)
 from sextant.telemetry.receivers.scraping.controller import Controller
 
 _NODE_SECONDS: Final = 300
@@ -23,10 +30,10 @@ class KubeletStats(Controller):
         super().__init__(config, settings, next_[Signal.METRICS], self._measure)
         self._config = config
         self._clock = settings.clock
-        self._collection = Collection(config)
+        self._collection = MetricAccumulator(config)
         self._kubelet: Kubelet | None = None
         self._api: RestClient | None = None
-        self._node = Size()
+        self._node = NodeCapacity()
         self._node_until = float("-inf")
         self._claims: dict[tuple[str, str], str] = {}
 
@@ -58,14 +65,14 @@ class KubeletStats(Controller):
         message = self._collection.metrics(summary, facts, now, lambda *key: self._claims.get(key, ""))
         return Payload.of(Signal.METRICS, message)
 
-    async def _size(self) -> Size:
+    async def _size(self) -> NodeCapacity:
         """Return the node's size, if a metric needs it."""
         if self._config.needed_of_node and self._api is not None and self._clock.monotonic() >= self._node_until:
             self._node = size_of(await self._api.get(NODES, self._config.node))
             self._node_until = self._clock.monotonic() + _NODE_SECONDS
         return self._node
 
-    async def _look_up_claims(self, summary: Mapping[str, Any], facts: Facts) -> None:
+    async def _look_up_claims(self, summary: Mapping[str, Any], facts: PodMetadata) -> None:
         """Look up the volume types of new persistent volume claims."""
         if self._api is None or "k8s.volume.type" not in self._config.extra_metadata_labels:
             return

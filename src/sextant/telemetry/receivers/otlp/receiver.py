@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import DONE, Consumer, Level, Settings, Signal
-from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, IncomingRequest
 from sextant.telemetry.net.status import (
     code_of_http,
     encode_status,
@@ -122,7 +122,7 @@ class OTLPReceiver:
 
     # HTTP
 
-    async def _post(self, incoming: Incoming) -> Response:
+    async def _post(self, incoming: IncomingRequest) -> Response:
         request = incoming.request
         signal = self._paths.get(request.path)
         if signal not in self._next or signal is None:

@@ -12,7 +12,7 @@ from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
-from sextant.prometheus.scrape.config import ScrapeConfig, ScrapeFile, ScrapePart, inherit_all
+from sextant.prometheus.scrape.config import ScrapeConfig, ScrapeFile, ScrapeOnlyConfig, inherit_all
 from sextant.prometheus.textparse.formats import Protocol
 from sextant.telemetry.component import Config, Duration, Section
 from sextant.telemetry.net.config import HTTPClientConfig
@@ -78,7 +78,7 @@ def _found(given: Mapping[str, Any], path: Sequence[str]) -> Any:
     return value
 
 
-def part_of(given: Mapping[str, Any]) -> ScrapePart:
+def part_of(given: Mapping[str, Any]) -> ScrapeOnlyConfig:
     """Parse the embedded Prometheus configuration. The fallback scrape protocol defaults to text.
 
     Raises:
@@ -87,14 +87,14 @@ def part_of(given: Mapping[str, Any]) -> ScrapePart:
     """
     text = yaml.safe_dump(_without_lines(given), allow_unicode=True)
     try:
-        part = load(text, ScrapePart, sections(Registry(BUILTIN)))
+        part = load(text, ScrapeOnlyConfig, sections(Registry(BUILTIN)))
     except SettingsError as error:
         raise ValueError(str(error)) from error
     _fall_back_to_text(part.scrape_configs)
     return part
 
 
-def jobs_of(part: ScrapePart) -> list[ScrapeConfig]:
+def jobs_of(part: ScrapeOnlyConfig) -> list[ScrapeConfig]:
     """Return all jobs, those in files too.
 
     Raises:

@@ -14,7 +14,7 @@ from sextant.telemetry.receivers.prometheus.layout import Group
 _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
 _MILLISECOND: Final = 1_000_000
 _IDS: Final = {"trace_id": 16, "span_id": 8}
-MOST_BUCKETS: Final = 100_000
+MAX_BUCKETS: Final = 100_000
 """Maximum number of buckets in an exponential histogram, including empty ones in between."""
 
 
@@ -118,7 +118,7 @@ def add_exponential(points: Any, group: Group, scrape: Scrape) -> None:
         return
     histogram = scrape.batch.histograms.get(group.value, Histogram())
     sides = (histogram.positive, histogram.negative)
-    if any(side and max(side) - min(side) >= MOST_BUCKETS for side in sides):
+    if any(side and max(side) - min(side) >= MAX_BUCKETS for side in sides):
         return
     point = _added(points, group, scrape, group.value)
     if scrape.is_stale(group.value):

@@ -15,9 +15,9 @@ from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
-from sextant.telemetry.receivers.prometheus.target_allocator import Allocation
+from sextant.telemetry.receivers.prometheus.target_allocator import TargetAllocatorClient
 
-MOST_WAITING: Final = 3
+MAX_WAITING: Final = 3
 """Maximum pending batches per target. Beyond it, scrapes fail."""
 
 
@@ -33,7 +33,7 @@ class PrometheusReceiver:
         self._external = dict(self._part.global_.external_labels)
         self._manager = ScrapeManager(self, options=Options(start_times=True))
         self._tasks = TaskSet(self._on_failure)
-        self._allocation: Allocation | None = None
+        self._allocation: TargetAllocatorClient | None = None
 
     async def start(self, host: Host) -> None:
         self._manager.apply(jobs_of(self._part), self._external)
@@ -43,7 +43,7 @@ class PrometheusReceiver:
         await self._settings.clock.sleep(self._config.initial_scrape_offset)
         await self._manager.start(host)
         if self._config.target_allocator is not None:
-            self._allocation = Allocation(self._config, self._manager, self._settings)
+            self._allocation = TargetAllocatorClient(self._config, self._manager, self._settings)
             await self._allocation.run(host)
 
     async def stop(self) -> None:
@@ -101,7 +101,7 @@ class TargetWriter:
         self._is_delivering = False
 
     def write(self, batch: Batch) -> int:
-        if len(self._waiting) >= MOST_WAITING:
+        if len(self._waiting) >= MAX_WAITING:
             raise OSError("the pipeline is slower than the scrapes")
         self._waiting.append(batch)
         if not self._is_delivering:

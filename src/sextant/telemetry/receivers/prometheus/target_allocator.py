@@ -24,7 +24,7 @@ class AllocationError(SextantError):
     """The Target Allocator did not return valid scrape jobs."""
 
 
-class Allocation:
+class TargetAllocatorClient:
     """Polls the Target Allocator, and has ``manager`` scrape its jobs in addition to the configured ones."""
 
     def __init__(self, config: PrometheusReceiverConfig, manager: ScrapeManager, settings: Settings) -> None:

@@ -6,11 +6,11 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, Metric
 
 from sextant.foundation.regex import Regex
-from sextant.telemetry.receivers.scraping.catalog import Catalog, Measure
-from sextant.telemetry.receivers.scraping.settings import AttributeSettings, MeasureSettings
+from sextant.telemetry.receivers.scraping.catalog import Catalog, MetricDefinition
+from sextant.telemetry.receivers.scraping.settings import AttributeSettings, MetricSettings
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
-_NO_SETTINGS: Final = MeasureSettings()
+_NO_SETTINGS: Final = MetricSettings()
 
 Values = dict[tuple[tuple[str, str], ...], list[float]]
 
@@ -18,7 +18,7 @@ Values = dict[tuple[tuple[str, str], ...], list[float]]
 class _Recorded:
     """The values of one metric by their attributes."""
 
-    def __init__(self, measure: Measure, settings: MeasureSettings) -> None:
+    def __init__(self, measure: MetricDefinition, settings: MetricSettings) -> None:
         self._measure = measure
         wanted = measure.attributes if settings.attributes is None else settings.attributes
         self._attributes = [name for name in measure.possible if name in wanted]
@@ -67,7 +67,7 @@ class MetricsBuilder:
     def __init__(
         self,
         catalog: Catalog,
-        metrics: Mapping[str, MeasureSettings],
+        metrics: Mapping[str, MetricSettings],
         resource: Mapping[str, AttributeSettings] | None = None,
     ) -> None:
         self._scope = catalog.scope

@@ -13,7 +13,7 @@ _KINDS: Final = frozenset(("counter", "updown", "gauge"))
 
 
 @dataclass(frozen=True, slots=True)
-class Measure:
+class MetricDefinition:
     """The definition of one metric."""
 
     name: str
@@ -32,7 +32,7 @@ class Catalog:
     """Metrics by name, and the attributes of resources with whether they are there by default."""
 
     scope: str
-    measures: Mapping[str, Measure]
+    measures: Mapping[str, MetricDefinition]
     resource: Mapping[str, bool] = field(default_factory=dict)
 
 
@@ -43,14 +43,14 @@ def catalog(scope: str, table: str, resource: str = "") -> Catalog:
     return Catalog(scope, measures, {name.removeprefix("-"): not name.startswith("-") for name in names})
 
 
-def _measures(table: str) -> Iterator[Measure]:
+def _measures(table: str) -> Iterator[MetricDefinition]:
     for line in filter(None, map(str.strip, table.splitlines())):
         name, unit, kind, attributes, description = (part.strip() for part in line.split("|"))
         shape, number = kind.split()
         if shape not in _KINDS:
             raise ValueError(f"unknown kind of metric: {shape}")
         given = attributes.split()
-        yield Measure(
+        yield MetricDefinition(
             name.removeprefix("-").strip(),
             unit,
             shape,

@@ -11,7 +11,7 @@ from sextant.telemetry.receivers.scraping.catalog import Catalog
 Strategy = Literal["sum", "avg", "min", "max"]
 
 
-class MeasureSettings(Config, frozen=True):
+class MetricSettings(Config, frozen=True):
     """Settings of one metric: whether it is enabled, its attributes, and how the others are aggregated away."""
 
     enabled: bool | None = None
@@ -43,7 +43,7 @@ class IntervalConfig(Config, frozen=True):
 
 def check_measures(
     catalogs: Iterable[Catalog],
-    metrics: Mapping[str, MeasureSettings],
+    metrics: Mapping[str, MetricSettings],
     resource: Mapping[str, AttributeSettings] | None = None,
 ) -> None:
     """Reject settings for unknown metrics or attributes.

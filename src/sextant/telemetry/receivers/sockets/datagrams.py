@@ -15,7 +15,7 @@ Receive = Callable[[bytes, Any], None]
 _BUFFER_BYTES: Final = 4 << 20
 
 
-class Datagrams:
+class DatagramServer:
     """Receives datagrams at a UDP address or, with ``is_unix``, a path. The socket stays open across reloads."""
 
     def __init__(

@@ -5,33 +5,33 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from sextant.telemetry.component import Settings
-from sextant.telemetry.net.listeners import KeptListener
+from sextant.telemetry.net.listeners import ReloadableListener
 from sextant.wire.tls import ServerTLS
 
 
 @dataclass(frozen=True, slots=True)
-class Ends:
+class ConnectionAddresses:
     """Both addresses of a connection, each a host and a port."""
 
     peer: tuple[str, int]
     own: tuple[str, int]
 
 
-Serve = Callable[[asyncio.StreamReader, Ends], Awaitable[None]]
+Serve = Callable[[asyncio.StreamReader, ConnectionAddresses], Awaitable[None]]
 """Reads a connection to its end."""
 
 
-class Streams:
+class StreamServer:
     """A TCP server. Connections beyond the limit are closed at once; 0 means no limit."""
 
     def __init__(
-        self, settings: Settings, endpoint: str, serve: Serve, tls: ServerTLS | None = None, *, most: int = 0
+        self, settings: Settings, endpoint: str, serve: Serve, tls: ServerTLS | None = None, *, limit: int = 0
     ) -> None:
         self._settings = settings
         self._serve = serve
         self._tls = tls
-        self._most = most
-        self._listener = KeptListener(settings.kept, endpoint, f"{settings.id}")
+        self._limit = limit
+        self._listener = ReloadableListener(settings.kept, endpoint, f"{settings.id}")
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -66,14 +66,14 @@ class Streams:
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None, "called by the server"
-        if self._most and len(self._tasks) >= self._most:
-            self._settings.logger.warning("Max connections reached", extra={"max_connections": self._most})
+        if self._limit and len(self._tasks) >= self._limit:
+            self._settings.logger.warning("Max connections reached", extra={"max_connections": self._limit})
             writer.close()
             return
         self._tasks.add(task)
         peer, own = (writer.get_extra_info(name)[:2] for name in ("peername", "sockname"))
         try:
-            await self._serve(reader, Ends(peer, own))
+            await self._serve(reader, ConnectionAddresses(peer, own))
         except (ConnectionError, TimeoutError) as error:
             self._settings.logger.debug("Connection ended", extra={"error": str(error)})
         except asyncio.CancelledError:

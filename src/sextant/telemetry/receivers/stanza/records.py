@@ -10,7 +10,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.values import Map, set_map, set_value
 from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.receivers.sanitize import fitting
+from sextant.telemetry.receivers.sanitize import sanitize_value
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.severity import TEXTS
 
@@ -24,7 +24,7 @@ def log_records(entries: Iterable[Entry]) -> LogsData:
         return _message(given)
     except (ValueError, EvalError):
         return _message(
-            replace(log_entry, **{name: fitting(getattr(log_entry, name)) for name in _WRITTEN_BY_OTHERS})
+            replace(log_entry, **{name: sanitize_value(getattr(log_entry, name)) for name in _WRITTEN_BY_OTHERS})
             for log_entry in given
         )
 

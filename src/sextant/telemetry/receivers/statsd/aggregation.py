@@ -11,7 +11,7 @@ from sextant.telemetry.connectors.histograms import ExplicitHistogram, Exponenti
 from sextant.telemetry.receivers.statsd.config import Mapping, StatsDConfig
 from sextant.telemetry.receivers.statsd.lines import Description, LineError, Measurement, parse
 
-MOST_VALUES: Final = 1_000_000
+MAX_VALUES: Final = 1_000_000
 """Maximum number of series and individual values held per interval."""
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/statsdreceiver"
 _DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
@@ -62,8 +62,8 @@ class Aggregator:
         """
         config = self._config
         found = parse(line, has_type=config.enable_metric_type, has_simple_tags=config.enable_simple_tags)
-        if self._held >= MOST_VALUES:
-            raise LineError(f"more than {MOST_VALUES} series in an interval")
+        if self._held >= MAX_VALUES:
+            raise LineError(f"more than {MAX_VALUES} series in an interval")
         key = None if config.ignore_host else host if config.enable_ip_only_aggregation else (host, port)
         sender = self._senders.get(key)
         if sender is None:

@@ -7,7 +7,7 @@ import msgspec
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config, Duration
 
-MOST_BUCKETS = 16384
+MAX_BUCKETS = 16384
 
 
 class ExplicitBuckets(Config, frozen=True):
@@ -36,7 +36,7 @@ class HistogramSettings(Config, frozen=True):
     explicit_buckets: list[ExplicitBuckets] = msgspec.field(default_factory=list)
 
     def __post_init__(self) -> None:
-        if self.max_size and not 2 <= self.max_size <= MOST_BUCKETS:
+        if self.max_size and not 2 <= self.max_size <= MAX_BUCKETS:
             raise ValueError(f"histogram max_size out of range: {self.max_size}")
 
 

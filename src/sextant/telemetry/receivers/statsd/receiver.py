@@ -12,8 +12,8 @@ from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
-from sextant.telemetry.receivers.sockets.datagrams import Datagrams
-from sextant.telemetry.receivers.sockets.streams import Ends, Streams
+from sextant.telemetry.receivers.sockets.datagrams import DatagramServer
+from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
 from sextant.telemetry.receivers.statsd.aggregation import Aggregator
 from sextant.telemetry.receivers.statsd.config import StatsDConfig
 from sextant.telemetry.receivers.statsd.lines import LineError
@@ -32,12 +32,12 @@ class StatsD:
         self._rng = random.Random()  # noqa: S311 - rounds numbers, guards no secret
         self._aggregator = Aggregator(config, self._now(), self._rounded)
         self._tasks = TaskSet(self._on_failure)
-        self.server: Datagrams | Streams
+        self.server: DatagramServer | StreamServer
         if config.transport.startswith("tcp"):
-            self.server = Streams(settings, config.endpoint, self._serve)
+            self.server = StreamServer(settings, config.endpoint, self._serve)
         else:
             is_unix = config.transport == "unixgram"
-            self.server = Datagrams(
+            self.server = DatagramServer(
                 settings, config.endpoint, self._receive, is_unix=is_unix, mode=config.socket_permissions
             )
 
@@ -47,7 +47,7 @@ class StatsD:
         self._tasks.spawn(self._flush_on(), name=f"{self._settings.id} intervals")
 
     async def stop(self) -> None:
-        if isinstance(self.server, Streams):
+        if isinstance(self.server, StreamServer):
             await self.server.stop()
         else:
             self.server.stop()
@@ -77,7 +77,7 @@ class StatsD:
         for line in data.split(b"\n"):
             self._add(line, host, port)
 
-    async def _serve(self, reader: asyncio.StreamReader, ends: Ends) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, ends: ConnectionAddresses) -> None:
         rest = b""
         while data := await reader.read(_LONGEST_LINE):
             *lines, rest = (rest + data).split(b"\n")

@@ -13,9 +13,9 @@ _LONGEST_LENGTH: Final = 10
 class Framing:
     """Splits a byte stream into complete messages of bounded size."""
 
-    def __init__(self, splitter: Splitter, most: int, *, counts_octets: bool) -> None:
+    def __init__(self, splitter: Splitter, limit: int, *, counts_octets: bool) -> None:
         self._splitter = splitter
-        self._most = most
+        self._limit = limit
         self._counts_octets = counts_octets
         self._rest = b""
 
@@ -30,12 +30,12 @@ class Framing:
         done = 0
         for begin, end, following in self._counted() if self._counts_octets else self._split():
             done = following
-            if end - begin > self._most:
-                raise ValueError(f"a message has more than {self._most} bytes")
+            if end - begin > self._limit:
+                raise ValueError(f"a message has more than {self._limit} bytes")
             yield self._rest[begin:end]
         self._rest = self._rest[done:]
-        if len(self._rest) > self._most:
-            raise ValueError(f"a message has more than {self._most} bytes")
+        if len(self._rest) > self._limit:
+            raise ValueError(f"a message has more than {self._limit} bytes")
 
     def end(self) -> bytes:
         """Return what is left when the sender has finished."""

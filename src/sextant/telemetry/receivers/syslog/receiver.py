@@ -10,15 +10,15 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Settings, Signal
-from sextant.telemetry.receivers.sockets.datagrams import Datagrams
-from sextant.telemetry.receivers.sockets.streams import Ends, Streams
+from sextant.telemetry.receivers.sockets.datagrams import DatagramServer
+from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
 from sextant.telemetry.receivers.stanza.emitter import LogSender
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.syslog.config import SyslogConfig
 from sextant.telemetry.receivers.syslog.framing import Framing
 
-MOST_WAITING: Final = 100_000
+MAX_WAITING: Final = 100_000
 """Maximum number of queued datagrams. Further ones are dropped."""
 _AT_ONCE: Final = 1000
 _PAUSE: Final = 0.1
@@ -39,16 +39,16 @@ class SyslogReceiver:
         self._tasks = TaskSet(self._on_failure)
         self._waiting: deque[Entry] = deque()
         self._arrived = asyncio.Event()
-        self.streams: Streams | None = None
-        self.datagrams: Datagrams | None = None
+        self.streams: StreamServer | None = None
+        self.datagrams: DatagramServer | None = None
         if config.tcp is not None:
             tls = config.tcp.tls.made() if config.tcp.tls is not None else None
-            self.streams = Streams(
-                settings, config.tcp.listen_address, self._serve, tls, most=config.tcp.max_connections
+            self.streams = StreamServer(
+                settings, config.tcp.listen_address, self._serve, tls, limit=config.tcp.max_connections
             )
         elif config.udp is not None:
             self._udp_splitter = config.udp.splitter()
-            self.datagrams = Datagrams(settings, config.udp.listen_address, self._receive)
+            self.datagrams = DatagramServer(settings, config.udp.listen_address, self._receive)
 
     async def start(self, host: Host) -> None:
         del host
@@ -77,7 +77,7 @@ class SyslogReceiver:
 
     # streams
 
-    async def _serve(self, reader: asyncio.StreamReader, ends: Ends) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, ends: ConnectionAddresses) -> None:
         config = self._config.tcp
         assert config is not None, "streams are served for TCP only"
         splitter = config.splitter()
@@ -104,13 +104,15 @@ class SyslogReceiver:
         assert self.datagrams is not None, "it has received one"
         while data and data[-1] < _PRINTABLE:
             data = data[:-1]
-        attributes = _about("IP.UDP", Ends(address[:2], self.datagrams.address)) if config.add_attributes else {}
+        attributes = (
+            _about("IP.UDP", ConnectionAddresses(address[:2], self.datagrams.address)) if config.add_attributes else {}
+        )
         has_pattern = config.multiline.pattern() is not None and not config.one_log_per_packet
         pieces = list(self._udp_splitter.split(data)) if has_pattern else []
         messages = [data[piece.begin : piece.end] for piece in pieces]
         messages.append(data[pieces[-1].next if pieces else 0 :])
         for message in filter(None, messages):
-            if len(self._waiting) >= MOST_WAITING:
+            if len(self._waiting) >= MAX_WAITING:
                 self._settings.logger.warning("datagrams come faster than they are passed on: some are lost")
                 return
             self._waiting.append(self._entry(self._udp_splitter.body(message), attributes))
@@ -144,7 +146,7 @@ class SyslogReceiver:
         self._settings.logger.error("%s", one_sentence(error), exc_info=error)
 
 
-def _about(transport: str, ends: Ends) -> dict[str, str]:
+def _about(transport: str, ends: ConnectionAddresses) -> dict[str, str]:
     return {
         "net.transport": transport,
         "net.peer.ip": ends.peer[0],

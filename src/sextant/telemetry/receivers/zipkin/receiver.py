@@ -9,7 +9,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_permanent
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.net.servers import HTTPEndpoint, Incoming
+from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.zipkin.model import SpanError, spans_of_json, spans_of_protobuf
 from sextant.telemetry.receivers.zipkin.translation import traces
@@ -42,7 +42,7 @@ class ZipkinReceiver:
     async def stop(self) -> None:
         await self._endpoint.stop()
 
-    async def _post(self, incoming: Incoming) -> Response:
+    async def _post(self, incoming: IncomingRequest) -> Response:
         try:
             transport, message = self._read(incoming)
         except SpanError as error:
@@ -60,7 +60,7 @@ class ZipkinReceiver:
         counters.accepted.add(count)
         return Response(202)
 
-    def _read(self, incoming: Incoming) -> tuple[str, TracesData]:
+    def _read(self, incoming: IncomingRequest) -> tuple[str, TracesData]:
         """Decode a request, and return its transport name and its spans.
 
         Raises:

@@ -22,7 +22,7 @@ _OTHERS: Final = {
     for step in range(1, 5)
 }
 _CLASSES: Final = {f"{digit}xx": (100 * digit, 100 * digit + 99) for digit in range(2, 6)}
-_MOST_NUMBERS: Final = 100_000
+_MAX_NUMBERS: Final = 100_000
 
 
 class SeverityBlock(Config, frozen=True):
@@ -62,10 +62,10 @@ def _written(value: Any) -> Iterator[str]:
     if isinstance(value, str) and value in _CLASSES:
         value = dict(zip(("min", "max"), _CLASSES[value], strict=True))
     if isinstance(value, dict) and all(isinstance(value.get(key), int) for key in ("min", "max")):
-        least, most = sorted((value["min"], value["max"]))
-        if most - least > _MOST_NUMBERS:
-            raise ValueError(f"a range of severities has more than {_MOST_NUMBERS} numbers: {least} to {most}")
-        yield from map(str, range(least, most + 1))
+        least, maximum = sorted((value["min"], value["max"]))
+        if maximum - least > _MAX_NUMBERS:
+            raise ValueError(f"a range of severities has more than {_MAX_NUMBERS} numbers: {least} to {maximum}")
+        yield from map(str, range(least, maximum + 1))
     elif isinstance(value, str | int) and not isinstance(value, bool):
         yield str(value).lower()
     else:
