@@ -1,7 +1,10 @@
 """The host's paths that API objects name for a confined system. The supervisor looks them up, not the system."""
 
+import logging
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
+
+import msgspec
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMES, ResourceType
@@ -13,6 +16,12 @@ _INFERENCE_SERVICES = ResourceType("serving.kserve.io", "v1beta1", "inferenceser
 _CLUSTER_POLICIES = ResourceType(
     "policies.kubewarden.io", "v1", "clusteradmissionpolicies", "ClusterAdmissionPolicy", namespaced=False
 )
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+class _Exemption(msgspec.Struct):
+    allow: list[str]
 
 
 async def model_paths(client: RestClient) -> list[Path]:
@@ -40,10 +49,19 @@ async def module_paths(client: RestClient) -> list[Path]:
 
 
 async def _allowed_paths(client: RestClient) -> list[Path]:
-    """Return the paths that the egress policy lets namespaced objects name."""
-    lists = await _items(client, CONFIGMAPS, "kube-system", "metadata.name=sextant-egress")
-    lines = [line.strip() for found in lists for line in (found.get("data") or {}).get("allow", "").splitlines()]
-    return [Path(line) for line in lines if line.startswith("/")]
+    """Return the paths that the egress policy lets namespaced objects name: by its allow-list, or as older than it."""
+    entries = (await _data(client, "sextant-egress")).get("allow", "").splitlines()
+    for uid, record in (await _data(client, "sextant-egress-exemptions")).items():
+        try:
+            entries += msgspec.json.decode(record, type=_Exemption).allow
+        except msgspec.DecodeError as error:
+            logger.debug("the exemption %s allows nothing, as the system that reads it reports: %s", uid, error)
+    return [Path(entry) for entry in map(str.strip, entries) if entry.startswith("/")]
+
+
+async def _data(client: RestClient, name: str) -> dict[str, str]:
+    found = await _items(client, CONFIGMAPS, "kube-system", f"metadata.name={name}")
+    return dict(found[0].get("data") or {}) if found else {}
 
 
 async def _items(client: RestClient, resource: ResourceType, namespace: str = "", fields: str = "") -> list[JSONObject]:
