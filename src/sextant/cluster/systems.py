@@ -34,6 +34,8 @@ class Confinement:
     """What it reads while a switch of its configuration is on."""
     pulls_artifacts: bool = False
     """Whether it uses the machine's registry logins and mirrors."""
+    uses_registry_hosts: bool = False
+    """Whether it uses the mirrors alone, with logins from elsewhere."""
     named_by_objects: Literal["", "models", "modules"] = ""
     """Which files that API objects name it reads."""
 
@@ -222,7 +224,7 @@ SYSTEMS = (
         after=(CONTROL_PLANE,),
         arguments=partial(_in_cluster, "pipelines"),
         is_optional=True,
-        confinement=Confinement(),
+        confinement=Confinement(uses_registry_hosts=True),
         api_rules=roles.PIPELINES,
     ),
     System(

@@ -211,3 +211,15 @@ def test_a_mistake_in_the_overrides_is_refused(layout, text):
     put(layout.root / "confinement.yaml", text)
     with pytest.raises(ConfigError, match=r"confinement\.yaml"):
         profile_of(BY_NAME["metrics"], layout)
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("inference", {"certs.d", "ca.pem", "config.json"}), ("pipelines", {"certs.d", "ca.pem"}), ("mesh", set())],
+)
+def test_registry_mirrors_and_logins_go_to_those_that_pull(layout, tmp_path, monkeypatch, name, expected):
+    put(tmp_path / "certs.d/r.example/hosts.toml", f'ca = "{put(tmp_path / "ca.pem")}"')
+    monkeypatch.setenv("DOCKER_CONFIG", str(put(tmp_path / "config.json").parent))
+    monkeypatch.setattr("sextant.cluster.confinement.profile._REGISTRY_HOSTS", [tmp_path / "certs.d"])
+    grants = profile_of(BY_NAME[name], layout).grants
+    assert {grant.path.name for grant in grants if grant.path.parent == tmp_path} == expected

@@ -1,6 +1,7 @@
 """Which paths of the host a confined system sees: its row in the table of systems, applied to one data directory."""
 
 import os
+import re
 import ssl
 import stat
 import sys
@@ -82,9 +83,11 @@ def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] 
     switched = [name for switch in needs.switches for name in declared.reads_if_enabled.get(switch, ())]
     needs.read |= {*named_by_objects, *(layout.root / name for name in (*override.read, *switched))}
     needs.written_directories |= {layout.root / name for name in override.write}
+    if declared.uses_registry_hosts:
+        needs.read |= _registry_hosts()
     if declared.pulls_artifacts or needs.names_artifacts:
         logins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute() / "config.json"
-        needs.read |= {logins, *map(Path, _REGISTRY_HOSTS)}
+        needs.read |= {logins, *_registry_hosts()}
     named = {*_named_grants(needs, layout, own), *map(Grant, _installation())}
     grants = {part for grant in named for form in _with_real_path(grant) for part in _around(form, layout.root)}
     writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
@@ -94,6 +97,12 @@ def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] 
     grants |= {Grant(path, source=str(source)) for path, source in aliases.items()}
     obstacle = needs.obstacle if override.enabled else f"{layout.root / OVERRIDES_FILE} says so"
     return Profile(frozenset(grants), _capabilities(needs, grants), obstacle)
+
+
+def _registry_hosts() -> set[Path]:
+    """Return the directories with registries' mirrors and certificates, and the files that their ``hosts.toml`` name."""
+    texts = [file.read_text(errors="replace") for root in _REGISTRY_HOSTS for file in Path(root).glob("*/hosts.toml")]
+    return {Path(name) for name in (*_REGISTRY_HOSTS, *re.findall(r"""["'](/[^"'\n]+)["']""", "\n".join(texts)))}
 
 
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterator[Grant]:
