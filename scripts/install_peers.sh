@@ -16,7 +16,7 @@ debian_programs=(
 )
 # Their dependencies are in requirements.lock.
 python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==1.86.0 pandas==3.1.2 pyarrow==27.0.0)
-# The cloud providers' service discoveries would more than double the time of the build.
+# The cloud providers' service discoveries are left out: their SDKs take long to build.
 prometheus_tags=netgo,remove_all_sd,enable_kubernetes_sd,enable_dns_sd,enable_consul_sd
 
 from_conda_forge() {
@@ -48,6 +48,16 @@ from_go() {
   for program in "$folder"/*; do link "$program" "${program##*/}"; done
 }
 
+# h2spec has no go.mod, so a module of our own pins its dependencies.
+from_go_with_pins() (
+  mkdir -p "$folder.module"
+  cd "$folder.module"
+  rm -f go.mod go.sum
+  go mod init peers
+  go get "$@"
+  from_go "${1%@*}"
+)
+
 link() {
   [ -x "$1" ] || { echo "peers: $1 was not installed" >&2; exit 1; }
   ln -sfn "$1" "$peers/bin/$2"
@@ -76,7 +86,8 @@ peers=$(realpath "$peers")
 install_group conda-forge micromamba from_conda_forge "${conda_packages[@]}" "${conda_programs[@]}"
 install_group debian apt-get from_debian "${debian_programs[@]}"
 install_group "$("$python" -c 'import sys; print(sys.implementation.cache_tag)')" python3 from_pypi "${python_packages[@]}"
-install_group h2spec go from_go github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
+install_group h2spec go from_go_with_pins github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible \
+  golang.org/x/net@v0.65.0 github.com/spf13/cobra@v1.10.2 github.com/fatih/color@v1.19.0
 install_group prometheus go from_go -tags "$prometheus_tags" github.com/prometheus/prometheus/cmd/...@v0.316.0
 echo "peers: in $peers"
 exit "$status"

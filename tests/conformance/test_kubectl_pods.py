@@ -155,7 +155,7 @@ def test_attach(pods: Kubectl) -> None:
 
 def test_run_and_wait_for_its_output(pods: Kubectl) -> None:
     said = pods(f"run one --image={IMAGE} --rm -i --restart=Never --command -- sh -c", "echo done; exit 0")
-    assert (said.code, said.out) == (0, 'done\npod "one" deleted\n')
+    assert (said.code, pods.without_namespace(said.out)) == (0, 'done\npod "one" deleted\n')
     assert pods(f"run two --image={IMAGE} --rm -i --restart=Never --command -- sh -c", "exit 6").code == 6
 
 

@@ -79,7 +79,7 @@ def test_wait(web: Kubectl) -> None:
 
 
 def test_delete_in_the_background_and_in_the_foreground(web: Kubectl) -> None:
-    assert web.ok("delete deployment web --cascade=background") == 'deployment.apps "web" deleted\n'
+    assert web.delete("deployment web --cascade=background") == 'deployment.apps "web" deleted\n'
     until(lambda: web.ok("get replicaset,pods -o name") == "", what="nothing left")
     web.ok("create deployment web --image=nginx --replicas=2")
     until(lambda: web.ok("get pods -o name").count("pod/") == 2, what="two pods")
@@ -103,18 +103,18 @@ def test_delete_leaving_orphans(web: Kubectl) -> None:
 def test_delete_variants(kubectl: Kubectl) -> None:
     for number in range(6):
         kubectl.ok(f"create configmap c{number}")
-    assert kubectl.ok("delete configmap c0 --dry-run=server") == 'configmap "c0" deleted (server dry run)\n'
-    assert kubectl.ok("delete configmap c0 --now") == 'configmap "c0" deleted\n'
+    assert kubectl.delete("configmap c0 --dry-run=server") == 'configmap "c0" deleted (server dry run)\n'
+    assert kubectl.delete("configmap c0 --now") == 'configmap "c0" deleted\n'
     assert kubectl.ok("delete configmap c1 -o name") == "configmap/c1\n"
     assert 'configmaps "c1" not found' in kubectl.fails("delete configmap c1")
     assert kubectl.ok("delete configmap c1 --ignore-not-found") == ""
-    assert kubectl.ok("delete configmap --field-selector=metadata.name=c2") == 'configmap "c2" deleted\n'
+    assert kubectl.delete("configmap --field-selector=metadata.name=c2") == 'configmap "c2" deleted\n'
     kubectl.ok("label configmap c3 x=y")
-    assert kubectl.ok("delete configmap -l x=y") == 'configmap "c3" deleted\n'
+    assert kubectl.delete("configmap -l x=y") == 'configmap "c3" deleted\n'
     assert kubectl.ok("delete configmap,secret -l nothing=here") == "No resources found\n"
     kubectl.ok("run box --image=busybox")
     said = kubectl("delete pod box --grace-period=0 --force")
-    assert (said.code, said.out) == (0, 'pod "box" force deleted\n')
+    assert (said.code, kubectl.without_namespace(said.out)) == (0, 'pod "box" force deleted\n')
     assert "Immediate deletion does not wait" in said.err
     assert kubectl.ok("delete configmap --all --wait=false").count(" deleted") >= 2
     until(lambda: "kube-root-ca.crt" in kubectl.ok("get configmap -o name"), what="the published root certificate")

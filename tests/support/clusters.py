@@ -184,6 +184,14 @@ class Kubectl:
         assert result.code == 0, f"kubectl {command}: {result.code}\n{result.out}{result.err}"
         return result.out
 
+    def delete(self, what: str) -> str:
+        """Delete what must exist; returns the output as ``without_namespace`` does."""
+        return self.without_namespace(self.ok(f"delete {what}"))
+
+    def without_namespace(self, output: str) -> str:
+        """Remove the namespace from messages about deletion: kubectl 1.34 names it, and 1.32 does not."""
+        return output.replace(f" from {self.namespace} namespace", "")
+
     def fails(self, command: str, *more: str, code: int = 1, **options: Any) -> str:
         """Run what must fail with ``code``; returns what it said."""
         result = self(command, *more, **options)

@@ -80,6 +80,7 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
             file["profiles"][0]["plugins"] = {"score": {"disabled": [{"name": "NodeResourcesBalancedAllocation"}]}}
         path.write_text(yamlio.dump(file))
         flags = [f"--config={path}", "--leader-elect=false", "--secure-port=0"]
+        flags.append("--feature-gates=StorageCapacityScoring=true")  # the default since 1.37
         if "OpportunisticBatching" in await original_says("--help"):
             flags.append("--feature-gates=OpportunisticBatching=false")
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
