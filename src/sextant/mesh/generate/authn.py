@@ -6,8 +6,11 @@ from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate.envoy import extension
+from sextant.mesh.generate.schema.core import Extension
+from sextant.mesh.generate.schema.matcher import MetadataMatcher, StringMatcher, ValueMatcher
+from sextant.mesh.generate.schema.security import JwtAuthentication, JwtProvider, JwtRequirement, RequirementRule
 from sextant.mesh.model.kinds import KEY_SET
 from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.workloads import Workload
@@ -30,9 +33,9 @@ def claim_path(text: str) -> list[str]:
     return re.findall(r"\[([^]]+)\]", text) if text.startswith("[") else text[1:].split(".")
 
 
-def claim_matcher(path: Sequence[str], wanted: JSONMapping) -> JSONObject:
+def claim_matcher(path: Sequence[str], wanted: StringMatcher) -> MetadataMatcher:
     """Match a claim that is such a string, or a list with one."""
-    value = {"string_match": wanted}
+    value: ValueMatcher = {"string_match": wanted}
     return {
         "filter": "envoy.filters.http.jwt_authn",
         "path": [{"key": key} for key in ("payload", *path)],
@@ -40,7 +43,7 @@ def claim_matcher(path: Sequence[str], wanted: JSONMapping) -> JSONObject:
     }
 
 
-def jwt_filters(world: World, workload: Workload) -> list[JSONObject]:
+def jwt_filters(world: World, workload: Workload) -> list[Extension]:
     rules = [
         rule
         for policy in applying_to(world, "RequestAuthentication", workload)
@@ -49,24 +52,26 @@ def jwt_filters(world: World, workload: Workload) -> list[JSONObject]:
     if not rules:
         return []
     named = {f"origins-{index}": rule for index, rule in enumerate(rules)}
-    requires: JSONObject = {
-        "requires_any": {"requirements": [*({"provider_name": name} for name in named), {"allow_missing": {}}]}
+    requires: JwtRequirement = {
+        "requires_any": {
+            "requirements": [*(JwtRequirement(provider_name=name) for name in named), {"allow_missing": {}}]
+        }
     }
-    if required := [{"provider_name": name} for name, rule in named.items() if rule.get("presence") == "REQUIRED"]:
+    if required := [
+        JwtRequirement(provider_name=name) for name, rule in named.items() if rule.get("presence") == "REQUIRED"
+    ]:
         requires = {"requires_all": {"requirements": [*required, requires]}}
     providers = {name: _provider(world, rule) for name, rule in named.items()}
-    everywhere = [{"match": {"prefix": "/"}, "requires": requires}]
+    everywhere: list[RequirementRule] = [{"match": {"prefix": "/"}, "requires": requires}]
     return [
         extension(
             "filters.http.jwt_authn.v3.JwtAuthentication",
-            providers=providers,
-            rules=everywhere,
-            bypass_cors_preflight=True,
+            **JwtAuthentication(providers=providers, rules=everywhere, bypass_cors_preflight=True),
         )
     ]
 
 
-def _provider(world: World, rule: JSONMapping) -> JSONObject:
+def _provider(world: World, rule: JSONMapping) -> JwtProvider:
     fetched = world.get(KEY_SET, "", key_set_uri(rule))
     return {
         "issuer": rule.get("issuer"),

@@ -5,11 +5,24 @@ On non-HTTP connections, an ALLOW rule with HTTP conditions never matches, and a
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate.authn import claim_matcher, claim_path
 from sextant.mesh.generate.envoy import cidr, duration, extension, glob, regex
+from sextant.mesh.generate.schema.core import Extension, HeaderValue
+from sextant.mesh.generate.schema.matcher import ListStringMatcher, MetadataMatcher, StringMatcher, ValueMatcher
+from sextant.mesh.generate.schema.security import (
+    AuthorizationService,
+    ExtAuthz,
+    HttpRBAC,
+    NetworkRBAC,
+    Permission,
+    Policy,
+    Principal,
+    RBACRules,
+    RequestMatch,
+)
 from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import covers
@@ -31,9 +44,7 @@ _FIELDS: Final = {
     "ports": "destination.port",
 }
 _OF_PERMISSIONS: Final = ("destination.", "connection.", "experimental.")
-_ADDRESSES: Final = {"source.ip": "direct_remote_ip", "remote.ip": "remote_ip", "destination.ip": "destination_ip"}
 _CLAIMS: Final = {"request.auth.audiences": "aud", "request.auth.presenter": "azp"}
-_ANY: Final = {"any": True}
 _MAX_SLASHES: Final = 32
 
 
@@ -43,15 +54,16 @@ class _Condition(NamedTuple):
     not_values: Sequence[str]
 
 
-def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[JSONObject]:
+def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[Extension]:
     filters = []
     for action, effect in (("AUDIT", "LOG"), ("DENY", "DENY"), ("ALLOW", "ALLOW")):
-        fields: JSONObject = {}
+        fields: HttpRBAC = {}
         for config in _with_action(world, workload, action):
-            where = "shadow_rules" if _is_dry_run(config) else "rules"
-            fields.setdefault(where, {"action": effect, "policies": {}})["policies"] |= policies(
-                world, config, is_http=is_http
+            empty: RBACRules = {"action": effect, "policies": {}}
+            rules = (
+                fields.setdefault("shadow_rules", empty) if _is_dry_run(config) else fields.setdefault("rules", empty)
             )
+            rules["policies"] |= policies(world, config, is_http=is_http)
         if fields:
             filters.append(
                 _rbac(fields | {"shadow_rules_stat_prefix": f"istio_dry_run_{action.lower()}_"}, is_http=is_http)
@@ -59,26 +71,28 @@ def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[JSO
     return filters
 
 
-def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterator[JSONObject]:
+def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterator[Extension]:
     """Yield the ``ext_authz`` filters of CUSTOM policies. Without a usable provider, matching requests are denied."""
-    by_provider: dict[str, JSONObject] = {}
+    by_provider: dict[str, dict[str, Policy]] = {}
     for config in _with_action(world, workload, "CUSTOM"):
         if not _is_dry_run(config):
             by_provider.setdefault(config.spec["provider"]["name"], {}).update(policies(world, config, is_http=is_http))
     layer = "http" if is_http else "network"
     for name, found in sorted(by_provider.items()):
-        rules, prefix = {"action": "DENY", "policies": found}, f"istio_ext_authz_{name}_"
+        rules, prefix = RBACRules(action="DENY", policies=found), f"istio_ext_authz_{name}_"
         authorizer = _authorizer(world.settings.provider(name), is_http=is_http)
         if authorizer is None or workload.type == PROXYLESS:  # gRPC has no filter that asks
             yield _rbac({"rules": rules}, is_http=is_http)
             continue
         yield _rbac({"shadow_rules": rules, "shadow_rules_stat_prefix": prefix}, is_http=is_http)
-        matched = {
+        matched: MetadataMatcher = {
             "filter": f"envoy.filters.{layer}.rbac",
             "path": [{"key": f"{prefix}shadow_engine_result"}],
             "value": {"string_match": {"exact": "denied"}},
         }
-        yield extension(f"filters.{layer}.ext_authz.v3.ExtAuthz", filter_enabled_metadata=matched, **authorizer)
+        yield extension(
+            f"filters.{layer}.ext_authz.v3.ExtAuthz", **ExtAuthz(filter_enabled_metadata=matched, **authorizer)
+        )
 
 
 def _is_dry_run(config: Config) -> bool:
@@ -93,18 +107,22 @@ def _with_action(world: World, workload: Workload, action: str) -> list[Config]:
     ]
 
 
-def _rbac(fields: JSONMapping, *, is_http: bool) -> JSONObject:
+def _rbac(fields: HttpRBAC, *, is_http: bool) -> Extension:
     if is_http:
         return extension("filters.http.rbac.v3.RBAC", **fields)
-    return extension("filters.network.rbac.v3.RBAC", stat_prefix="tcp.", **fields)
+    return extension("filters.network.rbac.v3.RBAC", **NetworkRBAC(stat_prefix="tcp.", **fields))
 
 
-def _authorizer(provider: JSONMapping, *, is_http: bool) -> JSONObject | None:
+def _authorizer(provider: JSONMapping, *, is_http: bool) -> ExtAuthz | None:
     spec = provider.get("envoyExtAuthzGrpc") or (is_http and provider.get("envoyExtAuthzHttp"))
     if not spec:
         return None
     timeout = duration(spec.get("timeout", "600s"))
-    fields = {"stat_prefix": "mesh", "transport_api_version": "V3", "failure_mode_allow": spec.get("failOpen")}
+    fields: ExtAuthz = {
+        "stat_prefix": "mesh",
+        "transport_api_version": "V3",
+        "failure_mode_allow": spec.get("failOpen"),
+    }
     if is_http:
         fields |= {
             "status_on_error": {"code": int(spec.get("statusOnError", 403))},
@@ -114,11 +132,13 @@ def _authorizer(provider: JSONMapping, *, is_http: bool) -> JSONObject | None:
     if "envoyExtAuthzGrpc" in provider:
         return fields | {"grpc_service": grpc_service(spec) | {"timeout": timeout}}
 
-    def names(key: str) -> JSONObject | None:
+    def names(key: str) -> ListStringMatcher | None:
         return {"patterns": [_wildcard(name) | {"ignore_case": True} for name in spec[key]]} if spec.get(key) else None
 
-    added = [{"key": key, "value": value} for key, value in spec.get("includeAdditionalHeadersInCheck", {}).items()]
-    service = {
+    added: list[HeaderValue] = [
+        {"key": key, "value": value} for key, value in spec.get("includeAdditionalHeadersInCheck", {}).items()
+    ]
+    service: AuthorizationService = {
         "server_uri": {"uri": f"http://{spec['service']}", "cluster": provider_cluster(spec), "timeout": timeout},
         "path_prefix": spec.get("pathPrefix"),
         "authorization_request": {"headers_to_add": added},
@@ -134,14 +154,14 @@ def _authorizer(provider: JSONMapping, *, is_http: bool) -> JSONObject | None:
     }
 
 
-def policies(world: World, config: Config, *, is_http: bool) -> JSONObject:
+def policies(world: World, config: Config, *, is_http: bool) -> dict[str, Policy]:
     """Return a policy's rules under Istio's names.
 
     Raises:
         ValueError: a condition has an unknown key or a malformed value.
 
     """
-    found = {}
+    found: dict[str, Policy] = {}
     for index, rule in enumerate(config.spec.get("rules", ())):
         when = [
             _Condition(condition["key"], condition.get("values", ()), condition.get("notValues", ()))
@@ -160,8 +180,8 @@ def policies(world: World, config: Config, *, is_http: bool) -> JSONObject:
                 continue
             sources, targets = kept
         found[f"ns[{config.namespace}]-policy[{config.name}]-rule[{index}]"] = {
-            "principals": [_all(world, config, source, "id") for source in sources],
-            "permissions": [_all(world, config, target, "rule") for target in targets],
+            "principals": [_principal(world, config, source) for source in sources],
+            "permissions": [_permission(world, config, target) for target in targets],
         }
     return found
 
@@ -173,20 +193,32 @@ def _conditions(holder: JSONMapping) -> Iterator[_Condition]:
             yield condition
 
 
-def _all(world: World, config: Config, conditions: Sequence[_Condition], word: str) -> JSONObject:
-    """AND conditions together. ``word`` is Envoy's operator suffix: ``id`` for principals, ``rule`` for permissions."""
-    terms: list[JSONObject] = []
+def _terms(world: World, config: Config, conditions: Sequence[_Condition]) -> Iterator[tuple[str, list[str], bool]]:
+    """Yield each attribute with values of which one must match, and whether that is negated."""
     for key, values, not_values in conditions:
         if key.startswith("request.auth.") and config.spec.get("action") == "CUSTOM":
             raise ValueError(f"{key} is not supported with CUSTOM, which is decided before tokens are read")
         for is_negated, given in ((False, values), (True, not_values)):
+            if "" in given:
+                raise ValueError(f"empty value not allowed, found in {key}")
             if given:
-                matchers = [
-                    _matcher(key, alias, config.namespace) for value in given for alias in _aliases(world, key, value)
-                ]
-                either = {f"or_{word}s": {f"{word}s": matchers}}
-                terms.append({f"not_{word}": either} if is_negated else either)
-    return {f"and_{word}s": {f"{word}s": terms or [_ANY]}}
+                yield key, [alias for value in given for alias in _aliases(world, key, value)], is_negated
+
+
+def _principal(world: World, config: Config, conditions: Sequence[_Condition]) -> Principal:
+    terms: list[Principal] = []
+    for key, values, is_negated in _terms(world, config, conditions):
+        either: Principal = {"or_ids": {"ids": [_source_matcher(key, value, config.namespace) for value in values]}}
+        terms.append({"not_id": either} if is_negated else either)
+    return {"and_ids": {"ids": terms or [{"any": True}]}}
+
+
+def _permission(world: World, config: Config, conditions: Sequence[_Condition]) -> Permission:
+    terms: list[Permission] = []
+    for key, values, is_negated in _terms(world, config, conditions):
+        either: Permission = {"or_rules": {"rules": [_target_matcher(key, value) for value in values]}}
+        terms.append({"not_rule": either} if is_negated else either)
+    return {"and_rules": {"rules": terms or [{"any": True}]}}
 
 
 def _aliases(world: World, key: str, value: str) -> list[str]:
@@ -202,7 +234,7 @@ def _aliases(world: World, key: str, value: str) -> list[str]:
     return [domain + slash + rest for domain in domains] if is_ours else [value]
 
 
-def _wildcard(value: str) -> JSONObject:
+def _wildcard(value: str) -> StringMatcher:
     if value == "*":
         return regex(".+")
     return (
@@ -214,52 +246,61 @@ def _wildcard(value: str) -> JSONObject:
     )
 
 
-def _matcher(key: str, value: str, namespace: str) -> JSONObject:
-    if not value:
-        raise ValueError(f"empty value not allowed, found in {key}")
-    if key in _ADDRESSES:
-        return {_ADDRESSES[key]: cidr(value)}
+def _source_matcher(key: str, value: str, namespace: str) -> Principal:
     if key in _CLAIMS:
         return {"metadata": claim_matcher([_CLAIMS[key]], _wildcard(value))}
     if found := re.fullmatch(r"request\.auth\.claims((?:\[[^]]+\])+)", key):
         return {"metadata": claim_matcher(claim_path(found[1]), _wildcard(value))}
     if found := re.fullmatch(r"request\.headers\[([^]\s\0]+)\]", key):
-        return {
-            "header": {
-                "name": found[1],
-                **({"present_match": True} if value == "*" else {"string_match": _wildcard(value)}),
-            }
-        }
-    if found := re.fullmatch(r"experimental\.(envoy\.filters\.[^[]+)\[([^]]+)\]", key):
-        return {"metadata": {"filter": found[1], "path": [{"key": found[2]}], "value": _noted_value(value)}}
+        if value == "*":
+            return {"header": {"name": found[1], "present_match": True}}
+        return {"header": {"name": found[1], "string_match": _wildcard(value)}}
     match key:
+        case "source.ip":
+            return {"direct_remote_ip": cidr(value)}
+        case "remote.ip":
+            return {"remote_ip": cidr(value)}
         case "source.principal" | "source.namespace" | "source.serviceAccount" | "source.trustDomain":
             return {"authenticated": {"principal_name": _peer(key, value, namespace)}}
         case "request.auth.principal":
             return _request_principal(value)
-        case "request.host":
-            return {"header": {"name": ":authority", "string_match": _wildcard(value) | {"ignore_case": value != "*"}}}
-        case "request.method":
-            return {"header": {"name": ":method", "string_match": _wildcard(value)}}
-        case "request.path":
-            return {"url_path": {"path": _path(value)}}
+    return cast("Principal", _request_matcher(key, value))
+
+
+def _target_matcher(key: str, value: str) -> Permission:
+    if found := re.fullmatch(r"experimental\.(envoy\.filters\.[^[]+)\[([^]]+)\]", key):
+        return {"metadata": {"filter": found[1], "path": [{"key": found[2]}], "value": _noted_value(value)}}
+    match key:
+        case "destination.ip":
+            return {"destination_ip": cidr(value)}
         case "connection.sni":
             return {"requested_server_name": _wildcard(value)}
         case "destination.port":
             if not value.isdecimal() or int(value) > 65535:
                 raise ValueError(f"invalid port {value!r}")
             return {"destination_port": int(value)}
+    return cast("Permission", _request_matcher(key, value))
+
+
+def _request_matcher(key: str, value: str) -> RequestMatch:
+    match key:
+        case "request.host":
+            return {"header": {"name": ":authority", "string_match": _wildcard(value) | {"ignore_case": value != "*"}}}
+        case "request.method":
+            return {"header": {"name": ":method", "string_match": _wildcard(value)}}
+        case "request.path":
+            return {"url_path": {"path": _path(value)}}
     raise ValueError(f"unknown attribute {key!r}")
 
 
-def _noted_value(value: str) -> JSONObject:
+def _noted_value(value: str) -> ValueMatcher:
     """Return a matcher for filter metadata. A value in brackets matches an item of a list."""
     if value.startswith("[") and value.endswith("]"):
         return {"list_match": {"one_of": {"string_match": _wildcard(value[1:-1])}}}
     return {"string_match": _wildcard(value)}
 
 
-def _path(value: str) -> JSONObject:
+def _path(value: str) -> StringMatcher:
     if not re.search(r"[{}]", value):
         return _wildcard(value)
     literals = (part for part in value.split("/") if part not in ("{*}", "{**}"))
@@ -268,7 +309,7 @@ def _path(value: str) -> JSONObject:
     return regex(re.escape(value).replace(r"\{\*\*\}", ".*").replace(r"\{\*\}", "[^/]+"))
 
 
-def _peer(key: str, value: str, namespace: str) -> JSONObject:
+def _peer(key: str, value: str, namespace: str) -> StringMatcher:
     if key == "source.principal":
         return _wildcard(value if value.startswith("*") else f"spiffe://{value}")
     if key == "source.serviceAccount":
@@ -281,7 +322,7 @@ def _peer(key: str, value: str, namespace: str) -> JSONObject:
     return regex(("spiffe://[^/]+/ns/" if key == "source.namespace" else "spiffe://") + glob(value, "[^/]*") + "/.*")
 
 
-def _request_principal(value: str) -> JSONObject:
+def _request_principal(value: str) -> Principal:
     """Return a matcher for ``ISSUER/SUBJECT``. Both may contain slashes, so every split is tried."""
     if value.count("/") > _MAX_SLASHES:
         raise ValueError(f"a request principal may have {_MAX_SLASHES} slashes, not {value.count('/')}")
@@ -291,5 +332,5 @@ def _request_principal(value: str) -> JSONObject:
     elif value.endswith("*"):
         splits.append((value, "*"))
     pairs = (zip(("iss", "sub"), split, strict=True) for split in splits or [(value, "")])
-    both = ([{"metadata": claim_matcher([claim], _wildcard(text))} for claim, text in pair] for pair in pairs)
+    both = ([Principal(metadata=claim_matcher([claim], _wildcard(text))) for claim, text in pair] for pair in pairs)
     return {"or_ids": {"ids": [{"and_ids": {"ids": ids}} for ids in both]}}

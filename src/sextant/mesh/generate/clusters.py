@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, cast
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.listeners import gateways_of
 from sextant.mesh.gatewayapi.references import backend_tls_policy, client_certificate
 from sextant.mesh.generate import tls
@@ -19,6 +19,17 @@ from sextant.mesh.generate.envoy import (
     provenance,
     seconds,
 )
+from sextant.mesh.generate.schema.cluster import (
+    Cluster,
+    ClusterLoadAssignment,
+    OutlierDetection,
+    SlowStartConfig,
+    Thresholds,
+    TransportSocketMatch,
+    UpstreamProtocolOptions,
+)
+from sextant.mesh.generate.schema.core import Http2ProtocolOptions, HttpProtocolOptions, TcpKeepalive
+from sextant.mesh.generate.schema.tls import ProxyProtocolUpstreamTransport
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import endpoints_of, identities_of
 from sextant.mesh.model.graph import derived
@@ -29,7 +40,7 @@ from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 
-ORIGINAL_DESTINATION: Final = {"type": "ORIGINAL_DST", "lb_policy": "CLUSTER_PROVIDED"}
+ORIGINAL_DESTINATION: Final[Cluster] = {"type": "ORIGINAL_DST", "lb_policy": "CLUSTER_PROVIDED"}
 _UNLIMITED: Final = 2**32 - 1
 _PLAIN: Final = extension("transport_sockets.raw_buffer.v3.RawBuffer")
 _DNS_TYPES: Final = {"DNS": "STRICT_DNS", "DNS_ROUND_ROBIN": "LOGICAL_DNS"}
@@ -45,7 +56,7 @@ def outbound_clusters(world: World, scope: Workload) -> Sequence[Resource]:
     own = [resource for view in _views(world, scope) for resource in _clusters(world, *view, certificate)]
     if scope.type == PROXYLESS:
         return own
-    fixed = [{"name": BLACK_HOLE, "type": "STATIC"}]
+    fixed: list[Cluster] = [{"name": BLACK_HOLE, "type": "STATIC"}]
     if scope.type == SIDECAR:
         fixed.append({"name": PASSTHROUGH, **ORIGINAL_DESTINATION, **connection_pool(world, {}, Protocol.AUTO)})
     return [*own, *(resource("Cluster", cluster) for cluster in fixed)]
@@ -94,7 +105,7 @@ def _clusters(
         # a gateway offers HTTP/2 to every browser, which says nothing of what a backend speaks
         protocol = Protocol.HTTP if port.protocol is Protocol.AUTO and client.type == ROUTER else port.protocol
         passes_host = policy.get("tls", {}).get("mode") in ("SIMPLE", "MUTUAL") and not policy["tls"].get("sni")
-        cluster = {
+        cluster: Cluster = {
             "name": name,
             "metadata": provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None,
             **connection_pool(
@@ -110,9 +121,8 @@ def _clusters(
         if service.resolution in _DNS_TYPES:
             cluster |= _resolving(service, load_assignment(world, client, service, rule, port, subset))
         elif keeps_address and client.type == SIDECAR and client.captures:
-            cluster = {
-                key: value for key, value in cluster.items() if not key.endswith("_lb_config")
-            } | ORIGINAL_DESTINATION
+            kept = {key: value for key, value in cluster.items() if not key.endswith("_lb_config")}
+            cluster = cast("Cluster", kept) | ORIGINAL_DESTINATION
             if service.resolution == "NONE" and port.target != port.number:
                 cluster["original_dst_lb_config"] = {"upstream_port_override": port.target}
         else:
@@ -121,17 +131,23 @@ def _clusters(
             cluster["transport_socket"] = tls.to_backend(world, backend, certificate, _alpn(port))
         else:
             cluster |= _security(world, client, service, port, policy, cluster)
-        for holder in cluster.get("transport_socket_matches", [cluster]) if "proxyProtocol" in policy else ():
-            holder["transport_socket"] = extension(
-                "transport_sockets.proxy_protocol.v3.ProxyProtocolUpstreamTransport",
-                config=policy["proxyProtocol"],
-                transport_socket=holder.get("transport_socket", _PLAIN),
-            )
+        if "proxyProtocol" in policy:
+            _add_proxy_protocol(cluster, policy["proxyProtocol"])
         found.append(resource("Cluster", cluster))
     return found
 
 
-def _resolving(service: Service, assignment: JSONMapping) -> JSONObject:
+def _add_proxy_protocol(cluster: Cluster, config: JSONMapping) -> None:
+    holders: Sequence[TransportSocketMatch | Cluster] = cluster.get("transport_socket_matches", [cluster])
+    for holder in holders:
+        inner = holder.get("transport_socket") or _PLAIN
+        holder["transport_socket"] = extension(
+            "transport_sockets.proxy_protocol.v3.ProxyProtocolUpstreamTransport",
+            **ProxyProtocolUpstreamTransport(config=config, transport_socket=inner),
+        )
+
+
+def _resolving(service: Service, assignment: ClusterLoadAssignment) -> Cluster:
     """Return a DNS cluster's discovery settings. Envoy requires exactly one endpoint in a logical DNS cluster."""
     is_single = sum(len(group["lb_endpoints"]) for group in assignment["endpoints"]) == 1
     return {
@@ -152,8 +168,8 @@ def _sni_of(cluster: str) -> str:
 
 
 def _security(
-    world: World, client: Workload, service: Service, port: Port, policy: JSONMapping, cluster: JSONMapping
-) -> JSONObject:
+    world: World, client: Workload, service: Service, port: Port, policy: JSONMapping, cluster: Cluster
+) -> Cluster:
     """Return a cluster's TLS settings. Without explicit ones, auto mTLS applies to the endpoints that support it."""
     settings = policy.get("tls", {})
     mode = settings.get("mode", "DISABLE" if "tls" in policy else "")
@@ -173,16 +189,16 @@ def _security(
     if cluster["type"] == "ORIGINAL_DST":
         takers = {takes_mtls(world, service, endpoint, port) for endpoint in endpoints_of(world, service)}
         return {"transport_socket": socket} if takers == {True} else {}
-    mutual = {"name": "tlsMode-istio", "match": {"tlsMode": "istio"}, "transport_socket": socket}
+    mutual: TransportSocketMatch = {"name": "tlsMode-istio", "match": {"tlsMode": "istio"}, "transport_socket": socket}
     return {"transport_socket_matches": [mutual, {"name": "tlsMode-disabled", "match": {}, "transport_socket": _PLAIN}]}
 
 
 def connection_pool(
     world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None, *, passes_host: bool = False
-) -> JSONObject:
+) -> Cluster:
     """Return a cluster's limits, time-outs and HTTP version. With ``passes_host`` a request's host is the TLS server name."""
     tcp, http = pool.get("tcp", {}), pool.get("http", {})
-    limits = {
+    limits: Thresholds = {
         "max_connections": tcp.get("maxConnections") or _UNLIMITED,
         "max_pending_requests": http.get("http1MaxPendingRequests") or _UNLIMITED,
         "max_requests": http.get("http2MaxRequests") or _UNLIMITED,
@@ -193,35 +209,41 @@ def connection_pool(
             "budget_percent": {"value": budget.get("percent", 20)},
             "min_retry_concurrency": budget.get("minRetryConcurrency") or None,
         }
-    fields: JSONObject = {
+    fields: Cluster = {
         "connect_timeout": duration(tcp.get("connectTimeout", world.settings.connect_timeout)),
         "circuit_breakers": {"thresholds": [limits]},
     }
     if (alive := tcp.get("tcpKeepalive", world.settings.tcp_keepalive)) is not None:
-        times = {f"keepalive_{key}": int(seconds(alive[key])) for key in ("time", "interval") if key in alive}
-        fields["upstream_connection_options"] = {"tcp_keepalive": {"keepalive_probes": alive.get("probes"), **times}}
-    common = {
+        keepalive: TcpKeepalive = {
+            "keepalive_probes": alive.get("probes"),
+            "keepalive_time": int(seconds(alive["time"])) if "time" in alive else None,
+            "keepalive_interval": int(seconds(alive["interval"])) if "interval" in alive else None,
+        }
+        fields["upstream_connection_options"] = {"tcp_keepalive": keepalive}
+    common: HttpProtocolOptions = {
         "idle_timeout": duration(http.get("idleTimeout") or tcp.get("idleTimeout")),
         "max_requests_per_connection": http.get("maxRequestsPerConnection") or None,
         "max_connection_duration": duration(tcp.get("maxConnectionDuration")),
     }
-    http1: JSONObject = {"http_protocol_options": {}}
-    http2 = {"http2_protocol_options": {"max_concurrent_streams": http.get("maxConcurrentStreams") or None}}
+    http2: Http2ProtocolOptions = {"max_concurrent_streams": http.get("maxConcurrentStreams") or None}
+    options: UpstreamProtocolOptions = {"common_http_protocol_options": common}
     is_http2 = protocol is Protocol.HTTP2 or http.get("h2UpgradePolicy") == "UPGRADE"
     if http.get("useClientProtocol") or (protocol is Protocol.AUTO and not is_http2):
-        version = {"use_downstream_protocol_config": http1 | http2}
-    elif is_http2 or passes_host or any(common.values()):
-        version = {"explicit_http_config": http2 if is_http2 else http1}
+        options["use_downstream_protocol_config"] = {"http_protocol_options": {}, "http2_protocol_options": http2}
+    elif is_http2:
+        options["explicit_http_config"] = {"http2_protocol_options": http2}
+    elif passes_host or any(common.values()):
+        options["explicit_http_config"] = {"http_protocol_options": {}}
     else:
         return fields
     if passes_host:
-        version["upstream_http_protocol_options"] = {"auto_sni": True}
-    return fields | {"typed_extension_protocol_options": http_options(common_http_protocol_options=common, **version)}
+        options["upstream_http_protocol_options"] = {"auto_sni": True}
+    return fields | {"typed_extension_protocol_options": http_options(**options)}
 
 
-def _balancing(world: World, client: Workload, service: Service, policy: JSONMapping) -> JSONObject:
+def _balancing(world: World, client: Workload, service: Service, policy: JSONMapping) -> Cluster:
     balancer, outliers = policy.get("loadBalancer", {}), policy.get("outlierDetection")
-    fields: JSONObject = {"common_lb_config": {}}
+    fields: Cluster = {"common_lb_config": {}}
     if outliers is not None:
         fields["outlier_detection"] = _outlier_detection(outliers)
         fields["common_lb_config"]["healthy_panic_threshold"] = {"value": outliers.get("minHealthPercent", 0)}
@@ -239,17 +261,20 @@ def _balancing(world: World, client: Workload, service: Service, policy: JSONMap
     fields["lb_policy"] = name = simple if simple in ("RANDOM", "ROUND_ROBIN") else "LEAST_REQUEST"
     warmup = balancer.get("warmup", {"duration": balancer.get("warmupDurationSecs")})
     if warmup["duration"] and name != "RANDOM":
-        slow_start = {
+        slow_start: SlowStartConfig = {
             "slow_start_window": duration(warmup["duration"]),
             "aggression": {"default_value": warmup.get("aggression", 1), "runtime_key": "istio.slowstart.aggression"},
             "min_weight_percent": {"value": warmup.get("minimumPercent", 10)},
         }
-        fields[f"{name.lower()}_lb_config"] = {"slow_start_config": slow_start}
+        if name == "ROUND_ROBIN":
+            fields["round_robin_lb_config"] = {"slow_start_config": slow_start}
+        else:
+            fields["least_request_lb_config"] = {"slow_start_config": slow_start}
     return fields
 
 
-def _outlier_detection(spec: JSONMapping) -> JSONObject:
-    fields = {
+def _outlier_detection(spec: JSONMapping) -> OutlierDetection:
+    fields: OutlierDetection = {
         "interval": duration(spec.get("interval")),
         "base_ejection_time": duration(spec.get("baseEjectionTime")),
         "max_ejection_percent": spec.get("maxEjectionPercent") or None,
@@ -257,12 +282,13 @@ def _outlier_detection(spec: JSONMapping) -> JSONObject:
         "enforcing_success_rate": 0,
         "enforcing_local_origin_success_rate": 0,
     }
-    counts = {
-        "5xx": spec.get("consecutive5xxErrors"),
-        "gateway_failure": spec.get("consecutiveGatewayErrors", spec.get("consecutiveErrors")),
-        "local_origin_failure": spec.get("consecutiveLocalOriginFailures"),
-    }
-    for name, count in counts.items():
-        if count is not None:
-            fields |= {f"consecutive_{name}": count, f"enforcing_consecutive_{name}": 100 if count else 0}
+    if (count := spec.get("consecutive5xxErrors")) is not None:
+        fields["consecutive_5xx"] = count
+        fields["enforcing_consecutive_5xx"] = 100 if count else 0
+    if (count := spec.get("consecutiveGatewayErrors", spec.get("consecutiveErrors"))) is not None:
+        fields["consecutive_gateway_failure"] = count
+        fields["enforcing_consecutive_gateway_failure"] = 100 if count else 0
+    if (count := spec.get("consecutiveLocalOriginFailures")) is not None:
+        fields["consecutive_local_origin_failure"] = count
+        fields["enforcing_consecutive_local_origin_failure"] = 100 if count else 0
     return fields

@@ -4,8 +4,10 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate.envoy import address
+from sextant.mesh.generate.schema.cluster import ClusterLoadAssignment, LbEndpoint, LocalityLbEndpoints
+from sextant.mesh.generate.schema.core import Metadata
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import TOPOLOGY_LABELS, Endpoint, Locality, endpoints_of
 from sextant.mesh.model.policies import mtls_mode, subsets_of, traffic_policy
@@ -13,7 +15,7 @@ from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 
-_MUTUAL: Final = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
+_MUTUAL: Final[Metadata] = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
 
 
 def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -> bool:
@@ -35,10 +37,10 @@ def locality_setting(world: World, service: Service, policy: JSONMapping) -> JSO
 
 def load_assignment(
     world: World, client: Workload, service: Service, rule: Config | None, port: Port, subset: str
-) -> JSONObject:
+) -> ClusterLoadAssignment:
     labels = subsets_of(rule)[subset].get("labels", {}).items()
     setting = locality_setting(world, service, traffic_policy(rule, port.number, subset))
-    groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], JSONObject]] = {}
+    groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], LbEndpoint]] = {}
     for endpoint in endpoints_of(world, service):
         if port.name in endpoint.ports and labels <= endpoint.labels.items():
             rank = (0, 0) if setting is None or "distribute" in setting else _rank(setting, client, endpoint)
@@ -53,9 +55,9 @@ def load_assignment(
         key: sum(member["load_balancing_weight"] for member in members.values()) for key, members in groups.items()
     }
     shares = _shares(setting or {}, client.locality, {locality: weight for (_, locality), weight in weights.items()})
-    endpoints = [
+    endpoints: list[LocalityLbEndpoints] = [
         {
-            "locality": locality._asdict(),
+            "locality": {"region": locality.region, "zone": locality.zone, "sub_zone": locality.sub_zone},
             "lb_endpoints": list(groups[rank, locality].values()),
             "priority": ranks.index(rank),
             "load_balancing_weight": weights[rank, locality] if shares is None else shares[locality],

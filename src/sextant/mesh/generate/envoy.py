@@ -3,15 +3,27 @@
 import re
 from collections.abc import Iterable
 from ipaddress import ip_network
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from sextant.apimachinery.cel.values import parse_duration
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.generate.schema.cluster import Cluster, LocalityLbEndpoints
+from sextant.mesh.generate.schema.core import (
+    Address,
+    CidrRange,
+    ConfigSource,
+    Extension,
+    FractionalPercent,
+    HeaderValueOption,
+    Metadata,
+)
+from sextant.mesh.generate.schema.listener import ListenerFilter
+from sextant.mesh.generate.schema.matcher import StringMatcher
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KINDS
 from sextant.mesh.xds.resources import PREFIX
 
-ADS: Final[JSONMapping] = {"ads": {}, "resource_api_version": "V3"}
+ADS: Final[ConfigSource] = {"ads": {}, "resource_api_version": "V3"}
 PASSTHROUGH: Final = "PassthroughCluster"
 BLACK_HOLE: Final = "BlackHoleCluster"
 OUTBOUND_PORT: Final = 15001
@@ -25,14 +37,23 @@ def typed(type_name: str, /, **fields: Any) -> JSONObject:
     return {"@type": f"{PREFIX}envoy.extensions.{type_name}", **fields}
 
 
-def extension(type_name: str, /, **fields: Any) -> JSONObject:
-    """Return a filter, a transport socket or the like under its canonical name."""
+def extension(type_name: str, /, **fields: Any) -> Extension:
+    """Return a filter, a transport socket or the like under its canonical name.
+
+    Pass the fields as ``**TcpProxy(stat_prefix=...)``, with the class from ``schema``, to have them checked.
+    """
     return {"name": f"envoy.{type_name.partition('.v3.')[0]}", "typed_config": typed(type_name, **fields)}
 
 
+def listener_filter(type_name: str, /, **fields: Any) -> ListenerFilter:
+    """Return an extension as a listener filter."""
+    named = extension(type_name, **fields)
+    return {"name": named["name"], "typed_config": named["typed_config"]}
+
+
 ROUTER_FILTER: Final = extension("filters.http.router.v3.Router")
-TLS_INSPECTOR: Final = extension("filters.listener.tls_inspector.v3.TlsInspector")
-HTTP_INSPECTOR: Final = extension("filters.listener.http_inspector.v3.HttpInspector")
+TLS_INSPECTOR: Final = listener_filter("filters.listener.tls_inspector.v3.TlsInspector")
+HTTP_INSPECTOR: Final = listener_filter("filters.listener.http_inspector.v3.HttpInspector")
 
 
 def http_options(**fields: Any) -> JSONObject:
@@ -41,18 +62,19 @@ def http_options(**fields: Any) -> JSONObject:
     return {f"envoy.extensions.{name}": typed(name, **fields)}
 
 
-def address(host: str, port: int) -> JSONObject:
+def address(host: str, port: int) -> Address:
     if host.startswith("unix://"):
         return {"pipe": {"path": host.removeprefix("unix://")}}
     return {"socket_address": {"address": host, "port_value": port}}
 
 
-def static_cluster(name: str, host: str, port: int, **fields: Any) -> JSONObject:
-    endpoints = [{"lb_endpoints": [{"endpoint": {"address": address(host, port)}}]}]
-    return {"name": name, "load_assignment": {"cluster_name": name, "endpoints": endpoints}, **fields}
+def static_cluster(name: str, host: str, port: int, **fields: Any) -> Cluster:
+    endpoints: list[LocalityLbEndpoints] = [{"lb_endpoints": [{"endpoint": {"address": address(host, port)}}]}]
+    cluster: Cluster = {"name": name, "load_assignment": {"cluster_name": name, "endpoints": endpoints}}
+    return cluster | cast("Cluster", fields)
 
 
-def cidr(text: str) -> JSONObject:
+def cidr(text: str) -> CidrRange:
     network = ip_network(text, strict=False)
     return {"address_prefix": str(network.network_address), "prefix_len": network.prefixlen}
 
@@ -66,11 +88,11 @@ def duration(text: str | None) -> str | None:
     return None if text is None else f"{seconds(text):.9f}s"
 
 
-def fraction(percent: float) -> JSONObject:
+def fraction(percent: float) -> FractionalPercent:
     return {"numerator": round(percent * 10_000), "denominator": "MILLION"}
 
 
-def regex(pattern: str) -> JSONObject:
+def regex(pattern: str) -> StringMatcher:
     return {"safe_regex": {"regex": pattern}}
 
 
@@ -79,12 +101,12 @@ def glob(text: str, star: str = ".*") -> str:
     return star.join(map(re.escape, text.split("*")))
 
 
-def header_values(pairs: Iterable[tuple[str, str]], *, append: bool) -> list[JSONObject]:
+def header_values(pairs: Iterable[tuple[str, str]], *, append: bool) -> list[HeaderValueOption]:
     action = "APPEND_IF_EXISTS_OR_ADD" if append else "OVERWRITE_IF_EXISTS_OR_ADD"
     return [{"header": {"key": key, "value": value}, "append_action": action} for key, value in pairs]
 
 
-def provenance(config: Config, field: str) -> JSONObject:
+def provenance(config: Config, field: str) -> Metadata:
     """Return metadata that names the object and the field behind a piece of configuration."""
     kind = KINDS[config.kind]
     dashed = re.sub(r"(?<=.)(?=[A-Z][a-z])", "-", kind.kind).lower()

@@ -3,10 +3,20 @@
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate.authn import jwt_filters
 from sextant.mesh.generate.authz import custom_filters, rbac_filters
 from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, cidr, duration, extension, provenance
+from sextant.mesh.generate.schema.core import CidrRange, Extension
+from sextant.mesh.generate.schema.listener import (
+    FilterChain,
+    FilterChainMatch,
+    HttpConnectionManager,
+    SetFilterState,
+    TcpClusterWeight,
+    TcpProxy,
+)
+from sextant.mesh.generate.schema.route import RouteConfiguration
 from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress import topology
@@ -19,12 +29,14 @@ CONNECTION_MANAGER: Final = "filters.network.http_connection_manager.v3.HttpConn
 FAULT_FILTER: Final = extension("filters.http.fault.v3.HTTPFault")
 _NOT_HTTP: Final = extension(
     "filters.network.set_filter_state.v3.Config",
-    on_new_connection=[
-        {
-            "object_key": "envoy.network.application_protocols",
-            "format_string": {"text_format_source": {"inline_string": "istio"}},
-        }
-    ],
+    **SetFilterState(
+        on_new_connection=[
+            {
+                "object_key": "envoy.network.application_protocols",
+                "format_string": {"text_format_source": {"inline_string": "istio"}},
+            }
+        ]
+    ),
 )
 """A filter that clears the HTTP ALPN, which the cluster of a port without a declared protocol would announce."""
 
@@ -43,19 +55,19 @@ def http_manager(
     world: World,
     proxy: Workload,
     prefix: str,
-    routes: str | JSONMapping,
+    routes: str | RouteConfiguration,
     mode: str = CLIENT,
     *,
     is_grpc_web: bool = False,
-) -> JSONObject:
+) -> Extension:
     """Return a connection manager with routes, inline or by name."""
     is_gateway, normalization = proxy.type == ROUTER, world.settings.path_normalization.get("normalization", "BASE")
-    fields: JSONObject = (
+    fields: HttpConnectionManager = (
         {"rds": {"route_config_name": routes, "config_source": ADS}}
         if isinstance(routes, str)
         else {"route_config": routes}
     )
-    guards: list[JSONObject] = []
+    guards: list[Extension] = []
     if is_gateway or mode == SERVER:
         guards = [
             *custom_filters(world, proxy, is_http=True),
@@ -73,27 +85,29 @@ def http_manager(
     bridges = [extension("filters.http.grpc_web.v3.GrpcWeb")] if is_grpc_web else []
     return extension(
         CONNECTION_MANAGER,
-        stat_prefix=prefix,
-        http_filters=[*guards, *bridges, FAULT_FILTER, extension("filters.http.cors.v3.Cors"), ROUTER_FILTER],
-        use_remote_address=is_gateway,
-        http_protocol_options={"accept_http_10": True},
-        upgrade_configs=[{"upgrade_type": "websocket"}],
-        proxy_100_continue=True,
-        stream_idle_timeout="0s",
-        normalize_path=normalization != "NONE",
-        merge_slashes="MERGE_SLASHES" in normalization,
-        path_with_escaped_slashes_action="UNESCAPE_AND_FORWARD" if "DECODE" in normalization else "KEEP_UNCHANGED",
-        access_log=access_logs(world, proxy, mode, is_http=True),
-        tracing=tracing(world, proxy, mode),
-        **fields,
+        **HttpConnectionManager(
+            stat_prefix=prefix,
+            http_filters=[*guards, *bridges, FAULT_FILTER, extension("filters.http.cors.v3.Cors"), ROUTER_FILTER],
+            use_remote_address=is_gateway,
+            http_protocol_options={"accept_http_10": True},
+            upgrade_configs=[{"upgrade_type": "websocket"}],
+            proxy_100_continue=True,
+            stream_idle_timeout="0s",
+            normalize_path=normalization != "NONE",
+            merge_slashes="MERGE_SLASHES" in normalization,
+            path_with_escaped_slashes_action="UNESCAPE_AND_FORWARD" if "DECODE" in normalization else "KEEP_UNCHANGED",
+            access_log=access_logs(world, proxy, mode, is_http=True),
+            tracing=tracing(world, proxy, mode),
+            **fields,
+        ),
     )
 
 
-def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str = CLIENT) -> JSONObject:
+def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str = CLIENT) -> FilterChain:
     first = forwarding.targets[0][0]
-    weighted = [{"name": name, "weight": weight} for name, weight in forwarding.targets]
-    fields: JSONObject = {"cluster": first} if len(weighted) == 1 else {"weighted_clusters": {"clusters": weighted}}
-    filters: list[JSONObject] = []
+    weighted: list[TcpClusterWeight] = [{"name": name, "weight": weight} for name, weight in forwarding.targets]
+    fields: TcpProxy = {"cluster": first} if len(weighted) == 1 else {"weighted_clusters": {"clusters": weighted}}
+    filters: list[Extension] = []
     if proxy.type == ROUTER or mode == SERVER:
         filters = [*custom_filters(world, proxy, is_http=False), *rbac_filters(world, proxy, is_http=False)]
     protocol, policy = _destination(world, proxy, first)
@@ -112,7 +126,9 @@ def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str =
         "max_downstream_connection_duration": duration(pool.get("maxConnectionDuration")),
     }
     logs = access_logs(world, proxy, mode, is_http=False)
-    filters.append(extension("filters.network.tcp_proxy.v3.TcpProxy", stat_prefix=first, access_log=logs, **fields))
+    filters.append(
+        extension("filters.network.tcp_proxy.v3.TcpProxy", **TcpProxy(stat_prefix=first, access_log=logs, **fields))
+    )
     return {
         "filter_chain_match": {
             "server_names": forwarding.server_names,
@@ -132,15 +148,17 @@ def _destination(world: World, proxy: Workload, cluster: str) -> tuple[Protocol,
     return Protocol.TCP, {}
 
 
-def distinct(chains: Iterable[JSONObject]) -> Iterator[JSONObject]:
+def distinct(chains: Iterable[FilterChain]) -> Iterator[FilterChain]:
     """Deduplicate filter chain matches in favour of earlier chains, as Envoy rejects a listener with overlaps."""
     taken: set[tuple[str, str]] = set()
     for chain in chains:
         match = chain.get("filter_chain_match", {})
         asked = [name.lower() for name in match.get("server_names") or ["*"]]
-        for subnet in match.get("prefix_ranges") or [None]:
+        for subnet in match.get("prefix_ranges") or [CidrRange()]:
             names = sorted({name for name in (["*"] if "*" in asked else asked) if (name, str(subnet)) not in taken})
             taken.update((name, str(subnet)) for name in names)
-            left = ({"prefix_ranges": [subnet]} if subnet else {}) | ({} if "*" in names else {"server_names": names})
+            left: FilterChainMatch = {"prefix_ranges": [subnet]} if subnet else {}
+            if "*" not in names:
+                left["server_names"] = names
             if names:
                 yield chain | {"filter_chain_match": left}

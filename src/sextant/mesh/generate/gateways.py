@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.attachment import hostnames, listener_routes
 from sextant.mesh.gatewayapi.listeners import Listener, gateways_of, listeners_of
 from sextant.mesh.generate import tls
-from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, provenance
+from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, listener_filter, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, ranked_routes
 from sextant.mesh.generate.routes import (
@@ -18,6 +18,11 @@ from sextant.mesh.generate.routes import (
     route_configuration,
     takes_everything,
 )
+from sextant.mesh.generate.schema.core import Extension
+from sextant.mesh.generate.schema.listener import ConsistentHashing, FilterChain, UdpProxyConfig, UdpRoute
+from sextant.mesh.generate.schema.listener import Listener as EnvoyListener
+from sextant.mesh.generate.schema.matcher import FieldMatcher, SinglePredicate
+from sextant.mesh.generate.schema.route import Route, VirtualHost
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
@@ -36,29 +41,34 @@ class _Layout:
     def __init__(self, world: World, proxy: Workload) -> None:
         self.world = world
         self.proxy = proxy
-        self.datagram_listeners: list[JSONObject] = []
+        self.datagram_listeners: list[EnvoyListener] = []
         self._targets = {port.number: target for _, port, target in own_ports(world, proxy)}
-        self._chains: dict[tuple[str, int], list[JSONObject]] = {}
-        self._hosts: dict[str, dict[str, JSONObject]] = {}
+        self._chains: dict[tuple[str, int], list[FilterChain]] = {}
+        self._hosts: dict[str, dict[str, VirtualHost]] = {}
 
     def socket(self, port: int, bind: str = "") -> tuple[str, int]:
         """Return the address to listen on. A Gateway names its Service's port, and the proxy binds the target port."""
         return bind or self.proxy.bind, self._targets.get(port, port)
 
-    def add_http(self, socket: tuple[str, int], routes: str, fields: JSONMapping, *, is_grpc_web: bool = False) -> None:
+    def add_http(self, socket: tuple[str, int], routes: str, fields: FilterChain, *, is_grpc_web: bool = False) -> None:
         self._hosts.setdefault(routes, {})
         manager = http_manager(
             self.world, self.proxy, f"outbound_{socket[0]}_{socket[1]}", routes, is_grpc_web=is_grpc_web
         )
         self._chains.setdefault(socket, []).append({"filters": [manager], **fields})
 
-    def add_tcp(self, socket: tuple[str, int], where: Forwarding, transport: JSONObject | None) -> None:
+    def add_tcp(self, socket: tuple[str, int], where: Forwarding, transport: Extension | None) -> None:
         self._chains.setdefault(socket, []).append(
             tcp_chain(self.world, self.proxy, where) | {"transport_socket": transport}
         )
 
-    def host(self, routes: str, domain: str, port: int) -> JSONObject:
-        fresh = {"name": f"{domain}:{port}", "domains": [domain], "routes": [], "include_request_attempt_count": True}
+    def host(self, routes: str, domain: str, port: int) -> VirtualHost:
+        fresh: VirtualHost = {
+            "name": f"{domain}:{port}",
+            "domains": [domain],
+            "routes": [],
+            "include_request_attempt_count": True,
+        }
         return self._hosts[routes].setdefault(domain, fresh)
 
     def resources(self) -> Iterator[Resource]:
@@ -72,9 +82,15 @@ class _Layout:
                 else []
             )
             if topology(self.world, self.proxy).proxy_protocol is not None:
-                inspectors.insert(0, extension("filters.listener.proxy_protocol.v3.ProxyProtocol"))
-            listener = {"name": f"{host}_{port}", "address": address(host, port), "traffic_direction": "OUTBOUND"}
-            yield resource("Listener", listener | {"filter_chains": chains, "listener_filters": inspectors})
+                inspectors.insert(0, listener_filter("filters.listener.proxy_protocol.v3.ProxyProtocol"))
+            listener: EnvoyListener = {
+                "name": f"{host}_{port}",
+                "address": address(host, port),
+                "traffic_direction": "OUTBOUND",
+            }
+            listener["filter_chains"] = chains
+            listener["listener_filters"] = inspectors
+            yield resource("Listener", listener)
         yield from (resource("Listener", datagram_listener) for datagram_listener in self.datagram_listeners)
         for name, by_domain in self._hosts.items():
             hosts = [by_domain[domain] for domain in sorted(by_domain)] or [
@@ -127,7 +143,7 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
             f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}" if terminates else f"http.{socket[1]}"
         )
         name += f".{server['bind']}" if "bind" in server else ""
-        secure = {
+        secure: FilterChain = {
             "filter_chain_match": {"server_names": names},
             "transport_socket": transport,
             "metadata": provenance(gateway, field),
@@ -149,7 +165,7 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
                     )
 
 
-def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[JSONObject]) -> None:
+def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[Route]) -> None:
     """Merge the routes of VirtualServices for the same host, with catch-all routes last."""
     for domain in hosts if routes else ():
         host = layout.host(name, domain, port)
@@ -166,7 +182,10 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
         transport = tls.terminating(
             world, proxy, {"mode": "SIMPLE", "credentialName": certificate["secretName"]}, is_http=True
         )
-        secure = {"filter_chain_match": {"server_names": certificate.get("hosts") or ()}, "transport_socket": transport}
+        secure: FilterChain = {
+            "filter_chain_match": {"server_names": certificate.get("hosts") or ()},
+            "transport_socket": transport,
+        }
         layout.add_http(layout.socket(443), tables[443], secure)
     for port, name in tables.items():
         site = Site(world, proxy, port)
@@ -177,7 +196,7 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
             _merge_routes(layout, name, port, [host], routes)
 
 
-def _listener_transport(layout: _Layout, listener: Listener) -> JSONObject | None:
+def _listener_transport(layout: _Layout, listener: Listener) -> Extension | None:
     if not listener.tls_mode:
         return None
     if listener.tls_mode == "ISTIO_MUTUAL":
@@ -244,22 +263,25 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
         ]
 
 
-def _datagram_listener(socket: tuple[str, int], where: Forwarding) -> JSONObject:
+def _datagram_listener(socket: tuple[str, int], where: Forwarding) -> EnvoyListener:
     """Return a UDP listener. Envoy's UDP proxy has no weights, so each backend gets a range of client port hashes."""
-    name, ranges = f"udp_{socket[0]}_{socket[1]}", []
+    name = f"udp_{socket[0]}_{socket[1]}"
+    ranges: list[FieldMatcher] = []
     threshold = total = sum(weight for _, weight in where.targets)
     for cluster, weight in where.targets:
         threshold -= weight
-        is_above = {
+        is_above: SinglePredicate = {
             "input": extension("matching.common_inputs.network.v3.SourcePortInput"),
             "custom_match": extension(
-                "matching.input_matchers.consistent_hashing.v3.ConsistentHashing", threshold=threshold, modulo=total
+                "matching.input_matchers.consistent_hashing.v3.ConsistentHashing",
+                **ConsistentHashing(threshold=threshold, modulo=total),
             ),
         }
-        route = extension("filters.udp.udp_proxy.v3.Route", cluster=cluster)
+        route = extension("filters.udp.udp_proxy.v3.Route", **UdpRoute(cluster=cluster))
         ranges.append({"predicate": {"single_predicate": is_above}, "on_match": {"action": route}})
-    proxy = extension(
-        "filters.udp.udp_proxy.v3.UdpProxyConfig", stat_prefix=name, matcher={"matcher_list": {"matchers": ranges}}
+    proxy = listener_filter(
+        "filters.udp.udp_proxy.v3.UdpProxyConfig",
+        **UdpProxyConfig(stat_prefix=name, matcher={"matcher_list": {"matchers": ranges}}),
     )
     return {
         "name": name,

@@ -2,13 +2,32 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, cast
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.references import Problem, backend, unsupported_filters
-from sextant.mesh.generate.envoy import duration, glob, header_values, provenance, regex, seconds
+from sextant.mesh.generate.envoy import duration, glob, provenance, regex, seconds
 from sextant.mesh.generate.filters import Forwarding
-from sextant.mesh.generate.routes import EVERY_PATH, REDIRECT_CODES, Site, cors_policy, mirror_policy, route_action
+from sextant.mesh.generate.routes import (
+    EVERY_PATH,
+    REDIRECT_CODES,
+    Site,
+    cors_policy,
+    header_changes,
+    mirror_policy,
+    route_action,
+)
+from sextant.mesh.generate.schema.matcher import RegexMatchAndSubstitute, StringMatcher
+from sextant.mesh.generate.schema.route import (
+    ClusterWeight,
+    HeaderChanges,
+    HeaderMatcher,
+    QueryParameterMatcher,
+    RedirectAction,
+    RetryPolicy,
+    Route,
+    RouteMatch,
+)
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.services import cluster_name, services_named
 from sextant.mesh.model.world import World
@@ -20,7 +39,7 @@ _PATH_RANKS: Final = {"Exact": 3, "PathPrefix": 2, "RegularExpression": 1}
 _ANY_PATH: Final = {"type": "PathPrefix", "value": "/"}
 
 
-def ranked_routes(site: Site, configs: Iterable[Config]) -> list[JSONObject]:
+def ranked_routes(site: Site, configs: Iterable[Config]) -> list[Route]:
     """Return the routes of one host, the most specific match first; among equals the older object, then its order."""
     matches = [
         (config, index, rule, match)
@@ -41,9 +60,9 @@ def ranked_routes(site: Site, configs: Iterable[Config]) -> list[JSONObject]:
     ]
 
 
-def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[JSONObject]]:
+def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[Route]]:
     """Return the routes of each host: the longest path first, an exact one before a prefix, a default backend last."""
-    ranked: dict[str, list[tuple[tuple[int, bool], JSONObject]]] = {}
+    ranked: dict[str, list[tuple[tuple[int, bool], Route]]] = {}
     defaults = []
     for config in ingresses:
         if to := config.spec.get("defaultBackend"):
@@ -53,7 +72,8 @@ def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[JS
             own = ranked.setdefault(rule.get("host") or "*", [])
             for place, one in enumerate((rule.get("http") or {}).get("paths") or ()):
                 match, field = _ingress_match(one), f"spec.rules[{index}].http.paths[{place}]"
-                rank = -len(*match.values()), "path" not in match
+                path = match.get("path") or match.get("prefix") or match["path_separated_prefix"]
+                rank = -len(path), "path" not in match
                 own.append((rank, _ingress_route(site, config, field, match, one.get("backend", {}))))
     return {
         host: [route for _, route in sorted(own, key=lambda pair: pair[0])] + defaults[:1]
@@ -61,12 +81,12 @@ def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[JS
     }
 
 
-def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[JSONObject]]:
+def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
     """Return the routes of each Ingress's first host under ``NAME.localhost`` and ``NAME.NAMESPACE.localhost``.
 
     Where two namespaces have an Ingress of one name, the older one gets the short form.
     """
-    by_host: dict[str, list[JSONObject]] = {}
+    by_host: dict[str, list[Route]] = {}
     for config in sorted(ingresses, key=lambda ingress: ingress.seniority):
         routes = ingress_routes(site, [config])
         first = next((rule.get("host") or "*" for rule in config.spec.get("rules") or ()), "*")
@@ -75,7 +95,7 @@ def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[
     return by_host
 
 
-def _ingress_match(entry: JSONMapping) -> JSONMapping:
+def _ingress_match(entry: JSONMapping) -> RouteMatch:
     """Return an Ingress path's match.
 
     As in Istio, ``ImplementationSpecific`` is exact unless it ends in ``/*`` or ``.*``.
@@ -88,7 +108,7 @@ def _ingress_match(entry: JSONMapping) -> JSONMapping:
     return {"path": path}
 
 
-def _ingress_route(site: Site, config: Config, field: str, match: JSONMapping, to: JSONMapping) -> JSONObject:
+def _ingress_route(site: Site, config: Config, field: str, match: RouteMatch, to: JSONMapping) -> Route:
     ref = to.get("service", {})
     hostname, wanted = site.world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {}).values()
     clusters = (
@@ -117,31 +137,40 @@ def _precedence(match: JSONMapping) -> tuple[int, ...]:
     return 0 if path == _ANY_PATH else _PATH_RANKS[path["type"]], len(path["value"]), bool(method), *counts
 
 
-def _value_matches(matches: Iterable[JSONMapping]) -> Iterator[JSONObject]:
+def _value_matches(matches: Iterable[JSONMapping]) -> Iterator[tuple[str, StringMatcher]]:
     for match in matches:
-        wanted = regex(match["value"]) if match.get("type") == "RegularExpression" else {"exact": match["value"]}
-        yield {"name": match["name"], "string_match": wanted}
+        wanted: StringMatcher = (
+            regex(match["value"]) if match.get("type") == "RegularExpression" else {"exact": match["value"]}
+        )
+        yield match["name"], wanted
 
 
-def _match(match: JSONMapping) -> JSONObject:
-    method, headers = match.get("method"), list(_value_matches(match.get("headers", ())))
+def _match(match: JSONMapping) -> RouteMatch:
+    method = match.get("method")
+    headers = [
+        HeaderMatcher(name=name, string_match=wanted) for name, wanted in _value_matches(match.get("headers", ()))
+    ]
     if isinstance(method, str):
         headers.append({"name": ":method", "string_match": {"exact": method}})
     path = _grpc_path(method) if isinstance(method, dict) else _path(match.get("path", _ANY_PATH))
-    return {**path, "headers": headers, "query_parameters": list(_value_matches(match.get("queryParams", ())))}
+    query = [
+        QueryParameterMatcher(name=name, string_match=wanted)
+        for name, wanted in _value_matches(match.get("queryParams", ()))
+    ]
+    return {**path, "headers": headers, "query_parameters": query}
 
 
-def _path(path: JSONMapping) -> JSONMapping:
+def _path(path: JSONMapping) -> RouteMatch:
     if path["type"] != "PathPrefix":
-        return {"path": path["value"]} if path["type"] == "Exact" else regex(path["value"])
+        return {"path": path["value"]} if path["type"] == "Exact" else {"safe_regex": {"regex": path["value"]}}
     prefix = path["value"].rstrip("/")
     return {"path_separated_prefix": prefix} if prefix else EVERY_PATH
 
 
-def _grpc_path(match: JSONMapping) -> JSONObject:
+def _grpc_path(match: JSONMapping) -> RouteMatch:
     service, method = match.get("service"), match.get("method")
     if match.get("type") == "RegularExpression" or not service:
-        return regex(f"/(?:{service or '[^/]+'})/(?:{method or '[^/]+'})")
+        return {"safe_regex": {"regex": f"/(?:{service or '[^/]+'})/(?:{method or '[^/]+'})"}}
     return {"path": f"/{service}/{method}"} if method else {"prefix": f"/{service}/"}
 
 
@@ -149,17 +178,16 @@ def _filters(holder: JSONMapping, name: str) -> list[JSONMapping]:
     return [route_filter[name] for route_filter in holder.get("filters", ()) if name in route_filter]
 
 
-def _header_changes(holder: JSONMapping) -> JSONObject:
+def _header_changes(holder: JSONMapping) -> HeaderChanges:
     """Return the header modifications. Values are literal, so Envoy's ``%`` is escaped."""
-    fields: JSONObject = {}
+    fields: HeaderChanges = {}
     for side in ("request", "response"):
         for changes in _filters(holder, f"{side}HeaderModifier"):
             replaced, added = (
                 [(entry["name"], entry["value"].replace("%", "%%")) for entry in changes.get(key, ())]
                 for key in ("set", "add")
             )
-            fields[f"{side}_headers_to_add"] = header_values(replaced, append=False) + header_values(added, append=True)
-            fields[f"{side}_headers_to_remove"] = changes.get("remove")
+            fields |= header_changes(side, replaced, added, changes.get("remove"))
     return fields
 
 
@@ -168,14 +196,16 @@ def _cluster(world: World, route: Config, ref: JSONMapping) -> str:
     return UNKNOWN_SERVICE if isinstance(service, Problem) else cluster_name(service.hostname, ref["port"])
 
 
-def _targets(world: World, route: Config, rule: JSONMapping) -> list[JSONObject]:
+def _targets(world: World, route: Config, rule: JSONMapping) -> list[ClusterWeight]:
     refs = (ref for ref in rule.get("backendRefs", ()) if ref.get("weight", 1))
     return [
-        {"name": _cluster(world, route, ref), "weight": ref.get("weight", 1), **_header_changes(ref)} for ref in refs
+        cast("ClusterWeight", _header_changes(ref))
+        | {"name": _cluster(world, route, ref), "weight": ref.get("weight", 1)}
+        for ref in refs
     ]
 
 
-def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> JSONObject | None:
+def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> RegexMatchAndSubstitute | None:
     if "path" not in spec:
         return None
     if "replaceFullPath" in spec["path"]:
@@ -189,7 +219,7 @@ def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> JSONObject | None:
     return {"pattern": {"regex": pattern}, "substitution": text.replace("\\", "\\\\")}
 
 
-def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> JSONObject:
+def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> RedirectAction:
     port = spec.get("port") or {"http": 80, "https": 443}.get(spec.get("scheme", ""), site.port)
     # Envoy keeps an unusual port of the request's host unless it is given another
     keeps_port = "hostname" not in spec and site.redirect_port(None, site.port)
@@ -211,7 +241,7 @@ def _retries(rule: JSONMapping) -> JSONObject | None:
     return {"attempts": spec.get("attempts", 2), "retryOn": ",".join(conditions), **backoff}
 
 
-def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) -> JSONObject:
+def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) -> Route:
     targets, redirects = _targets(site.world, route, rule), _filters(rule, "requestRedirect")
     if unsupported_filters(rule) or not (targets or redirects):
         # for gRPC, Envoy turns 503 into UNAVAILABLE and 404 into UNIMPLEMENTED
@@ -225,7 +255,7 @@ def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) ->
     action["timeout"] = duration(timeouts.get("request", "0s"))
     if "backendRequest" in timeouts:
         asked = action["retry_policy"] if "retry" in rule else None
-        action["retry_policy"] = (asked or {"num_retries": 0}) | {
+        action["retry_policy"] = (asked or RetryPolicy(num_retries=0)) | {
             "per_try_timeout": duration(timeouts["backendRequest"])
         }
     for spec in _filters(rule, "urlRewrite"):
@@ -236,9 +266,9 @@ def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) ->
             _cluster(site.world, route, spec["backendRef"]), 100 * share["numerator"] / share.get("denominator", 100)
         )
         action.setdefault("request_mirror_policies", []).append(mirror)
-    fields = {"route": action}
+    fields: Route = {"route": action}
     for spec in _filters(rule, "cors"):
-        origins = [
+        origins: list[StringMatcher] = [
             regex(glob(allow_origin)) if "*" in allow_origin else {"exact": allow_origin}
             for allow_origin in spec.get("allowOrigins", ())
         ]

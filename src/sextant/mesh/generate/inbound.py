@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate import tls
 from sextant.mesh.generate.clusters import ORIGINAL_DESTINATION, connection_pool
 from sextant.mesh.generate.envoy import (
@@ -14,11 +14,21 @@ from sextant.mesh.generate.envoy import (
     PLAIN_HTTP,
     TLS_INSPECTOR,
     address,
-    extension,
+    listener_filter,
     static_cluster,
 )
 from sextant.mesh.generate.filters import Forwarding, http_manager, tcp_chain
 from sextant.mesh.generate.routes import EVERY_PATH
+from sextant.mesh.generate.schema.cluster import Cluster
+from sextant.mesh.generate.schema.core import Extension
+from sextant.mesh.generate.schema.listener import (
+    FilterChain,
+    FilterChainMatch,
+    Listener,
+    ListenerFilter,
+    ListenerFilterChainMatchPredicate,
+)
+from sextant.mesh.generate.schema.route import RouteAction, RouteConfiguration, VirtualHost
 from sextant.mesh.generate.telemetry import SERVER
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import (
@@ -96,7 +106,7 @@ def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
     return found
 
 
-def _cluster(inlet: _Inlet) -> JSONObject:
+def _cluster(inlet: _Inlet) -> Cluster:
     endpoint = inlet.spec.get("defaultEndpoint", "")
     if endpoint.startswith("unix://"):
         return static_cluster(inlet.cluster, endpoint, 0)
@@ -127,12 +137,12 @@ def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
         virtual["filter_chains"].insert(
             0, loop | {"name": "virtualInbound-blackhole", "filter_chain_match": {"destination_port": INBOUND_PORT}}
         )
-        virtual["listener_filters"].insert(0, extension("filters.listener.original_dst.v3.OriginalDst"))
+        virtual["listener_filters"].insert(0, listener_filter("filters.listener.original_dst.v3.OriginalDst"))
         listeners.append(virtual | {"name": "virtualInbound"})
     return [resource("Listener", listener) for listener in listeners]
 
 
-def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> JSONObject:
+def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> Listener:
     """Return an inbound listener. Inspectors wait for the client's first bytes, so they are off where not needed."""
     declared = [inlet.port for inlet in inlets if inlet.protocol is not Protocol.AUTO]
     plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
@@ -146,35 +156,42 @@ def _listener(world: World, workload: Workload, host: str, port: int, inlets: Se
     }
 
 
-def _except_on(ports: Sequence[int], inspector: JSONObject) -> JSONObject:
-    rules = [{"destination_port_range": {"start": port, "end": port + 1}} for port in ports]
-    return inspector | {
-        "filter_disabled": {"or_match": {"rules": rules}} if len(rules) > 1 else next(iter(rules), None)
+def _except_on(ports: Sequence[int], inspector: ListenerFilter) -> ListenerFilter:
+    rules: list[ListenerFilterChainMatchPredicate] = [
+        {"destination_port_range": {"start": port, "end": port + 1}} for port in ports
+    ]
+    return {
+        **inspector,
+        "filter_disabled": {"or_match": {"rules": rules}} if len(rules) > 1 else next(iter(rules), None),
     }
 
 
-def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[JSONObject]:
+def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterChain]:
     mode, protocol = mtls_mode(world, workload, inlet.port), inlet.protocol
     name = f"{ANY_ADDRESS}_{inlet.port}" if inlet.port else "virtualInbound"
-    action = {
+    action: RouteAction = {
         "cluster": inlet.cluster,
         "timeout": "0s",
         "retry_policy": {"retry_on": "reset-before-request", "num_retries": 2},
     }
-    host = {
+    host: VirtualHost = {
         "name": f"inbound|http|{inlet.port}",
         "domains": ["*"],
         "routes": [{"name": "default", "match": EVERY_PATH, "route": action}],
     }
-    routes = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
+    routes: RouteConfiguration = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
     http = [http_manager(world, workload, f"inbound_{name}", routes, SERVER, is_grpc_web=inlet.is_grpc_web)]
     tcp = tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER)["filters"]
     usual = tcp if protocol.may_be_tcp else http
 
     def chain(
-        transport: str, alpn: Sequence[str], filters: list[JSONObject], socket: JSONObject | None = None
-    ) -> JSONObject:
-        match = {"destination_port": inlet.port or None, "transport_protocol": transport, "application_protocols": alpn}
+        transport: str, alpn: Sequence[str], filters: Sequence[Extension], socket: Extension | None = None
+    ) -> FilterChain:
+        match: FilterChainMatch = {
+            "destination_port": inlet.port or None,
+            "transport_protocol": transport,
+            "application_protocols": alpn,
+        }
         return {"name": name, "filter_chain_match": match, "filters": filters, "transport_socket": socket}
 
     if mode == "DISABLE" and "tls" in inlet.spec:

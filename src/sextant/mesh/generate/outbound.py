@@ -7,7 +7,6 @@ Without capture, listeners bind on loopback.
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.gatewayapi.attachment import service_routes
 from sextant.mesh.generate.envoy import (
     BLACK_HOLE,
@@ -21,6 +20,7 @@ from sextant.mesh.generate.envoy import (
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding
 from sextant.mesh.generate.routes import Site, forwardings
+from sextant.mesh.generate.schema.listener import FilterChain, Listener
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
@@ -129,7 +129,7 @@ def _forwardings(world: World, scope: Workload, service: Service, port: Port) ->
     yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
 
 
-def _chain_to(world: World, scope: Workload, cluster: str, name: str) -> JSONObject:
+def _chain_to(world: World, scope: Workload, cluster: str, name: str) -> FilterChain:
     return tcp_chain(world, scope, Forwarding(((cluster, 1),))) | {"name": name}
 
 
@@ -145,13 +145,13 @@ def _listener(world: World, scope: Workload, socket: _Socket, uses: tuple[str | 
         else _chain_to(world, scope, unknown_destination(world, scope), "PassthroughFilterChain")
     )
     if routes := next((use for use in uses if isinstance(use, str)), None):
-        http: JSONObject = {"filters": [http_manager(world, scope, f"outbound_{name}", routes)]}
+        http: FilterChain = {"filters": [http_manager(world, scope, f"outbound_{name}", routes)]}
         if chains or default:
             http["filter_chain_match"] = {"transport_protocol": "raw_buffer", "application_protocols": PLAIN_HTTP}
             inspectors.append(HTTP_INSPECTOR)
         # Envoy does not go back to a less specific chain when plain text turns out not to be HTTP
         chains, default = [http, *(chain for chain in chains if chain is not general)], general or default
-    listener = {
+    listener: Listener = {
         "name": name,
         "address": address(socket.host, socket.port),
         "bind_to_port": None if socket.is_bound else False,
@@ -169,7 +169,7 @@ def _virtual_outbound(world: World, scope: Workload) -> Resource:
     loop = _chain_to(world, scope, BLACK_HOLE, "virtualOutbound-blackhole") | {
         "filter_chain_match": {"destination_port": OUTBOUND_PORT}
     }
-    listener = {
+    listener: Listener = {
         "name": "virtualOutbound",
         "address": address(scope.bind, OUTBOUND_PORT),
         "use_original_dst": True,

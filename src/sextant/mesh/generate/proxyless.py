@@ -2,12 +2,13 @@
 
 from collections.abc import Sequence
 
-from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.generate import tls
 from sextant.mesh.generate.authz import custom_filters, rbac_filters
-from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, address, extension, glob, regex, typed
+from sextant.mesh.generate.envoy import ADS, ROUTER_FILTER, address, extension, glob, typed
 from sextant.mesh.generate.filters import CONNECTION_MANAGER, FAULT_FILTER
 from sextant.mesh.generate.routes import EVERY_PATH
+from sextant.mesh.generate.schema.listener import FilterChain, HttpConnectionManager, Listener
+from sextant.mesh.generate.schema.route import Route, RouteConfiguration, VirtualHost
 from sextant.mesh.generate.virtualhosts import routes_to, service_domains
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import mtls_mode, own_ports, scope_of, visible_services
@@ -37,24 +38,25 @@ def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resour
         name, domains = cluster_name(service.hostname, port.number), service_domains(world, scope.namespace, service)
         targets = [f"{domain}:{port.number}" for domain in domains]
         routes = [_for_grpc(route) for route in routes_to(world, scope, service, port)]
-        host = {"name": targets[0], "domains": [*domains, *targets], "routes": routes}
-        found.append(resource("RouteConfiguration", {"name": name, "virtual_hosts": [host]}))
+        host: VirtualHost = {"name": targets[0], "domains": [*domains, *targets], "routes": routes}
+        found.append(resource("RouteConfiguration", RouteConfiguration(name=name, virtual_hosts=[host])))
         manager = typed(
             CONNECTION_MANAGER,
-            rds={"route_config_name": name, "config_source": ADS},
-            http_filters=[FAULT_FILTER, ROUTER_FILTER],
+            **HttpConnectionManager(
+                rds={"route_config_name": name, "config_source": ADS}, http_filters=[FAULT_FILTER, ROUTER_FILTER]
+            ),
         )
         found += [
-            resource("Listener", {"name": target, "api_listener": {"api_listener": manager}}) for target in targets
+            resource("Listener", Listener(name=target, api_listener={"api_listener": manager})) for target in targets
         ]
     return found
 
 
-def _for_grpc(route: JSONObject) -> JSONObject:
+def _for_grpc(route: Route) -> Route:
     """Rewrite a route to use only the fields and filters that gRPC supports."""
-    match = dict(route["match"])
+    match = route["match"].copy()
     if prefix := match.pop("path_separated_prefix", None):
-        match |= regex(f"{glob(prefix)}(/.*)?")
+        match["safe_regex"] = {"regex": f"{glob(prefix)}(/.*)?"}
     if action := route.get("route"):
         action["max_stream_duration"] = {"max_stream_duration": action["timeout"]}
     route.get("typed_per_filter_config", {}).pop("envoy.filters.http.cors", None)
@@ -62,16 +64,20 @@ def _for_grpc(route: JSONObject) -> JSONObject:
 
 
 def _server(world: World, workload: Workload, host: str, port: int) -> Resource:
-    routes = {
+    routes: RouteConfiguration = {
         "name": "inbound",
         "virtual_hosts": [{"domains": ["*"], "routes": [{"match": EVERY_PATH, "non_forwarding_action": {}}]}],
     }
     filters = [*custom_filters(world, workload, is_http=True), *rbac_filters(world, workload, is_http=True)]
     guards = [one | {"name": f"{one['name']}.{index}"} for index, one in enumerate(filters)]
-    chain: JSONObject = {
-        "filters": [extension(CONNECTION_MANAGER, route_config=routes, http_filters=[*guards, ROUTER_FILTER])]
+    chain: FilterChain = {
+        "filters": [
+            extension(
+                CONNECTION_MANAGER, **HttpConnectionManager(route_config=routes, http_filters=[*guards, ROUTER_FILTER])
+            )
+        ]
     }
     if mtls_mode(world, workload, port) == "STRICT":
         chain["transport_socket"] = tls.downstream(tls.mutual(world, workload), requires_client=True)
     name = f"xds.istio.io/grpc/lds/inbound/{host}:{port}"
-    return resource("Listener", {"name": name, "address": address(host.strip("[]"), port), "filter_chains": [chain]})
+    return resource("Listener", Listener(name=name, address=address(host.strip("[]"), port), filter_chains=[chain]))

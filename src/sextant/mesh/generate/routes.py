@@ -2,12 +2,35 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
+
+from google.protobuf.message import Message
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.authn import claim_matcher, claim_path
 from sextant.mesh.generate.envoy import duration, extension, fraction, header_values, provenance, regex, seconds, typed
 from sextant.mesh.generate.filters import Forwarding
+from sextant.mesh.generate.schema.core import DataSource
+from sextant.mesh.generate.schema.matcher import MetadataMatcher, StringMatcher
+from sextant.mesh.generate.schema.route import (
+    ClusterWeight,
+    CorsPolicy,
+    HashPolicy,
+    HeaderChanges,
+    HeaderMatcher,
+    HostRewrite,
+    HTTPFault,
+    PreviousPrioritiesConfig,
+    QueryParameterMatcher,
+    RedirectAction,
+    RequestMirrorPolicy,
+    RetryPolicy,
+    Route,
+    RouteAction,
+    RouteConfiguration,
+    RouteMatch,
+    VirtualHost,
+)
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.policies import (
     MESH_GATEWAY,
@@ -33,11 +56,14 @@ GRPC_CODES: Final = (
     *("PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED"),
     *("INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED"),
 )
-EVERY_PATH: Final = {"prefix": "/"}
+EVERY_PATH: Final[RouteMatch] = {"prefix": "/"}
 _RETRY_ON: Final = "connect-failure,refused-stream,unavailable,cancelled,retriable-status-codes"
 _OTHER_HOST: Final = extension("retry.host.previous_hosts.v3.PreviousHostsPredicate")
-_OTHER_PRIORITY: Final = extension("retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", update_frequency=2)
+_OTHER_PRIORITY: Final = extension(
+    "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", **PreviousPrioritiesConfig(update_frequency=2)
+)
 _CLAIM: Final = "@request.auth.claims"
+_Headers = Sequence[tuple[str, str]]
 _HOST_HEADERS: Final = ("host", ":authority")
 
 
@@ -72,21 +98,25 @@ class Site:
         return 0 if (scheme or ("https" if self.is_tls else "http"), port) in (("http", 80), ("https", 443)) else port
 
 
-def default_route(site: Site, cluster: str) -> JSONObject:
+def default_route(site: Site, cluster: str) -> Route:
     return {"name": "default", "match": EVERY_PATH, "route": route_action(site, [{"name": cluster, "weight": 1}])}
 
 
-def route_action(site: Site, targets: Sequence[JSONMapping], retries: JSONMapping | None = None) -> JSONObject:
+def route_action(site: Site, targets: Sequence[ClusterWeight], retries: JSONMapping | None = None) -> RouteAction:
     """Return an action that leads to weighted clusters, with the hashing that their DestinationRules ask for."""
     hashing = [policy for target in targets for policy in _hash_policies(site, target["name"])][:1]
     retries = site.world.settings.default_http_retry_policy if retries is None else retries
-    action = {"timeout": "0s", "hash_policy": hashing, "retry_policy": _retry_policy(retries, is_sticky=bool(hashing))}
+    action: RouteAction = {
+        "timeout": "0s",
+        "hash_policy": hashing,
+        "retry_policy": _retry_policy(retries, is_sticky=bool(hashing)),
+    }
     if len(targets) == 1 and targets[0].keys() == {"name", "weight"}:
         return action | {"cluster": targets[0]["name"]}
     return action | {"weighted_clusters": {"clusters": targets}}
 
 
-def _hash_policies(site: Site, cluster: str) -> Iterator[JSONObject]:
+def _hash_policies(site: Site, cluster: str) -> Iterator[HashPolicy]:
     if not cluster.startswith("outbound|"):
         return
     _, port, subset, host = cluster.split("|", 3)
@@ -98,12 +128,12 @@ def _hash_policies(site: Site, cluster: str) -> Iterator[JSONObject]:
             case {"httpQueryParameterName": name}:
                 yield {"query_parameter": {"name": name}}
             case {"httpCookie": cookie}:
-                yield {"cookie": {**cookie, "ttl": duration(cookie.get("ttl"))}}
+                yield {"cookie": cookie | {"ttl": duration(cookie.get("ttl"))}}
             case {"useSourceIp": True}:
                 yield {"connection_properties": {"source_ip": True}}
 
 
-def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> JSONObject | None:
+def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> RetryPolicy | None:
     if spec.get("attempts", 0) <= 0:
         return None
     words = [word.strip() for word in (spec.get("retryOn") or _RETRY_ON).split(",")]
@@ -132,26 +162,26 @@ def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding
                 yield Forwarding(targets, names, subnets, config, f"spec.{section}[{index}]")
 
 
-def http_routes(site: Site, config: Config) -> list[JSONObject]:
+def http_routes(site: Site, config: Config) -> list[Route]:
     """Return a route for each match that applies in this context, up to the first catch-all."""
     routes = []
     for owner, index, rule in _rules(site.world, config):
         for match in rule.get("match") or [{}]:
             if site.meets(match, owner.namespace):
-                route = {
+                route: Route = {
                     "name": ".".join(filter(None, (rule.get("name"), match.get("name")))),
                     "match": _match(match),
                     "stat_prefix": match.get("statPrefix"),
                     "metadata": provenance(owner, f"spec.http[{index}]"),
                     "typed_per_filter_config": _filters(rule),
                 }
-                routes.append(route | _header_changes(rule) | _action(site, rule, owner.namespace))
+                routes.append(Route({**route, **_header_changes(rule), **_action(site, rule, owner.namespace)}))
                 if takes_everything(route):
                     return routes
     return routes
 
 
-def takes_everything(route: JSONMapping) -> bool:
+def takes_everything(route: Route) -> bool:
     return {key: one for key, one in route["match"].items() if key != "case_sensitive"} in (EVERY_PATH, regex(".*"))
 
 
@@ -200,21 +230,23 @@ def _narrows(outer: object, inner: object) -> bool:
     return outer == inner
 
 
-def _string_match(match: JSONMapping) -> JSONObject | None:
+def _string_match(match: JSONMapping) -> StringMatcher | None:
     """Translate a string match. None means that any value matches."""
     if match.get("regex", "*") != "*":
         return regex(match["regex"])
-    return dict(match) if "exact" in match or match.get("prefix") else None
+    if "exact" in match:
+        return {"exact": match["exact"]}
+    return {"prefix": match["prefix"]} if match.get("prefix") else None
 
 
-def _named_match(name: str, match: JSONMapping) -> JSONObject:
+def _named_match(name: str, match: JSONMapping) -> QueryParameterMatcher:
     found = _string_match(match)
     return {"name": name, "string_match": found} if found else {"name": name, "present_match": True}
 
 
-def _match(match: JSONMapping) -> JSONObject:
-    path = _string_match(match.get("uri", {})) or EVERY_PATH
-    headers, claims = [], []
+def _match(match: JSONMapping) -> RouteMatch:
+    headers: list[HeaderMatcher] = []
+    claims: list[MetadataMatcher] = []
     pseudo = {f":{key}": match[key] for key in ("method", "authority", "scheme") if key in match}
     for is_inverted, wanted in ((False, match.get("headers", {}) | pseudo), (True, match.get("withoutHeaders", {}))):
         for name, value in sorted(wanted.items()):
@@ -226,41 +258,59 @@ def _match(match: JSONMapping) -> JSONObject:
             else:
                 one = _named_match(name, value)
                 headers.append(
-                    one
-                    | {
+                    {
+                        **one,
                         "invert_match": is_inverted,
                         "treat_missing_header_as_empty": is_inverted and "string_match" in one,
                     }
                 )
     query = [_named_match(name, value) for name, value in sorted(match.get("queryParams", {}).items())]
-    conditions = {"headers": headers, "dynamic_metadata": claims, "query_parameters": query}
-    return {
-        **({"path": path["exact"]} if "exact" in path else path),
-        **({"case_sensitive": False} if match.get("ignoreUriCase") else {}),
-        **{key: value for key, value in conditions.items() if value},
-    }
+    found = _path_match(_string_match(match.get("uri", {})) or {"prefix": "/"})
+    if match.get("ignoreUriCase"):
+        found["case_sensitive"] = False
+    if headers:
+        found["headers"] = headers
+    if claims:
+        found["dynamic_metadata"] = claims
+    if query:
+        found["query_parameters"] = query
+    return found
 
 
-def _header_changes(holder: JSONMapping) -> JSONObject:
-    fields: JSONObject = {}
+def _path_match(path: StringMatcher) -> RouteMatch:
+    if "exact" in path:
+        return {"path": path["exact"]}
+    return {"prefix": path["prefix"]} if "prefix" in path else {"safe_regex": path["safe_regex"]}
+
+
+def header_changes(side: str, replaced: _Headers, added: _Headers, removed: Sequence[str] | None) -> HeaderChanges:
+    """Return the fields that set, add and remove headers of a ``request`` or a ``response``."""
+    values = header_values(replaced, append=False) + header_values(added, append=True)
+    if side == "request":
+        return {"request_headers_to_add": values, "request_headers_to_remove": removed}
+    return {"response_headers_to_add": values, "response_headers_to_remove": removed}
+
+
+def _header_changes(holder: JSONMapping) -> HeaderChanges:
+    fields: HeaderChanges = {}
     for side, changes in holder.get("headers", {}).items():
         replaced, added = (
             sorted(pair for pair in changes.get(key, {}).items() if pair[0].lower() not in _HOST_HEADERS)
             for key in ("set", "add")
         )
-        fields[f"{side}_headers_to_add"] = header_values(replaced, append=False) + header_values(added, append=True)
-        fields[f"{side}_headers_to_remove"] = changes.get("remove")
+        fields |= header_changes(side, replaced, added, changes.get("remove"))
     return fields
 
 
-def _host_change(holder: JSONMapping) -> JSONObject:
+def _host_change(holder: JSONMapping) -> HostRewrite:
     """Return the host rewrite for a header operation on the host, which Envoy needs in a separate field."""
     changes = holder.get("headers", {}).get("request", {})
     pairs = changes.get("add", {}) | changes.get("set", {})
-    return next(({"host_rewrite_literal": pairs[name]} for name in pairs if name.lower() in _HOST_HEADERS), {})
+    hosts = [pairs[name] for name in pairs if name.lower() in _HOST_HEADERS]
+    return {"host_rewrite_literal": hosts[0]} if hosts else {}
 
 
-def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[JSONObject]:
+def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[ClusterWeight]:
     return [
         {
             "name": site.cluster(destination["destination"], namespace),
@@ -273,7 +323,7 @@ def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[JSONObject]:
     ]
 
 
-def mirror_policy(cluster: str, percent: float) -> JSONObject:
+def mirror_policy(cluster: str, percent: float) -> RequestMirrorPolicy:
     return {
         "cluster": cluster,
         "runtime_fraction": {"default_value": fraction(percent)},
@@ -289,13 +339,18 @@ def _mirrors(rule: JSONMapping) -> Iterator[tuple[JSONMapping, float]]:
         yield mirror["destination"], mirror.get("percentage", {"value": 100}).get("value", 0)
 
 
-def _action(site: Site, rule: JSONMapping, namespace: str) -> JSONObject:
+def _action(site: Site, rule: JSONMapping, namespace: str) -> Route:
     if "redirect" in rule:
         return {"redirect": _redirect(site, rule["redirect"])}
     if direct := rule.get("directResponse"):
-        body = {f"inline_{form}": content for form, content in direct.get("body", {}).items()}
+        body: DataSource = {}
+        if "string" in direct.get("body", {}):
+            body["inline_string"] = direct["body"]["string"]
+        if "bytes" in direct.get("body", {}):
+            body["inline_bytes"] = direct["body"]["bytes"]
         return {"direct_response": {"status": direct["status"], "body": body or None}}
-    action = route_action(site, _targets(site, rule, namespace), rule.get("retries")) | _host_change(rule)
+    action = route_action(site, _targets(site, rule, namespace), rule.get("retries"))
+    action |= cast("RouteAction", _host_change(rule))
     action["request_mirror_policies"] = [
         mirror_policy(site.cluster(to, namespace), share) for to, share in _mirrors(rule) if share
     ]
@@ -308,7 +363,7 @@ def _action(site: Site, rule: JSONMapping, namespace: str) -> JSONObject:
     return {"route": action | {"prefix_rewrite": rewrite.get("uri")}}
 
 
-def _redirect(site: Site, spec: JSONMapping) -> JSONObject:
+def _redirect(site: Site, spec: JSONMapping) -> RedirectAction:
     port = site.port if spec.get("derivePort") == "FROM_REQUEST_PORT" else spec.get("port", 0)
     return {
         "host_redirect": spec.get("authority"),
@@ -321,17 +376,19 @@ def _redirect(site: Site, spec: JSONMapping) -> JSONObject:
 
 
 def cors_policy(
-    spec: JSONMapping, origins: Sequence[JSONMapping], max_age: int | None, *, forwards: bool
+    spec: JSONMapping, origins: Sequence[StringMatcher], max_age: int | None, *, forwards: bool
 ) -> JSONObject:
     policy = typed(
         "filters.http.cors.v3.CorsPolicy",
-        allow_origin_string_match=origins,
-        allow_methods=",".join(spec.get("allowMethods", ())),
-        allow_headers=",".join(spec.get("allowHeaders", ())),
-        expose_headers=",".join(spec.get("exposeHeaders", ())),
-        allow_credentials=spec.get("allowCredentials"),
-        max_age=None if max_age is None else str(max_age),
-        forward_not_matching_preflights=forwards,
+        **CorsPolicy(
+            allow_origin_string_match=origins,
+            allow_methods=",".join(spec.get("allowMethods", ())),
+            allow_headers=",".join(spec.get("allowHeaders", ())),
+            expose_headers=",".join(spec.get("exposeHeaders", ())),
+            allow_credentials=spec.get("allowCredentials"),
+            max_age=None if max_age is None else str(max_age),
+            forward_not_matching_preflights=forwards,
+        ),
     )
     return {"envoy.filters.http.cors": policy}
 
@@ -343,19 +400,21 @@ def _filters(rule: JSONMapping) -> JSONObject:
         age = int(seconds(cors["maxAge"])) if "maxAge" in cors else None
         matchers = [_string_match(origin) or regex(".*") for origin in origins]
         found = cors_policy(cors, matchers, age, forwards=cors.get("unmatchedPreflights") != "IGNORE")
-    faults: JSONObject = {}
+    faults: HTTPFault = {}
     for name, spec in rule.get("fault", {}).items():
-        faults[name] = {"percentage": fraction(spec.get("percentage", {}).get("value", spec.get("percent", 0)))}
+        share = fraction(spec.get("percentage", {}).get("value", spec.get("percent", 0)))
         if name == "delay":
-            faults[name]["fixed_delay"] = duration(spec["fixedDelay"])
+            faults["delay"] = {"percentage": share, "fixed_delay": duration(spec["fixedDelay"])}
         elif "grpcStatus" in spec:
-            faults[name]["grpc_status"] = GRPC_CODES.index(spec["grpcStatus"])
+            faults["abort"] = {"percentage": share, "grpc_status": GRPC_CODES.index(spec["grpcStatus"])}
         else:
-            faults[name]["http_status"] = spec["httpStatus"]
+            faults["abort"] = {"percentage": share, "http_status": spec["httpStatus"]}
     return found | ({"envoy.filters.http.fault": typed("filters.http.fault.v3.HTTPFault", **faults)} if faults else {})
 
 
-def route_configuration(name: str, hosts: Sequence[object], *, ignores_port: bool = True) -> JSONObject:
+def route_configuration(
+    name: str, hosts: Sequence[VirtualHost | Message], *, ignores_port: bool = True
+) -> RouteConfiguration:
     return {
         "name": name,
         "virtual_hosts": hosts,

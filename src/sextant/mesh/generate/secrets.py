@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from sextant.mesh.gatewayapi.listeners import deployment_name, gateways_of, listeners_of
 from sextant.mesh.gatewayapi.references import client_certificate
+from sextant.mesh.generate.schema.tls import CertificateValidationContext, Secret, TlsCertificate
 from sextant.mesh.generate.tls import CA_SUFFIX, CREDENTIAL, GATEWAY_CREDENTIAL
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.credentials import ca_bundle, key_pair
@@ -16,13 +17,16 @@ from sextant.mesh.xds.resources import Resource
 
 
 def certificate_secret(name: str, chain: str, key: str) -> Resource:
-    pair = {"certificate_chain": {"inline_string": chain}, "private_key": {"inline_string": key}}
-    return resource("Secret", {"name": name, "tls_certificate": pair})
+    pair: TlsCertificate = {"certificate_chain": {"inline_string": chain}, "private_key": {"inline_string": key}}
+    return resource("Secret", Secret(name=name, tls_certificate=pair))
 
 
 def authority_secret(name: str, bundle: str, revoked: str = "") -> Resource:
-    context = {"trusted_ca": {"inline_string": bundle}, "crl": {"inline_string": revoked} if revoked else None}
-    return resource("Secret", {"name": name, "validation_context": context})
+    context: CertificateValidationContext = {
+        "trusted_ca": {"inline_string": bundle},
+        "crl": {"inline_string": revoked} if revoked else None,
+    }
+    return resource("Secret", Secret(name=name, validation_context=context))
 
 
 def credential_names(config: Config) -> Iterator[str]:

@@ -1,10 +1,27 @@
 """Access logs, traces and Istio's standard metrics, as the mesh's settings and Telemetry objects ask for them."""
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.envoy import duration, extension, header_values
+from sextant.mesh.generate.schema.core import GrpcService, HeaderValue, HttpUri, SubstitutionFormatString
+from sextant.mesh.generate.schema.listener import Tracing
+from sextant.mesh.generate.schema.observability import (
+    AccessLog,
+    AnyValue,
+    CommonGrpcAccessLogConfig,
+    ExpressionFilter,
+    FileAccessLog,
+    KeyValueList,
+    OpenTelemetryAccessLogConfig,
+    OpenTelemetryConfig,
+    Stat,
+    StatCounter,
+    StatsAccessLog,
+    StdoutAccessLog,
+    ZipkinConfig,
+)
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.settings import log_labels
@@ -40,17 +57,18 @@ _LINE: Final = (
     "{upstream_cluster} {upstream_local_address} {downstream_local_address} {downstream_remote_address} "
     "{requested_server_name} {route_name}"
 ).format_map(_FIELDS)
-_Metrics = dict[str, tuple[str, str, JSONObject]]
+_Metrics = dict[str, tuple[str, str, str]]
+"""By Istio's name of each metric: its kind, its name in Envoy, and the format of its value; "" counts one."""
 _HTTP_METRICS: Final[_Metrics] = {
-    "REQUEST_COUNT": ("counters", "requests_total", {"value_fixed": 1}),
-    "REQUEST_DURATION": ("histograms", "request_duration_milliseconds", {"value_format": "%DURATION%"}),
-    "REQUEST_SIZE": ("histograms", "request_bytes", {"value_format": "%BYTES_RECEIVED%"}),
-    "RESPONSE_SIZE": ("histograms", "response_bytes", {"value_format": "%BYTES_SENT%"}),
+    "REQUEST_COUNT": ("counters", "requests_total", ""),
+    "REQUEST_DURATION": ("histograms", "request_duration_milliseconds", "%DURATION%"),
+    "REQUEST_SIZE": ("histograms", "request_bytes", "%BYTES_RECEIVED%"),
+    "RESPONSE_SIZE": ("histograms", "response_bytes", "%BYTES_SENT%"),
 }
 _TCP_METRICS: Final[_Metrics] = {
-    "TCP_CLOSED_CONNECTIONS": ("counters", "tcp_connections_closed_total", {"value_fixed": 1}),
-    "TCP_SENT_BYTES": ("counters", "tcp_sent_bytes_total", {"value_format": "%BYTES_SENT%"}),
-    "TCP_RECEIVED_BYTES": ("counters", "tcp_received_bytes_total", {"value_format": "%BYTES_RECEIVED%"}),
+    "TCP_CLOSED_CONNECTIONS": ("counters", "tcp_connections_closed_total", ""),
+    "TCP_SENT_BYTES": ("counters", "tcp_sent_bytes_total", "%BYTES_SENT%"),
+    "TCP_RECEIVED_BYTES": ("counters", "tcp_received_bytes_total", "%BYTES_RECEIVED%"),
 }
 _TAGS: Final = {
     CLIENT: {
@@ -70,7 +88,7 @@ def provider_cluster(spec: JSONMapping) -> str:
     return cluster_name(spec["service"].rpartition("/")[2], int(spec["port"]))
 
 
-def grpc_service(spec: JSONMapping) -> JSONObject:
+def grpc_service(spec: JSONMapping) -> GrpcService:
     return {"envoy_grpc": {"cluster_name": provider_cluster(spec), "authority": spec["service"].rpartition("/")[2]}}
 
 
@@ -84,7 +102,7 @@ def _entries(world: World, workload: Workload, section: str, mode: str) -> Itera
         yield from (setting for setting in config.spec.get(section, ()) if _is_for(setting, mode))
 
 
-def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -> list[JSONObject]:
+def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -> list[AccessLog]:
     settings = world.settings
     names = settings.default_providers.get("accessLogging") or (["envoy"] if settings.access_log_file else [])
     chosen: dict[str, JSONMapping] = {name: {} for name in names}
@@ -101,43 +119,50 @@ def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -
             if expression := entry.get("filter", {}).get("expression"):
                 log["filter"] = {
                     "extension_filter": extension(
-                        "access_loggers.filters.cel.v3.ExpressionFilter", expression=expression
+                        "access_loggers.filters.cel.v3.ExpressionFilter", **ExpressionFilter(expression=expression)
                     )
                 }
             logs.append(log)
     return logs
 
 
-def _log(world: World, name: str) -> JSONObject | None:
+def _logger(type_name: str, /, **fields: Any) -> AccessLog:
+    named = extension(type_name, **fields)
+    return {"name": named["name"], "typed_config": named["typed_config"]}
+
+
+def _log(world: World, name: str) -> AccessLog | None:
     settings, provider = world.settings, world.settings.provider(name)
     if spec := provider.get("envoyOtelAls"):
-        common = {
+        common: CommonGrpcAccessLogConfig = {
             "log_name": spec.get("logName", "otel_envoy_accesslog"),
             "grpc_service": grpc_service(spec),
             "transport_api_version": "V3",
         }
-        body = {"string_value": spec.get("logFormat", {}).get("text", _LINE)}
+        body: AnyValue = {"string_value": spec.get("logFormat", {}).get("text", _LINE)}
         labels = sorted(spec.get("logFormat", {}).get("labels", {}).items())
-        attributes = {"values": [{"key": key, "value": {"string_value": str(text)}} for key, text in labels]}
-        return extension(
+        attributes: KeyValueList = {
+            "values": [{"key": key, "value": {"string_value": str(text)}} for key, text in labels]
+        }
+        return _logger(
             "access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig",
-            common_config=common,
-            body=body,
-            attributes=attributes,
+            **OpenTelemetryAccessLogConfig(common_config=common, body=body, attributes=attributes),
         )
     if (spec := provider.get("envoyFileAccessLog")) is None:
         return None
     text, is_json = settings.access_log_format, settings.access_log_encoding == "JSON"
     given: JSONMapping = spec.get("logFormat") or ({"labels": log_labels(text)} if is_json else {"text": text or _LINE})
-    line = {"text_format_source": {"inline_string": given.get("text", _LINE).rstrip("\n") + "\n"}}
-    form = {"json_format": given["labels"] or _FIELDS} if "labels" in given else line
+    line: SubstitutionFormatString = {
+        "text_format_source": {"inline_string": given.get("text", _LINE).rstrip("\n") + "\n"}
+    }
+    form: SubstitutionFormatString = {"json_format": given["labels"] or _FIELDS} if "labels" in given else line
     path = (name == "envoy" and settings.access_log_file) or spec.get("path", "/dev/stdout")
     if path == "/dev/stdout":
-        return extension("access_loggers.stream.v3.StdoutAccessLog", log_format=form)
-    return extension("access_loggers.file.v3.FileAccessLog", path=path, log_format=form)
+        return _logger("access_loggers.stream.v3.StdoutAccessLog", **StdoutAccessLog(log_format=form))
+    return _logger("access_loggers.file.v3.FileAccessLog", **FileAccessLog(path=path, log_format=form))
 
 
-def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[JSONObject]:
+def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[AccessLog]:
     """Yield the configuration for Istio's standard metrics. It uses the stats logger, as Envoy lacks Istio's filter."""
     overrides = [
         override
@@ -146,7 +171,7 @@ def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> I
         if _is_for(override, mode)
     ]
     common = ("upstream_cluster", "response_flags", *(["response_code"] if is_http else []))
-    fields: JSONObject = {}
+    fields: StatsAccessLog = {}
     for metric, (kind, name, value) in (_HTTP_METRICS if is_http else _TCP_METRICS).items():
         tags, is_disabled = _TAGS[mode] | {key: _FIELDS[key] for key in common}, False
         for one in overrides:
@@ -158,28 +183,32 @@ def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> I
                     for tag, change in one.get("tagOverrides", {}).items()
                 }
         if not is_disabled:
-            stat = {
+            stat: Stat = {
                 "name": name,
                 "tags": [{"name": tag, "value_format": text} for tag, text in sorted(tags.items()) if text],
             }
-            fields.setdefault(kind, []).append({"stat": stat, **value})
+            if kind == "histograms":
+                fields.setdefault("histograms", []).append({"stat": stat, "value_format": value})
+            else:
+                counter = StatCounter(stat=stat, value_format=value) if value else StatCounter(stat=stat, value_fixed=1)
+                fields.setdefault("counters", []).append(counter)
     if fields:
-        yield extension("access_loggers.stats.v3.Config", stat_prefix="istio", **fields)
+        yield _logger("access_loggers.stats.v3.Config", **StatsAccessLog(stat_prefix="istio", **fields))
 
 
-def _otlp_exporter(target: JSONMapping) -> JSONObject:
+def _otlp_exporter(target: JSONMapping) -> OpenTelemetryConfig:
     is_http = target.get("http") is not None
     spec = target.get("http" if is_http else "grpc") or {}
     headers = [
         (entry["name"], entry.get("value", "")) for entry in spec.get("headers" if is_http else "initialMetadata", ())
     ]
     if not is_http:
-        metadata = [{"key": key, "value": value} for key, value in headers]
+        metadata: list[HeaderValue] = [{"key": key, "value": value} for key, value in headers]
         return {
             "grpc_service": grpc_service(target)
             | {"timeout": duration(spec.get("timeout")), "initial_metadata": metadata}
         }
-    uri = {
+    uri: HttpUri = {
         "uri": f"http://{target['service'].rpartition('/')[2]}/{spec.get('path', 'v1/traces').lstrip('/')}",
         "cluster": provider_cluster(target),
         "timeout": duration(spec.get("timeout", "3s")),
@@ -187,27 +216,24 @@ def _otlp_exporter(target: JSONMapping) -> JSONObject:
     return {"http_service": {"http_uri": uri, "request_headers_to_add": header_values(headers, append=False)}}
 
 
-def tracing(world: World, workload: Workload, mode: str) -> JSONObject | None:
+def tracing(world: World, workload: Workload, mode: str) -> Tracing | None:
     spec: JSONObject = {"providers": [{"name": name} for name in world.settings.default_providers.get("tracing", ())]}
     for entry in _entries(world, workload, "tracing", mode):
         spec |= {key: value for key, value in entry.items() if value != []}
     if spec.get("disableSpanReporting") or not spec["providers"]:
         return None
+    fields: OpenTelemetryConfig | ZipkinConfig
     match world.settings.provider(spec["providers"][0]["name"]):
         case {"opentelemetry": target}:
-            name, fields = (
-                "OpenTelemetry",
-                {**_otlp_exporter(target), "service_name": f"{workload.name}.{workload.namespace}"},
-            )
+            name = "OpenTelemetry"
+            fields = _otlp_exporter(target) | {"service_name": f"{workload.name}.{workload.namespace}"}
         case {"zipkin": target}:
-            name, fields = (
-                "Zipkin",
-                {
-                    "collector_cluster": provider_cluster(target),
-                    "collector_hostname": target["service"].rpartition("/")[2],
-                    "collector_endpoint": target.get("path", "/api/v2/spans"),
-                    "collector_endpoint_version": "HTTP_JSON",
-                },
+            name = "Zipkin"
+            fields = ZipkinConfig(
+                collector_cluster=provider_cluster(target),
+                collector_hostname=target["service"].rpartition("/")[2],
+                collector_endpoint=target.get("path", "/api/v2/spans"),
+                collector_endpoint_version="HTTP_JSON",
             )
         case _:
             return None

@@ -2,11 +2,23 @@
 
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import Final, Literal, Unpack
 
-from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.references import Problem, authorities
 from sextant.mesh.generate.envoy import ADS, extension
+from sextant.mesh.generate.schema.core import ConfigSource, Extension
+from sextant.mesh.generate.schema.matcher import StringMatcher
+from sextant.mesh.generate.schema.tls import (
+    CertificateProviderPluginInstance,
+    CertificateValidationContext,
+    CommonTlsContext,
+    DownstreamTlsContext,
+    SdsSecretConfig,
+    SubjectAltNameMatcher,
+    TlsParameters,
+    UpstreamTlsContext,
+)
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.settings import CIPHER_SUITE, TLSSettings
 from sextant.mesh.model.workloads import PROXYLESS, Workload
@@ -22,7 +34,7 @@ MESH_HTTP: Final = ("istio-http/1.0", "istio-http/1.1", "istio-h2")
 MESH_TCP: Final = ("istio-peer-exchange", "istio")
 """The ALPN values by which a sidecar tells mesh mTLS from an application's own TLS."""
 HTTP_ALPN: Final = ("h2", "http/1.1")
-_AGENT: Final = {
+_AGENT: Final[ConfigSource] = {
     "api_config_source": {
         "api_type": "GRPC",
         "transport_api_version": "V3",
@@ -31,24 +43,23 @@ _AGENT: Final = {
 }
 
 
-def upstream(common: JSONMapping, **fields: Any) -> JSONObject:
-    return extension("transport_sockets.tls.v3.UpstreamTlsContext", common_tls_context=common, **fields)
+def upstream(common: CommonTlsContext, **fields: Unpack[UpstreamTlsContext]) -> Extension:
+    return extension("transport_sockets.tls.v3.UpstreamTlsContext", **fields | {"common_tls_context": common})
 
 
-def downstream(common: JSONMapping, *, requires_client: bool) -> JSONObject:
+def downstream(common: CommonTlsContext, *, requires_client: bool) -> Extension:
     return extension(
         "transport_sockets.tls.v3.DownstreamTlsContext",
-        common_tls_context=common,
-        require_client_certificate=requires_client,
+        **DownstreamTlsContext(common_tls_context=common, require_client_certificate=requires_client),
     )
 
 
-def presenting(names: Iterable[str], source: JSONMapping = ADS) -> JSONObject:
+def presenting(names: Iterable[str], source: ConfigSource = ADS) -> CommonTlsContext:
     return {"tls_certificate_sds_secret_configs": [{"name": name, "sds_config": source} for name in names]}
 
 
-def trusting(name: str, checks: JSONMapping, source: JSONMapping = ADS) -> JSONObject:
-    secret = {"name": name, "sds_config": source}
+def trusting(name: str, checks: CertificateValidationContext, source: ConfigSource = ADS) -> CommonTlsContext:
+    secret: SdsSecretConfig = {"name": name, "sds_config": source}
     return {
         "combined_validation_context": {
             "default_validation_context": checks,
@@ -57,8 +68,11 @@ def trusting(name: str, checks: JSONMapping, source: JSONMapping = ADS) -> JSONO
     }
 
 
-def alternative_names(names: Iterable[str], how: str = "exact") -> JSONObject:
-    matchers = [{"san_type": _name_type(name), "matcher": {how: name}} for name in names]
+def alternative_names(names: Iterable[str], how: Literal["exact", "prefix"] = "exact") -> CertificateValidationContext:
+    matchers: list[SubjectAltNameMatcher] = [
+        {"san_type": _name_type(name), "matcher": {"exact": name} if how == "exact" else {"prefix": name}}
+        for name in names
+    ]
     return {"match_typed_subject_alt_names": matchers}
 
 
@@ -70,7 +84,7 @@ def _name_type(name: str) -> str:
     return "IP_ADDRESS"
 
 
-def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
+def _parameters(defaults: TLSSettings, own: JSONMapping) -> TlsParameters:
     least, most = (own.get(key, "TLS_AUTO") for key in ("minProtocolVersion", "maxProtocolVersion"))
     return {
         "tls_minimum_protocol_version": least.replace("TLS_AUTO", defaults.min_protocol_version).replace("V", "v"),
@@ -80,11 +94,15 @@ def _parameters(defaults: TLSSettings, own: JSONMapping) -> JSONObject:
     }
 
 
-def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> JSONObject:
+def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> CommonTlsContext:
     """Return the mesh mTLS context, which accepts these peer identities, or else any in the trust domain."""
     if proxy.type == PROXYLESS:
-        provider, names = {"instance_name": "default"}, [{"exact": peer} for peer in peers]
-        validation = {"ca_certificate_provider_instance": provider, "match_subject_alt_names": names}
+        provider = CertificateProviderPluginInstance(instance_name="default")
+        names = [StringMatcher(exact=peer) for peer in peers]
+        validation: CertificateValidationContext = {
+            "ca_certificate_provider_instance": provider,
+            "match_subject_alt_names": names,
+        }
         return {"tls_certificate_provider_instance": provider, "validation_context": validation}
     domains = (f"spiffe://{trust_domain}/" for trust_domain in world.settings.trust_domains)
     checks = alternative_names(peers) if peers else alternative_names(domains, "prefix")
@@ -97,7 +115,7 @@ def _credentials(tls: JSONMapping) -> list[str]:
     return [CREDENTIAL + name for name in tls.get("credentialNames") or filter(None, [tls.get("credentialName")])]
 
 
-def _certificates(tls: JSONMapping, field: str) -> JSONObject:
+def _certificates(tls: JSONMapping, field: str) -> CommonTlsContext:
     if names := _credentials(tls):
         return presenting(names)
     pairs = tls.get("tlsCertificates") or [tls]
@@ -109,7 +127,7 @@ def _certificates(tls: JSONMapping, field: str) -> JSONObject:
     }
 
 
-def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
+def _validation(tls: JSONMapping, names: Iterable[str]) -> CommonTlsContext:
     checks = alternative_names(names) | {
         "verify_certificate_spki": tls.get("verifyCertificateSpki"),
         "verify_certificate_hash": tls.get("verifyCertificateHash"),
@@ -120,7 +138,7 @@ def _validation(tls: JSONMapping, names: Iterable[str]) -> JSONObject:
     return {"validation_context": checks | {"trusted_ca": {"filename": tls.get("caCertificates", SYSTEM_ROOTS)}}}
 
 
-def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> JSONObject:
+def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[str]) -> Extension:
     """Return the transport socket for a DestinationRule's ``SIMPLE`` or ``MUTUAL`` mode, with server name verification.
 
     Without ``sni``, the verified name is the request's host, or else the service's. With ``sni`` and a user-provided
@@ -128,7 +146,7 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
     """
     sni = tls.get("sni") or ("" if hostname.startswith("*") else hostname)
     parameters = _parameters(world.settings.tls_defaults, {"minProtocolVersion": "TLSV1_2"})
-    common: JSONObject = {"alpn_protocols": alpn, "tls_params": parameters}
+    common: CommonTlsContext = {"alpn_protocols": alpn, "tls_params": parameters}
     if tls["mode"] == "MUTUAL":
         common |= _certificates(tls, "clientCertificate")
     if not tls.get("insecureSkipVerify"):
@@ -138,7 +156,7 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
     return upstream(common, sni=sni, auto_sni_san_validation=follows_request)
 
 
-def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> JSONObject:
+def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> Extension:
     """Return the socket for a BackendTLSPolicy. With a broken CA reference no connection succeeds."""
     validation = policy.spec["validation"]
     names = [
@@ -147,6 +165,7 @@ def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[st
     ]
     checks = alternative_names(names or [validation["hostname"]])
     roots = authorities(world, policy, validation.get("caCertificateRefs", ()))
+    common: CommonTlsContext
     if isinstance(roots, Problem):
         common = {"validation_context": {"verify_certificate_hash": ["0" * 64]}}
     else:
@@ -158,7 +177,7 @@ def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[st
     return upstream({**common, **own, "alpn_protocols": alpn}, sni=validation["hostname"])
 
 
-def terminating(world: World, proxy: Workload, tls: JSONMapping, *, is_http: bool) -> JSONObject:
+def terminating(world: World, proxy: Workload, tls: JSONMapping, *, is_http: bool) -> Extension:
     """Return the socket for the TLS settings of a Gateway's server or a Sidecar's ingress."""
     mode, names = tls["mode"], tls.get("subjectAltNames", ())
     common = mutual(world, proxy, names) if mode == "ISTIO_MUTUAL" else _certificates(tls, "serverCertificate")

@@ -1,15 +1,16 @@
 """A sidecar's route configurations: one for each port, with a virtual host for each service."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, cast
 
 from google.protobuf.message import Message
 
-from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.gatewayapi.attachment import service_routes
 from sextant.mesh.generate.envoy import BLACK_HOLE, PASSTHROUGH
 from sextant.mesh.generate.httproutes import HTTP_KINDS, ranked_routes
 from sextant.mesh.generate.routes import EVERY_PATH, Site, default_route, http_routes, route_configuration
+from sextant.mesh.generate.schema.route import Route
+from sextant.mesh.generate.schema.route import VirtualHost as EnvoyVirtualHost
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.policies import (
@@ -54,7 +55,7 @@ def service_domains(world: World, namespace: str, service: Service) -> list[str]
     return list(dict.fromkeys((*names, *addresses)))
 
 
-def routes_to(world: World, scope: Workload, service: Service, port: Port) -> list[JSONObject]:
+def routes_to(world: World, scope: Workload, service: Service, port: Port) -> list[Route]:
     site = Site(world, scope, port.number)
     if attached := service_routes(world, scope.namespace, service, port, HTTP_KINDS):
         return ranked_routes(site, attached)
@@ -62,12 +63,10 @@ def routes_to(world: World, scope: Workload, service: Service, port: Port) -> li
     return next(filter(None, found), None) or [default_route(site, cluster_name(service.hostname, port.number))]
 
 
-def _host(
-    hostname: str, port: int, domains: Sequence[str], routes: Sequence[JSONObject], *, with_port: bool
-) -> VirtualHost:
+def _host(hostname: str, port: int, domains: Sequence[str], routes: list[Route], *, with_port: bool) -> VirtualHost:
     if with_port:
         domains = [*(f"{domain}:{port}" for domain in domains), *(domains if port == 80 else ())]
-    document = {
+    document: EnvoyVirtualHost = {
         "name": f"{hostname}:{port}",
         "domains": domains,
         "routes": routes,
@@ -145,14 +144,14 @@ def _hosts(world: World, scope: Workload, name: str) -> Sequence[VirtualHost]:
     return hosts_by_port(world, scope, False).get(int(name), ())
 
 
-def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | JSONObject]:
+def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | EnvoyVirtualHost]:
     """Deduplicate domains in favour of the first virtual host, as Envoy rejects duplicates."""
     taken = {"*"}
     for domains, host in hosts:
         if taken.isdisjoint(domains):
             yield host
         elif left := [domain for domain in domains if domain not in taken]:
-            yield document_of(host) | {"domains": left}
+            yield cast("EnvoyVirtualHost", document_of(host)) | {"domains": left}
         taken.update(domains)
 
 
@@ -164,12 +163,14 @@ def sidecar_routes(world: World, scope: Workload, name: str) -> Resource:
         ports = (
             (service, port) for service in services_for(world, scope, hostname) if (port := service.port(int(number)))
         )
-        only = [{"name": name, "domains": ["*"], "routes": routes_to(world, scope, *pair)} for pair in ports][:1]
-        return resource("RouteConfiguration", route_configuration(name, only))
+        only: list[EnvoyVirtualHost] = [
+            {"name": name, "domains": ["*"], "routes": routes_to(world, scope, *pair)} for pair in ports
+        ]
+        return resource("RouteConfiguration", route_configuration(name, only[:1]))
     cluster = unknown_destination(world, scope)
-    last: JSONObject = {"name": "allow_any", "route": {"cluster": cluster, "timeout": "0s"}}
+    last: Route = {"name": "allow_any", "route": {"cluster": cluster, "timeout": "0s"}}
     if cluster == BLACK_HOLE:
         last = {"name": "block_all", "direct_response": {"status": 502}}
-    others = {"name": last["name"], "domains": ["*"], "routes": [last | {"match": EVERY_PATH}]}
-    hosts = [*_without_overlaps(_hosts(world, scope, name)), others]
+    others: EnvoyVirtualHost = {"name": last["name"], "domains": ["*"], "routes": [last | {"match": EVERY_PATH}]}
+    hosts: list[EnvoyVirtualHost | Message] = [*_without_overlaps(_hosts(world, scope, name)), others]
     return resource("RouteConfiguration", route_configuration(name, hosts, ignores_port=name != HTTP_PROXY))

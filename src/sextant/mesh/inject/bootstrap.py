@@ -18,6 +18,8 @@ from sextant.mesh.generate.envoy import (
     typed,
 )
 from sextant.mesh.generate.filters import CONNECTION_MANAGER
+from sextant.mesh.generate.schema.cluster import Cluster
+from sextant.mesh.generate.schema.core import ConfigSource, Extension
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK
 from sextant.mesh.xds.resources import SECRET
 
@@ -91,7 +93,7 @@ def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str 
 def pod_bootstrap(node: JSONMapping, server: str, probes: Mapping[str, JSONMapping]) -> JSONObject:
     """Return the bootstrap for a pod. ``probes`` are the application's, by the path under which the proxy offers them."""
     token, roots = (
-        {"path_config_source": {"path": f"{TRUST_DIRECTORY}/sds-{name}.json"}} for name in ("token", "roots")
+        ConfigSource(path_config_source={"path": f"{TRUST_DIRECTORY}/sds-{name}.json"}) for name in ("token", "roots")
     )
     credential = extension(
         "http.injected_credentials.generic.v3.Generic", credential={"name": "token", "sds_config": token}
@@ -127,7 +129,7 @@ def _route(path: str, cluster: str, target: str) -> JSONObject:
     return {"match": {"path": path}, "route": {"cluster": cluster, "prefix_rewrite": target, "timeout": "0s"}}
 
 
-def _listener(port: int, routes: list[JSONObject], filters: list[JSONObject]) -> JSONObject:
+def _listener(port: int, routes: list[JSONObject], filters: list[Extension]) -> JSONObject:
     table = {"virtual_hosts": [{"name": "local", "domains": ["*"], "routes": routes}]}
     manager = extension(
         CONNECTION_MANAGER, stat_prefix="agent", route_config=table, http_filters=[*filters, ROUTER_FILTER]
@@ -135,7 +137,7 @@ def _listener(port: int, routes: list[JSONObject], filters: list[JSONObject]) ->
     return {"name": f"agent_{port}", "address": address(ANY_ADDRESS, port), "filter_chains": [{"filters": [manager]}]}
 
 
-def _probe_cluster(path: str, probe: JSONMapping) -> JSONObject:
+def _probe_cluster(path: str, probe: JSONMapping) -> Cluster:
     fields: JSONObject = {"upstream_bind_config": {"source_address": {"address": INBOUND_SOURCE, "port_value": 0}}}
     check = {
         "timeout": "1s",
