@@ -27,6 +27,7 @@ METRICS: Final = (
     "get | /metrics",
     _EGRESS_POLICY,
 )
+TELEMETRY: Final = (f"{_READ} | core | namespaces pods", f"{_READ} | apps | replicasets")
 MESH: Final = (
     f"{_READ} | core | configmaps namespaces nodes pods secrets services",
     f"{_READ} | discovery.k8s.io | endpointslices",

@@ -119,6 +119,7 @@ def _metrics(layout: Layout) -> list[str]:
         *(f"--storage.tsdb.path={blocks}", f"--web.listen-address={ADDRESS}"),
         f"--kube-state.kubeconfig={_kubeconfig('metrics', layout)}",
         *("--config.auto-reload", "--config.auto-reload-interval=5s"),
+        "--web.enable-otlp-receiver",
         "--web.cors.origin=",  # no web site that the user visits may read the cluster's metrics
     ]
 
@@ -187,12 +188,13 @@ SYSTEMS = (
     ),
     System(
         "telemetry",
-        "takes traces, metrics and logs of applications, and passes them on",
+        "receives OTLP; stores traces and logs, and sends metrics to the metrics system",
         ("OpenTelemetry Collector",),
         ports=(4317, 4318, 8888, 16686),
         factory=("program", "otelcol"),
         arguments=_telemetry,
         confinement=Confinement(("telemetry",)),
+        api_rules=roles.TELEMETRY,
     ),
     System(
         "policies",

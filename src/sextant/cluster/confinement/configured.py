@@ -68,6 +68,7 @@ def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_
             continue
         needs.configurations.add(current)
         values = [*_values(current), *(variables if current == file else ())]
+        values += _default_kubeconfigs(values)
         rotating = {found[0] for key, _ in values if (found := _ROTATING.match(key))}
         for key, value in values:
             pending += _note(needs, key, value, start, is_rotated=key.removesuffix("path") in rotating)
@@ -75,6 +76,16 @@ def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_
                 if rule.fullmatch(f"{key}={value}"):
                     needs.obstacle = f"{key} in {current} {reason}"
     return needs
+
+
+def _default_kubeconfigs(values: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the user's kubeconfigs as values if a component has ``auth_type: kubeConfig`` and names no file."""
+    asking = {
+        key.removesuffix("auth_type") for key, value in values if key.endswith(".auth_type") and value == "kubeConfig"
+    }
+    naming = {key.removesuffix("kube_config_path") for key, value in values if value}
+    defaults = (os.environ.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep)
+    return [("kubeconfig", name) for name in defaults] if asking - naming else []
 
 
 def expand(pattern: Path) -> list[Path]:
@@ -92,9 +103,6 @@ def fixed_part(pattern: Path) -> Path:
 def _note(needs: Needs, key: str, value: str, base: Path, *, is_rotated: bool) -> list[tuple[Path, Path]]:
     """Add what one value asks for; return the further configurations that it names, each with its base."""
     included = [(_absolute(name, base), base) for name in _FILE_REFERENCE.findall(value)]
-    if key.endswith(".auth_type") and value == "kubeConfig":
-        defaults = (os.environ.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep)
-        included += [(path := _absolute(name, base), path.parent) for name in defaults if name]
     if _LISTENERS.fullmatch(key) and (port := _LOCAL_PORT.fullmatch(value)) and 0 < int(port[1]) < 1024:
         needs.has_privileged_port = True
     if value.lower() in ("true", "1", "yes", "on"):

@@ -22,6 +22,10 @@ from sextant.cluster.systems import CONFINE_VARIABLE, CONTROL_PLANE, NODE, Syste
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
+from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
+
+_COLLECTOR_NAMES = ",".join(f"otel-collector.kube-system{suffix}" for suffix in ("", ".svc", ".svc.cluster.local"))
+"""The Host of pods' requests, which a rootless node forwards to the collector's loopback port."""
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
@@ -81,13 +85,16 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
         NODE: lambda since: wait_until(lambda: check_node(layout, name, since)),
     }
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
+    own_environment = {"telemetry": {ALLOWED_HOSTS_VARIABLE: _COLLECTOR_NAMES}} if os.geteuid() else {}
     return [
         Part(
             system.name,
             system.command(layout),
             system.log_file(layout),
             asked.get(system.name),
-            default_environment=traced | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
+            default_environment=traced
+            | own_environment.get(system.name, {})
+            | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
         )
         for system in chosen(settings)
     ]

@@ -1,17 +1,21 @@
-"""The configuration files that a cluster's metrics and telemetry start with. They are the user's: written once."""
+"""The default configuration files of a cluster's metrics and telemetry. A file that the user has edited is kept."""
 
+import hashlib
 import json
+import os
 from pathlib import Path
 
 import orjson
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.wiring.scrapejobs import cluster_jobs
 from sextant.foundation.files import write_atomic
 
+_KUBECONFIG = "run/credentials/telemetry/kubeconfig"
+
 TELEMETRY = """\
-# What 'sextant up' starts its OpenTelemetry Collector with. Change it as you like: it is read at the next start.
+# The collector of 'sextant up'. Change it as you like: it is read at the next start.
 receivers:
   otlp:
     protocols:
@@ -19,12 +23,14 @@ receivers:
         endpoint: 127.0.0.1:4317
       http:
         endpoint: 127.0.0.1:4318
+{pod_receiver}\
 processors:
   memory_limiter:
     check_interval: 1s
     limit_mib: 512
   # Joins the cluster's own spans into one trace per change.
   k8s_lineage:
+{pod_processor}\
 exporters:
   debug:
   # Keeps recent traces and logs, and serves the pages for them.
@@ -32,19 +38,38 @@ exporters:
     endpoint: 127.0.0.1:16686
     directory: {directory}
     max_size_mib: 256
+  otlp_http/metrics:
+    endpoint: http://127.0.0.1:9090/api/v1/otlp
 service:
   pipelines:
     traces:
-      receivers: [otlp]
-      processors: [memory_limiter, k8s_lineage]
+      receivers: [{receivers}]
+      processors: [{processors}, k8s_lineage]
       exporters: [explorer]
     metrics:
-      receivers: [otlp]
-      exporters: [debug]
+      receivers: [{receivers}]
+      processors: [{processors}]
+      exporters: [{metrics_exporter}]
     logs:
-      receivers: [otlp]
-      processors: [memory_limiter]
+      receivers: [{receivers}]
+      processors: [{processors}]
       exporters: [explorer]
+"""
+_POD_RECEIVER = """\
+  # The Service otel-collector.kube-system leads here.
+  otlp/pods:
+    protocols:
+      grpc: {{endpoint: "{gateway}:4317", free_bind: true}}
+      http: {{endpoint: "{gateway}:4318", free_bind: true}}
+"""
+_POD_PROCESSOR = """\
+  # Adds the attributes of the pod that sent the data.
+  k8s_attributes:
+    auth_type: kubeConfig
+    kube_config_path: {kubeconfig}
+    pod_association:
+      - sources: [{{from: resource_attribute, name: k8s.pod.uid}}]
+      - sources: [{{from: connection}}]
 """
 
 METRICS = """\
@@ -53,6 +78,9 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 rule_files: []
+# Applications' OTLP metrics arrive through the collector.
+otlp:
+  promote_resource_attributes: [k8s.namespace.name, k8s.deployment.name, k8s.pod.name]
 # The cluster's own components. That file is written anew at every start.
 scrape_config_files: [metrics/cluster-jobs.json]
 scrape_configs:
@@ -75,21 +103,38 @@ scrape_configs:
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
 """
 
+_MARK = "# While the rest of this file has the digest {}, Sextant keeps it up to date.\n"
+_UNMARKED_DEFAULTS = {"bf7eabb0fc9f4743", "5666c0542be01d5e"}
+"""The digests of the defaults that the first release with these files wrote, without a mark."""
+
 
 def telemetry_configuration(layout: Layout) -> Path:
-    return _written(layout.root / "telemetry.yaml", TELEMETRY.format(directory=_explorer_directory(layout)))
+    settings = load_settings(layout) or ClusterSettings(node=False)
+    left_out = {*settings.without, *settings.displaced}
+    has_bridge = settings.node and os.geteuid() == 0  # a rootless node forwards its pods' connections to loopback
+    text = TELEMETRY.format(
+        directory=_quoted(layout.root / "telemetry"),
+        pod_receiver=_POD_RECEIVER.format(gateway=settings.gateway) if has_bridge else "",
+        pod_processor=_POD_PROCESSOR.format(kubeconfig=_quoted(layout.root / _KUBECONFIG)) if settings.node else "",
+        receivers="otlp, otlp/pods" if has_bridge else "otlp",
+        processors="memory_limiter, k8s_attributes" if settings.node else "memory_limiter",
+        metrics_exporter="debug" if "metrics" in left_out else "otlp_http/metrics",
+    )
+    return _written(layout.root / "telemetry.yaml", text)
 
 
 def relocate_telemetry(old: Layout, new: Layout) -> None:
-    """Make a configuration that was copied from another data directory keep its traces in this one."""
+    """Make a configuration that was copied from another data directory refer to this one."""
     path = new.root / "telemetry.yaml"
     if path.exists():
-        text = path.read_bytes().replace(_explorer_directory(old).encode(), _explorer_directory(new).encode())
+        text = path.read_bytes()
+        for name in ("telemetry", _KUBECONFIG):
+            text = text.replace(_quoted(old.root / name).encode(), _quoted(new.root / name).encode())
         write_atomic(path, text, mode=0o600)
 
 
-def _explorer_directory(layout: Layout) -> str:
-    return json.dumps(str(layout.root / "telemetry").replace("$", "$$"), ensure_ascii=False)
+def _quoted(path: Path) -> str:
+    return json.dumps(str(path).replace("$", "$$"), ensure_ascii=False)
 
 
 def metrics_configuration(layout: Layout) -> Path:
@@ -101,7 +146,21 @@ def metrics_configuration(layout: Layout) -> Path:
     return _written(layout.root / "metrics.yaml", METRICS)
 
 
-def _written(path: Path, text: str) -> Path:
-    if not path.exists():
-        write_atomic(path, text.encode(), mode=0o600)
+def _written(path: Path, default: str) -> Path:
+    """Write the default unless the user has edited the file."""
+    wanted = _MARK.format(_digest(default, path.parent)) + default
+    present = path.read_bytes().decode(errors="replace") if path.exists() else None
+    if present is None or (present != wanted and _is_unedited(present, path.parent)):
+        write_atomic(path, wanted.encode(), mode=0o600)
     return path
+
+
+def _is_unedited(text: str, root: Path) -> bool:
+    return _digest(text, root) in _UNMARKED_DEFAULTS or text.startswith(
+        _MARK.format(_digest(text.partition("\n")[2], root))
+    )
+
+
+def _digest(text: str, root: Path) -> str:
+    """Return a digest that does not depend on where the data directory lies."""
+    return hashlib.sha256(text.replace(_quoted(root)[:-1], '"DATA').encode()).hexdigest()[:16]

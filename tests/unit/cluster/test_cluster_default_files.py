@@ -1,0 +1,57 @@
+"""The default metrics.yaml and telemetry.yaml follow the release and the cluster's settings until they are edited."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from sextant.cluster.confinement.configured import needs_of
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.wiring import defaults
+
+WRITE = """
+import pathlib, sys
+from sextant.cli.layout import Layout
+from sextant.cli.wiring import defaults
+for write in (defaults.telemetry_configuration, defaults.metrics_configuration):
+    write(Layout(pathlib.Path(sys.argv[1])))
+"""
+
+
+@pytest.fixture
+def layout(tmp_path):
+    layout = Layout(tmp_path / "data $1").create()
+    save_settings(layout, ClusterSettings(node=True))
+    return layout
+
+
+def test_an_unedited_file_follows_the_settings_and_an_edited_one_stays(layout):
+    file = defaults.telemetry_configuration(layout)
+    assert "exporters: [otlp_http/metrics]" in file.read_text()
+    save_settings(layout, ClusterSettings(node=False, without=("metrics",)))
+    text = defaults.telemetry_configuration(layout).read_text()
+    assert "exporters: [debug]" in text
+    assert "k8s_attributes" not in text
+
+    file.write_text(edited := text.replace("512", "64"))
+    save_settings(layout, ClusterSettings(node=True))
+    assert defaults.telemetry_configuration(layout).read_text() == edited
+
+
+def test_the_default_collector_is_not_given_the_users_kubeconfig(layout, monkeypatch):
+    monkeypatch.setenv("KUBECONFIG", "/admin.conf")
+    file = defaults.telemetry_configuration(layout)
+    assert needs_of(file, layout.root).read == {layout.run / "credentials/telemetry/kubeconfig"}
+    file.write_text("processors: {k8s_attributes: {auth_type: kubeConfig}}")
+    assert list(map(str, needs_of(file, layout.root).read)) == ["/admin.conf"]
+
+
+def test_the_defaults_of_the_last_release_are_replaced(layout, latest_release):
+    (layout.root / "cluster.json").write_text("{}")
+    environment = os.environ | {"PYTHONPATH": str(latest_release / "src")}
+    subprocess.run([sys.executable, "-c", WRITE, layout.root], env=environment, check=True)
+    assert "otlp_http/metrics" not in (layout.root / "telemetry.yaml").read_text()
+    assert "otlp_http/metrics" in defaults.telemetry_configuration(layout).read_text()
+    assert "promote_resource_attributes" in defaults.metrics_configuration(layout).read_text()
