@@ -867,6 +867,8 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.receivers.statsd.config:MOST_BUCKETS": "MAX_BUCKETS",
     "sextant.telemetry.receivers.syslog.receiver:MOST_WAITING": "MAX_WAITING",
     "sextant.telemetry.sending.persistent_queue:MOST_DAMAGED": "MAX_DAMAGED",
+    "sextant.apiserver.persistence.encoded:Stored": "StoredObject",
+    "sextant.client.reviews:Reviews": "ReviewClient",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

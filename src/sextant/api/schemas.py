@@ -1,10 +1,10 @@
-"""Schemas of the built-in kinds, from the packed asset.
+"""OpenAPI schemas of the built-in kinds, from the packed asset.
 
-Promises: loading costs one inflate and one split (a few ms, on first use); a definition is decoded when it is first
-asked for. Returned dicts are shared: treat them as immutable. References look like `#/components/schemas/<name>`.
+The asset is loaded on first use, in a few ms, and each definition is decoded on demand. Returned dicts are shared: do
+not modify them. References look like `#/components/schemas/<name>`.
 
-`definition` leaves out `required`: upstream decodes built-in kinds into Go structs, which know no required fields, and
-reports missing ones from the kind's own validation (`strategies`). `published` and the OpenAPI functions keep it.
+`definition` omits `required`, because upstream decodes into Go structs and reports missing fields from each kind's
+validation (`strategies`). `published` and the OpenAPI functions keep it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What every Kubernetes kind shares: metadata, selectors, quantities, patches, server-side apply, schemas, Status errors.
+"""Machinery shared by all kinds: metadata, selectors, quantities, patches, server-side apply, schemas and Status.
 
-Promises: pure functions over JSON documents; no I/O. Upstream counterpart: k8s.io/apimachinery and structured-merge-diff.
+Everything is a pure function over JSON documents. Upstream counterpart: k8s.io/apimachinery and structured-merge-diff.
 """

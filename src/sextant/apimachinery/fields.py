@@ -26,7 +26,7 @@ class FieldRequirement(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class FieldSelector:
-    """All requirements must hold; a field that an object lacks counts as the empty string."""
+    """A field selector. All requirements must hold; a missing field counts as the empty string."""
 
     requirements: tuple[FieldRequirement, ...] = ()
 

@@ -4,7 +4,7 @@ A node is a dict from path elements to nodes. Elements are ``f:<field>``, ``k:{<
 ``v:<value>`` for an item of a set and ``i:<index>``. An empty node is a member of the set; a node with children is a
 member too if it holds ``.``. The root is never a member, so an empty root is the empty set.
 
-Promises: sets are values. No function changes its arguments, results may share parts with them.
+Sets are immutable: no function modifies its arguments, and results may share parts with them.
 Upstream counterpart: structured-merge-diff's fieldpath.
 """
 

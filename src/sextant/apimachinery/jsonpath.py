@@ -1,7 +1,7 @@
-r"""kubectl's JSONPath: templates such as ``{range .items[*]}{.metadata.name}{"\n"}{end}`` and column paths.
+"""kubectl's JSONPath: templates such as ``{range .items[*]}{.metadata.name}{end}``, and printer column paths.
 
-Promises: the dialect of client-go (filters compare one value, unions, slices, ``..``, quoted keys, escapes by backslash);
-nesting of templates and of recursive descent is limited. Does not: write documents, or evaluate arithmetic.
+The dialect is client-go's: single-comparison filters, unions, slices, ``..``, quoted keys and backslash escapes.
+Template nesting and recursive descent are depth-limited. It cannot modify documents or do arithmetic.
 """
 
 import operator

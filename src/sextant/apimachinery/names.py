@@ -13,5 +13,5 @@ def random_suffix(rng: random.Random, length: int = SUFFIX_LENGTH) -> str:
 
 
 def generate_name(prefix: str, rng: random.Random) -> str:
-    """``prefix``, cut to 58 characters, and five random ones. Uniqueness is the caller's to check."""
+    """Return ``prefix``, cut to 58 characters, plus five random ones. The caller must check uniqueness."""
     return prefix[:MAXIMUM_PREFIX_LENGTH] + random_suffix(rng)

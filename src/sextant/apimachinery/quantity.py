@@ -57,7 +57,7 @@ class Quantity:
         return self.nanos == 0
 
     def value(self) -> int:
-        """Whole units, rounded away from zero."""
+        """Return the amount in whole units, rounded away from zero."""
         return _divide_away(self.nanos, _NANO)
 
     def milli_value(self) -> int:

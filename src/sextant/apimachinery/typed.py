@@ -155,7 +155,7 @@ def _list_fields(
 
 
 class Comparison(NamedTuple):
-    """What changed; no path is in two of the sets."""
+    """The fields added, modified and removed between two documents. The sets are disjoint."""
 
     removed: FieldSet
     modified: FieldSet

@@ -88,7 +88,7 @@ class LeaseObserver:
 
 
 class LeaderElector:
-    """One candidate. Use ``leading``: its block runs only while this process leads."""
+    """A leader election candidate. The block of ``async with leading()`` runs only while this process leads."""
 
     def __init__(self, client: RestClient, settings: LeaseSettings, rng: random.Random | None = None) -> None:
         self._client = client

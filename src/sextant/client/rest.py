@@ -1,7 +1,7 @@
-"""The REST client: every verb of the API on any resource type, over any transport.
+"""The REST client: every API verb on any resource, over any transport.
 
-Objects are plain dicts. What the server refuses raises ``apimachinery.status.StatusError`` with the server's own Status.
-Upstream counterpart: client-go ``rest`` and ``dynamic``.
+Objects are plain dicts. An error response raises ``apimachinery.status.StatusError`` with the server's Status. Upstream
+counterpart: client-go ``rest`` and ``dynamic``.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -141,7 +141,7 @@ class RestClient:
         limit: int = 0,
         continue_token: str = "",
     ) -> JSONObject:
-        """One page (all objects unless ``limit`` is given) as the kind's List."""
+        """Return one page of objects as a List, or all objects if ``limit`` is not given."""
         query = selection.query() + _given(limit=str(limit or ""), **{"continue": continue_token})
         accept = _LIST_METADATA if selection.metadata_only else JSON
         return await self.call("GET", resource.path(namespace), query, accept=accept)
@@ -219,7 +219,7 @@ class RestClient:
         selection: Selection = EVERYTHING,
         options: DeleteOptions = DEFAULT_DELETE,
     ) -> JSONObject:
-        """Delete what is selected; the answer lists what was deleted, or with ``metadata_only`` its metadata."""
+        """Delete the selected objects; return a list of them, or of their metadata with ``metadata_only``."""
         accept = _LIST_METADATA if selection.metadata_only else JSON
         return await self.call("DELETE", resource.path(namespace), selection.query(), options.body(), accept=accept)
 

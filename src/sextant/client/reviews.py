@@ -11,7 +11,7 @@ _ANSWERS_KEPT = 4096
 _ANSWER_SECONDS = 10.0
 
 
-class Reviews:
+class ReviewClient:
     """Sends reviews to the API server and caches each result for ten seconds."""
 
     def __init__(self, client: RestClient) -> None:

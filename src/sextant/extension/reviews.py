@@ -6,14 +6,14 @@ from sextant.apiserver.authz.reviews import user_document
 from sextant.apiserver.request.authorization import Attributes, Decision
 from sextant.apiserver.request.user import UserInfo
 from sextant.client.rest import RestClient
-from sextant.client.reviews import Reviews
+from sextant.client.reviews import ReviewClient
 
 
 class DelegatedReviews:
     """A TokenAuthenticator and Authorizer that asks the cluster and caches each result for ten seconds."""
 
     def __init__(self, client: RestClient) -> None:
-        self._reviews = Reviews(client)
+        self._reviews = ReviewClient(client)
 
     async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
         answer = await self._reviews.token({"token": token, "audiences": list(audiences)})

@@ -12,7 +12,7 @@ from sextant.client.cache.informer import Deleted, EventHandler, SharedInformer,
 from sextant.client.events import EventRecorder
 from sextant.client.resources import ENDPOINTSLICES, NODES, PODS, SERVICES
 from sextant.client.rest import RestClient, Selection
-from sextant.client.reviews import Reviews
+from sextant.client.reviews import ReviewClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
@@ -185,7 +185,7 @@ class NodeAgent:
                 self._config, self._cri, self._pods, self._counts, self._services.volumes.claims, host.clock
             )
             self._server = KubeletServer(
-                self._config, self._cri, self._pods, self._config.tls, measures, Reviews(self._client)
+                self._config, self._cri, self._pods, self._config.tls, measures, ReviewClient(self._client)
             )
             await self._server.start(host)
 

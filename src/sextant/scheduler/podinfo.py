@@ -1,4 +1,4 @@
-"""What the scheduler needs of a pod, read once: requests, constraints, ports, priority.
+"""PodInfo: a pod's requests, constraints, ports and priority, parsed once for the scheduler.
 
 Requests are integers: milli-CPU for ``cpu``, bytes or plain numbers for everything else (upstream: framework.PodInfo).
 """

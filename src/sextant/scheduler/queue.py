@@ -53,7 +53,10 @@ class QueuedPod:
         return self.failed_at + min(policy.initial * 2.0**doublings, policy.maximum)
 
     def is_helped_by(self, event: str, events: EventsByPlugin = HELPFUL_EVENTS, hint: Hint | None = None) -> bool:
-        """Only the plug-ins that rejected the pod are asked; an unknown plug-in may be helped by anything."""
+        """Whether an event may help this pod, according to the plug-ins that rejected it.
+
+        Unknown plug-ins always agree.
+        """
         if not self.rejected_by or event in ALWAYS:
             return True
         return any(

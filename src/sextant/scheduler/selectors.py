@@ -52,7 +52,7 @@ def matches_term(term: JSONMapping, labels: Mapping[str, str], node_name: str) -
 
 
 def matches_expression(expression: JSONMapping, values: Mapping[str, str]) -> bool:
-    """One requirement of a node selector term against labels (or fields)."""
+    """Whether labels (or fields) satisfy one node selector requirement."""
     return _requirement(expression).matches(values)
 
 

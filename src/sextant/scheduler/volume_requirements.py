@@ -1,4 +1,4 @@
-"""What the volumes of a pod need of its node, as plain values for the volume plug-ins."""
+"""A pod's volume constraints, as plain values for the volume plug-ins."""
 
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -118,7 +118,7 @@ def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
 
 
 def _settings(database: Path) -> tuple[int, dict[str, int]]:
-    """Return the index of the last request that the database has, and its alarms as our log keeps them."""
+    """Return the database's consistent index, and its alarms in the log's format."""
     try:
         with closing(Database(database)) as opened:
             meta = dict(opened.items(b"meta"))

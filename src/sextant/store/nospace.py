@@ -1,4 +1,4 @@
-"""Taking writes again after a full disk, without anybody's help."""
+"""Automatic recovery from a full disk."""
 
 import shutil
 from pathlib import Path
@@ -12,7 +12,7 @@ ENOUGH_BYTES: Final = 4 << 20
 
 
 async def disarm_when_there_is_room(clock: Clock, directory: Path, alarms: set[Alarm]) -> None:
-    """Take ``NOSPACE`` out of ``alarms`` when the disk has room again; for one that a full disk raised, not the quota."""
+    """Clear the ``NOSPACE`` alarm once the disk has space again. For alarms raised by a full disk, not by the quota."""
     while Alarm.NOSPACE in alarms:
         await clock.sleep(LOOK_SECONDS)
         disk = shutil.disk_usage(directory)

@@ -22,11 +22,11 @@ Listeners = Sequence[TCPListener | UnixListener]
 
 
 class StoreServer:
-    """An engine and its API as one component: the engine is open before the first request, and after the last.
+    """The engine and its API as one component. The engine opens before the first request and closes after the last.
 
-    The ``monitoring`` listeners serve the pages for probes and metrics alone. ``advertised`` URLs are what clients are told,
-    ``peers`` those that other members would use. Web pages of the ``origins`` may use the JSON API;
-    None is etcd's default of all, which on loopback means the pages of this machine.
+    ``monitoring`` listeners serve only health and metrics. ``advertised`` are the client URLs to report, and ``peers``
+    the peer URLs. ``origins`` are allowed by CORS on the JSON API; None is etcd's default of all origins, which on
+    loopback means local pages.
     """
 
     def __init__(

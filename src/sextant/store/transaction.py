@@ -133,10 +133,10 @@ def _replacing(previous: KeyValue | None, request: PutRequest, revision: int) ->
 
 
 class Evaluation:
-    """One transaction, evaluated without side effects; ``commit`` tells what it changes, None for nothing.
+    """Evaluates one transaction without side effects. ``commit`` is its change, or None if it has none.
 
-    ``history`` holds the answers of ranges at revisions that only the log has. Compares, nested ones too, and checks see
-    the state before the transaction; its operations see each other's writes.
+    ``history`` holds the results of ranges at revisions that only the log has. Compares, including nested ones, and
+    checks see the state before the transaction; its operations see each other's writes.
     """
 
     def __init__(self, pending: Pending, has_lease: Callable[[int], bool], history: History | None = None) -> None:

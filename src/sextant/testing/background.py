@@ -23,7 +23,10 @@ _ESTABLISHING_SECONDS = 30.0
 
 
 class BackgroundCluster:
-    """``with BackgroundCluster() as cluster``; the options are those of ClusterOptions."""
+    """A test cluster in its own thread: ``with BackgroundCluster() as cluster``.
+
+    Options are those of ClusterOptions.
+    """
 
     def __init__(self, **options: Any) -> None:
         self._cluster = Cluster(ClusterOptions(**{**options, "listen": True}))

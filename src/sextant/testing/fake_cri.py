@@ -1,7 +1,8 @@
-"""A container runtime without containers: the CRI's answers, scripted outcomes, injected failures and delays.
+"""A fake CRI runtime with scripted exit codes and injected failures and delays.
 
-For tests of node agents and for clusters whose pods need not really run. State survives the death of its caller, as a real
-runtime's does. What it keeps: states, attempts, labels, exit codes, addresses. What it does not: processes, files, logs.
+It is for tests of node agents and for clusters whose pods need not run. As with a real runtime, its state survives a
+restart of its client. It tracks states, attempts, labels, exit codes and addresses, but has no processes, files or
+logs.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from sextant.wire.http.server import HttpServer
 
 
 class CallError(Exception):
-    """What a call answers instead of a result."""
+    """The error returned by a CRI call."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -58,14 +59,16 @@ class FakeSandbox:
 
 @dataclass(slots=True)
 class FakeRuntime:
-    """A Component that serves CRI on ``socket``.
+    """A Component that serves a fake CRI on ``socket``.
 
-    ``outcomes``: by container name, the exit codes of its runs in turn; a run without one goes on until stopped.
-    ``stop_seconds``: by container name, how long it takes to end after its signal; longer than its grace it is killed.
-    ``commands``: answers a command run in a container (its name, the words) with output and exit code.
-    ``failures``: by method, errors to answer with, one a call. ``hang``: methods, or ``method pod``, that never answer until
-    the set is cleared. ``calls`` records every method called, in order; ``after`` is awaited when a call has been carried
-    out, before its answer is sent. ``users``: by image, the user that it names.
+    - ``outcomes``: the exit codes of successive runs, by container name. A run without one continues until stopped.
+    - ``stop_seconds``: how long a container takes to stop, by name. Beyond the grace period it is killed.
+    - ``commands``: maps a container name and a command to its output and exit code.
+    - ``failures``: errors to return, one per call, by method.
+    - ``hang``: methods, or ``method pod``, that block until the set is cleared.
+    - ``calls``: records every called method, in order.
+    - ``after``: awaited after a call has taken effect, before its response is sent.
+    - ``users``: the user that each image specifies.
     """
 
     socket: Path
@@ -104,7 +107,7 @@ class FakeRuntime:
         return [container for container in self.containers.values() if container.name == name]
 
     def exit(self, container: FakeContainer, code: int, reason: str = "") -> None:
-        """End a run, as if its process had."""
+        """End a container run as if its process had exited."""
         container.state, container.exit_code = "CONTAINER_EXITED", code
         container.finished = self._now()
         container.reason = reason or ("Completed" if code == 0 else "Error")

@@ -208,7 +208,7 @@ class _Search:
             self._states[model.revision] = dict(model.state)
 
     def _is_beyond(self, request: Operation) -> bool:
-        """Whether a request asks for a state older than the history, which nobody here knows."""
+        """Whether a request reads a revision from before the start of the history, which cannot be checked."""
         return any(revision < self._base.revision for revision in _asked_revisions(request))
 
     def _fail(self, revision: int, call: Call, expected: Response) -> bool:

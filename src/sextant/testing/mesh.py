@@ -86,7 +86,7 @@ class _Tokens(Authenticator):
 
 
 class LocalMesh:
-    """Workloads echo what they receive; the headers ``x-status`` and ``x-delay`` (seconds) make them fail or wait."""
+    """A test mesh with echo workloads. The headers ``x-status`` and ``x-delay`` (seconds) make them fail or wait."""
 
     def __init__(
         self, namespace: str = "default", patches: Sequence[Patch] = (), certificate_seconds: float = DAY
@@ -208,7 +208,7 @@ class LocalMesh:
         method: str = "GET",
         tls: ClientTLS | None = None,
     ) -> Answer:
-        """Send a request into the gateway ``source``, or else out of the sidecar of an application and account of that name."""
+        """Send a request through the gateway ``source``, or else from the sidecar of the app of that name."""
         parts = urlsplit(url)
         if source not in self._proxies:
             await self._proxy(SIDECAR, source, source, {"app": source})

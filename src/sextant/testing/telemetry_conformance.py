@@ -92,7 +92,7 @@ class Case:
         assert len(refusals) < len(ways), f"refused for every signal: {refusals}"
 
     def _arguments(self, extensions: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-        """Yield what ``create`` wants, once for everything that the component supports."""
+        """Yield the arguments of ``create`` for each configuration of signals that the component supports."""
         settings = settings_for(str(self.id), extensions=extensions)
         known = self.factory.signals
         if self.section == "receivers":

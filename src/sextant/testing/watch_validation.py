@@ -1,4 +1,4 @@
-"""etcd's nine watch guarantees, checked on what watches were told; and a recorder that collects it around any engine.
+"""Validates recorded watches against etcd's nine watch guarantees.
 
 The names are those of etcd's own robustness tests:
 
@@ -12,9 +12,9 @@ The names are those of etcd's own robustness tests:
 - IsCreate: an event is told as a creation if and only if the key did not exist before.
 - Filter: a watch hears of its range only, and not of what it filtered out.
 
-What was committed is taken from the answers to writes, replayed in the order of their revisions by ``store_model``; only for
-revisions without an answer (an expired lease, a lost connection) the engine is asked. What is known from neither, because it
-was compacted, is not judged.
+What was committed is taken from the answers to writes, replayed in the order of their revisions by ``store_model``;
+only for revisions without an answer (an expired lease, a lost connection) the engine is asked. What is known from
+neither, because it was compacted, is not judged.
 """
 
 from collections import Counter

@@ -1,11 +1,11 @@
-"""Who a peer is, by its certificate."""
+"""The identity of a TLS peer, from its certificate."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class TLSIdentity:
-    """What a verified client certificate says of its owner."""
+    """The owner's names from a verified client certificate."""
 
     common_name: str = ""
     organizations: tuple[str, ...] = ()

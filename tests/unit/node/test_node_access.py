@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from sextant.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, SERVICEACCOUNTS
-from sextant.client.reviews import Reviews
+from sextant.client.reviews import ReviewClient
 from sextant.node.kubeletapi.access import authorize
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.messages import Peer
@@ -15,7 +15,7 @@ async def test_a_token_opens_what_its_roles_name_and_no_streams():
         request = SimpleNamespace(peer=Peer("in-process"), headers={"authorization": f"Bearer {token}"})
         found = 200
         try:
-            await authorize(request, section, node, Reviews(client))
+            await authorize(request, section, node, ReviewClient(client))
         except RequestError as error:
             found = error.status
         assert found == code

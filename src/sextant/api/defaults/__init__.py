@@ -1,8 +1,8 @@
-"""Server defaults of every built-in kind, applied to a decoded object in place.
+"""Server-side defaults of the built-in kinds, applied in place to a decoded object.
 
-Promises: idempotent; only what upstream's defaulting functions set, never Go zero values; also safe on objects read
-from storage. Expects a decoded document (`Schema.decode`: no nulls, canonical quantities).
-Does not: touch custom resources (their schemas carry defaults), nor anything that needs other objects (admission).
+Defaulting is idempotent, so it is safe on objects read from storage. It sets only what upstream's defaulting functions
+set, never Go zero values. The input must have passed `Schema.decode` (no nulls, canonical quantities). Custom resources
+are defaulted by their schemas, and defaults that need other objects belong to admission.
 """
 
 from __future__ import annotations

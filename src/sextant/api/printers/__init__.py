@@ -1,9 +1,8 @@
-"""Tables of the built-in kinds, as `kubectl get` shows them.
+"""Table printers of the built-in kinds, for `kubectl get`.
 
-Promises: upstream's column names, order, types and priorities; `row` has one cell per column, reads the object only.
-Built-in kinds without columns of their own get NAME and CREATED AT, as upstream; other kinds NAME and AGE.
-Does not: custom printer columns; those come from the CRD.
-Upstream counterpart: pkg/printers/internalversion.
+Column names, order, types and priorities are upstream's. `row` returns one cell per column and does not modify the
+object. Built-in kinds without their own columns get NAME and CREATED AT; other kinds get NAME and AGE. Custom printer
+columns come from the CRD. Upstream counterpart: pkg/printers/internalversion.
 """
 
 from __future__ import annotations

@@ -49,9 +49,9 @@ def unescape(name: str) -> str:
 
 
 def type_of_schema(schema: Mapping[str, Any], *, is_root: bool = False) -> Type:
-    """Return what an expression knows of values of a structural schema.
+    """Return the CEL type of a structural schema.
 
-    Of the root and of embedded resources ``apiVersion``, ``kind`` and ``metadata`` with its names are always known.
+    The root and embedded resources always have ``apiVersion``, ``kind`` and ``metadata`` with its name fields.
     """
     if schema.get("x-kubernetes-int-or-string"):
         return replace(DYN, max_size=_most_characters(schema))

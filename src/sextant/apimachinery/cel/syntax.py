@@ -53,9 +53,9 @@ class Name(Node):
 
 @dataclass(slots=True, eq=False)
 class Select(Node):
-    """``operand.field``; as a test whether the field is there; or optionally, as ``operand.?field``.
+    """A field selection: ``operand.field``, a presence test, or the optional form ``operand.?field``.
 
-    ``variable`` is set where the whole is the dotted name of a variable, as ``authorizer.requestResource`` is.
+    ``variable`` is set if the whole expression is a dotted variable name, such as ``authorizer.requestResource``.
     """
 
     operand: Node

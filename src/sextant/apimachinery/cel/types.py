@@ -85,7 +85,7 @@ Bindings = dict[str, Type]
 
 
 def fits(declared: Type, actual: Type, bindings: Bindings) -> bool:
-    """Whether a value of ``actual`` can be given where ``declared`` is asked for; parameters are bound on the way."""
+    """Whether ``actual`` is assignable to ``declared``, recording type parameters in ``bindings``."""
     if declared.name == "dyn" or actual.name == "dyn":
         if _is_parameter(declared):
             bindings.setdefault(declared.name, DYN)

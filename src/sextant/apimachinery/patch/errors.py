@@ -1,4 +1,4 @@
-"""What can be wrong with a patch."""
+"""Patch errors and their HTTP status codes."""
 
 from enum import Enum
 from typing import Any

@@ -1,7 +1,7 @@
-"""From a JSON document of a built-in kind to protobuf bytes that Go's generated code reads.
+"""Encodes a built-in kind's JSON document as protobuf that Go's generated code can read.
 
-Fields stand in the order of their numbers and maps in that of their keys, as Go writes them; zeros that are no pointers are left
-out, which readers cannot tell from Go's explicit ones.
+As in Go, fields are ordered by number and map entries by key. Non-pointer zero values are omitted, which decodes the
+same as Go's explicit zeros.
 """
 
 import base64
@@ -81,7 +81,7 @@ def _message(name: str) -> Encode:
 
 
 def _writer(owner: str, field: Field) -> Callable[[Any], list[bytes]]:
-    """What writes all occurrences of a field, with their tags."""
+    """Return the function that encodes all values of a field, with their tags."""
     wire, encode = _SCALARS.get(field.value_type) or (_DELIMITED, _message(resolve(owner, field.value_type)))
     number = field.number
     if field.is_map:

@@ -26,7 +26,7 @@ class ProtobufError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One field of a message. ``marks`` are those of the asset (see the script that builds it)."""
+    """A protobuf field descriptor. ``marks`` are flags defined by scripts/build_protobuf_fields.py."""
 
     number: int
     type: str

@@ -51,7 +51,10 @@ class References(Generic[Node]):
         return found
 
     def resolve(self, raw: JSONObject) -> JSONObject:
-        """Follow ``$ref``; what stands beside it wins. A lone ``allOf`` of one reference is how OpenAPI v3 wraps it."""
+        """Resolve ``$ref``, with sibling keys taking precedence.
+
+        OpenAPI v3's single-reference ``allOf`` is unwrapped.
+        """
         for _ in range(8):
             wrapped = raw.get("allOf")
             if "$ref" not in raw and isinstance(wrapped, list) and len(wrapped) == 1 and "$ref" in wrapped[0]:
@@ -94,7 +97,7 @@ class SchemaNode:
 
     @cached_property
     def kind_of(self) -> str:
-        """``object array string integer number boolean``, or empty when any value is allowed."""
+        """Return the JSON type (``object array string integer number boolean``), or "" if any value is allowed."""
         found = self.node.get("type")
         if isinstance(found, list):
             found = next((item for item in found if item != "null"), "")
@@ -133,7 +136,10 @@ class SchemaNode:
 
     @cached_property
     def list_type(self) -> str:
-        """``atomic``, ``set`` or ``map``; without a marker, from the patch strategy as upstream deduces it."""
+        """Return ``atomic``, ``set`` or ``map``.
+
+        Without x-kubernetes-list-type, it is deduced from the patch strategy.
+        """
         found = self.node.get("x-kubernetes-list-type")
         if found:
             return str(found)
@@ -150,7 +156,7 @@ class SchemaNode:
 
     @cached_property
     def map_type(self) -> str:
-        """``granular`` or ``atomic``."""
+        """Return the x-kubernetes-map-type: ``granular`` or ``atomic``."""
         return str(self.node.get("x-kubernetes-map-type") or "granular")
 
     @cached_property

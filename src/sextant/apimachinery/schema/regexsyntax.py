@@ -20,7 +20,7 @@ def _problem(text: str, culprit: str = "") -> PatternError:
 # ---------------------------------------------------------------------------------------------------------------- nodes
 @dataclass(frozen=True, slots=True)
 class CharSet:
-    """One character of a set: in one of the ranges, or of (``True``: not of) a general category of Unicode."""
+    """A character class: ranges, and Unicode general categories (negated if marked ``True``)."""
 
     ranges: tuple[tuple[str, str], ...] = ()
     categories: tuple[tuple[str, bool], ...] = ()

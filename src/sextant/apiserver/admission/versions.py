@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.foundation.jsonio import JSONObject
 
 
@@ -27,7 +27,7 @@ class VersionConverter:
         if obj is None or source is target or obj.get("kind") != source.resource.kind:
             return obj
         value = await source.store.view.dump(obj, source.store.kind.storage_version)
-        converted = await target.store.view.load(Stored(b"", 0, value))
+        converted = await target.store.view.load(StoredObject(b"", 0, value))
         if (revision := obj.get("metadata", {}).get("resourceVersion")) is None:
             converted["metadata"].pop("resourceVersion", None)
         else:

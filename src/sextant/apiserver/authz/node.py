@@ -53,7 +53,7 @@ def node_name(groups: tuple[str, ...], user: str) -> str:
 
 
 class NodeIndex:
-    """Which objects the pods of each node refer to."""
+    """An index of the objects that each node's pods reference."""
 
     def __init__(self) -> None:
         self._pods: dict[tuple[str, str], tuple[str, frozenset[Reference]]] = {}

@@ -1,8 +1,8 @@
-"""The watch cache of one resource: its current objects, and its recent changes in order.
+"""The watch cache of one resource: its current objects and a ring buffer of recent changes.
 
-Promises: one engine watch per resource, started on first use; listeners see every change exactly once, in revision order, and
-``revision`` never runs ahead of what they have seen; reads and joins are atomic within one turn of the event loop.
-Does not: keep history beyond its ring, or know HTTP. Upstream counterpart: k8s.io/apiserver/pkg/storage/cacher.
+It uses one store watch per resource, started on first use. Listeners see every change exactly once, in revision order,
+and ``revision`` never runs ahead of them. Reading and attaching a listener are atomic within one event loop iteration.
+Upstream counterpart: k8s.io/apiserver/pkg/storage/cacher.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from sextant.apimachinery import status
 from sextant.apiserver.persistence.backend import Backend
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.keyrange import latest_revision, stored_of
 from sextant.apiserver.persistence.keys import namespace_prefix
 from sextant.foundation.clock import Clock, timeout
@@ -54,22 +54,25 @@ logger = logging.getLogger("sextant.apiserver.cache.cacher")
 
 
 class Change:
-    """One change. For DELETED ``new`` is the last content under the deletion's revision. ``frames`` caches encodings."""
+    """A watch cache event.
+
+    For DELETED, ``new`` is the last state with the deletion's revision. ``frames`` caches its encodings.
+    """
 
     __slots__ = ("_left", "at", "frames", "new", "old", "revision", "type")
 
-    def __init__(self, type_: str, revision: int, new: Stored, old: Stored | None, at: float = 0.0) -> None:
+    def __init__(self, type_: str, revision: int, new: StoredObject, old: StoredObject | None, at: float = 0.0) -> None:
         self.type = type_
         self.revision = revision
         self.new = new
         self.old = old
         self.at = at
         self.frames: dict[tuple[str, str], SharedChunk] = {}
-        self._left: Stored | None = None
+        self._left: StoredObject | None = None
 
     @property
-    def left(self) -> Stored:
-        """What somebody sees whose selector the object left: its old content under the new revision."""
+    def left(self) -> StoredObject:
+        """Return the old state with the new revision, for watchers whose selector no longer matches the object."""
         if self._left is None:
             assert self.old is not None
             self._left = self.old.at(self.revision)
@@ -77,17 +80,23 @@ class Change:
 
 
 class Listener(Protocol):
-    """Told of every change; must not block."""
+    """Receives every change of a watch cache. Must not block."""
 
     def on_change(self, change: Change) -> None: ...
 
     def on_reset(self) -> None:
-        """The cache lost its place in history (a compaction): the changes that follow lead to the present, with gaps."""
+        """Called when a compaction forces the cache to relist.
+
+        The following changes reach the current state, with gaps.
+        """
         ...
 
 
 class WatchCache:
-    """See the module. ``spawn`` runs the feeding task; ``prepare`` (optional) is awaited with the objects of each batch."""
+    """The watch cache of one resource.
+
+    ``spawn`` runs the task that watches the store. ``prepare``, if given, is awaited with the objects of each batch.
+    """
 
     def __init__(
         self,
@@ -95,14 +104,14 @@ class WatchCache:
         prefix: bytes,
         clock: Clock,
         spawn: Callable[[Coroutine[Any, Any, None], str], None],
-        prepare: Callable[[list[Stored]], Awaitable[None]] | None = None,
+        prepare: Callable[[list[StoredObject]], Awaitable[None]] | None = None,
     ) -> None:
         self._engine = engine
         self._prefix = prefix
         self._clock = clock
         self._spawn = spawn
         self._prepare = prepare
-        self._objects: dict[bytes, Stored] = {}
+        self._objects: dict[bytes, StoredObject] = {}
         self._keys: list[bytes] = []
         self._ring: deque[Change] = deque()
         self._ring_bytes = 0
@@ -118,14 +127,14 @@ class WatchCache:
         self._failure: Exception | None = None
 
     # ------------------------------------------------------------------------------------------------------- reading
-    def get(self, key: bytes) -> Stored | None:
+    def get(self, key: bytes) -> StoredObject | None:
         return self._objects.get(key)
 
-    def snapshot(self, namespace: str = "") -> list[Stored]:
+    def snapshot(self, namespace: str = "") -> list[StoredObject]:
         """All objects of a namespace (or all), in key order."""
         return self.snapshot_below(namespace_prefix(self._prefix, namespace))
 
-    def snapshot_below(self, key_prefix: bytes) -> list[Stored]:
+    def snapshot_below(self, key_prefix: bytes) -> list[StoredObject]:
         """All objects whose keys start with ``key_prefix``, in key order."""
         if key_prefix == self._prefix:
             return [self._objects[key] for key in self._keys]
@@ -133,8 +142,8 @@ class WatchCache:
         last = bisect_left(self._keys, prefix_end(key_prefix))
         return [self._objects[key] for key in self._keys[first:last]]
 
-    def held(self) -> set[Stored]:
-        """The present objects and those of the remembered changes."""
+    def held(self) -> set[StoredObject]:
+        """Return all cached objects: the current ones and those in the change history."""
         return {
             *self._objects.values(),
             *(version for change in self._ring for version in (change.new, change.old) if version),
@@ -166,7 +175,7 @@ class WatchCache:
 
     # --------------------------------------------------------------------------------------------------- being current
     async def ready(self) -> None:
-        """Start the cache on first use and wait until it holds the present state."""
+        """Start the cache on first use and wait until it is synced."""
         if not self._started:
             self._started = True
             self._spawn(self._run(), f"watch cache {self._prefix.decode()}")
@@ -174,7 +183,7 @@ class WatchCache:
             await self._wait(1, None)
 
     async def fresh(self) -> None:
-        """Wait until everything that is written when this is called can be read here."""
+        """Wait until the cache reflects all writes completed before this call (a consistent read)."""
         await self.ready()
         revision = await latest_revision(self._engine)
         if self.revision < revision:
@@ -198,7 +207,7 @@ class WatchCache:
             self._watch.request_progress()
 
     def close(self) -> None:
-        """Stop following the store; waiters are answered 503."""
+        """Stop watching the store. Pending waiters get 503."""
         self._closed = True
         if self._watch is not None:
             self._watch.cancel()
@@ -255,7 +264,10 @@ class WatchCache:
                 return
 
     async def _recover(self, exc: status.StatusError) -> None:
-        """The first time, start again at once without history, which may need a key or a version that is gone."""
+        """Handle a feed failure.
+
+        The first retry skips history, which may need a removed encryption key or API version.
+        """
         logger.warning("watch cache restarts prefix=%s error=%s", self._prefix.decode(), exc)
         self._reset()
         if not self._history:
@@ -292,7 +304,7 @@ class WatchCache:
             self._watch = None
 
     async def _load(self) -> tuple[int, int]:
-        """Read the state some way back in history; returns its revision and the store's present one."""
+        """List at a slightly older revision, to have history; return that revision and the store's current one."""
         present = await latest_revision(self._engine)
         base = max(present - self._history, min(self.first_revision, present))
         try:
@@ -318,8 +330,8 @@ class WatchCache:
     async def _read(self, revision: int) -> RangeResponse:
         return await self._engine.range(RangeRequest(self._prefix, prefix_end(self._prefix), revision=revision))
 
-    def _differences(self, objects: list[Stored], revision: int) -> list[Change]:
-        """What leads from the state held to the one read, so that observers miss nothing after a gap."""
+    def _differences(self, objects: list[StoredObject], revision: int) -> list[Change]:
+        """Return the changes from the cached state to a relisted one, so that observers miss nothing."""
         present = {item.key for item in objects}
         gone = [held for key, held in self._objects.items() if key not in present]
         changes = [Change(DELETED, revision, held.at(revision), held) for held in gone]
@@ -345,11 +357,11 @@ class WatchCache:
         if self.revision or reached >= present:
             self._advance(reached)
 
-    async def _prepared(self, objects: Iterable[Stored]) -> None:
+    async def _prepared(self, objects: Iterable[StoredObject]) -> None:
         if self._prepare is not None:
             await self._prepare(list(objects))
 
-    def _change(self, event: Event, new: Stored | None) -> Change | None:
+    def _change(self, event: Event, new: StoredObject | None) -> Change | None:
         revision = event.kv.mod_revision
         old = self._objects.get(event.kv.key)
         now = self._clock.monotonic()

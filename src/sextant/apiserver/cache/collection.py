@@ -7,7 +7,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.cache.cacher import WatchCache
 from sextant.apiserver.cache.watchers import WatchHub, WatchTimers
 from sextant.apiserver.persistence.backend import Backend
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.keyrange import ObjectStorage
 from sextant.apiserver.persistence.leases import LeasePool
 from sextant.foundation.clock import Clock
@@ -63,7 +63,7 @@ class ResourceStorage:
             await view.prepare(missing)
         self._followed.add(view)
 
-    async def _prepare(self, items: list[Stored]) -> None:
+    async def _prepare(self, items: list[StoredObject]) -> None:
         done: set[VersionView] = set()
         while due := {view for view in self.views if view in self._followed or not view.is_converted} - done:
             view = due.pop()

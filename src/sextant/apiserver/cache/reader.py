@@ -6,7 +6,7 @@ from sextant.apimachinery.status import StatusError, gone_expired
 from sextant.apiserver.cache.collection import ResourceStorage
 from sextant.apiserver.cache.listing import EXPIRED_LIST, Consistency, ListPlan, encode_continue, expired_continue
 from sextant.apiserver.cache.watchers import Selection
-from sextant.apiserver.persistence.encoded import FieldExtractor, Stored
+from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
 from sextant.apiserver.persistence.keyrange import Page
 from sextant.apiserver.persistence.keys import namespace_prefix
 from sextant.apiserver.persistence.versionview import VersionView
@@ -19,7 +19,7 @@ _FETCH_FACTOR = 4  # with a selector, pages are fetched this much larger than wh
 class ListResult:
     """The result of a list; ``remaining`` is None where it is not known."""
 
-    items: list[Stored]
+    items: list[StoredObject]
     revision: int
     continue_token: str = ""
     remaining: int | None = None
@@ -77,7 +77,7 @@ class ListReader:
         start = self._kind.prefix + plan.start.encode() if plan.start else b""
         revision = max(plan.revision, 0)
         selection = self.selection(namespace, plan)
-        kept: list[Stored] = []
+        kept: list[StoredObject] = []
         while True:
             missing = plan.limit - len(kept)
             fetch = missing * _FETCH_FACTOR if plan.is_filtered else missing
@@ -108,11 +108,11 @@ class ListReader:
                 raise expired_continue(start[len(self._kind.prefix) :].decode()) from exc
             raise gone_expired(EXPIRED_LIST) from exc
 
-    def _token(self, revision: int, last: Stored) -> str:
+    def _token(self, revision: int, last: StoredObject) -> str:
         return encode_continue(revision, last.key[len(self._kind.prefix) :].decode() + "\0")
 
 
-def _candidates(kind: ResourceStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[Stored]:
+def _candidates(kind: ResourceStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[StoredObject]:
     """The objects to match: a selector that fixes the name of one object needs no scan."""
     name = plan.fields.exact("metadata.name")
     if name is None or (namespaced and not namespace):

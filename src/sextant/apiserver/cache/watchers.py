@@ -14,7 +14,7 @@ from sextant.apimachinery.fields import FieldSelector
 from sextant.apimachinery.labels import Selector
 from sextant.apimachinery.status import StatusError, gone_expired
 from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, Change, WatchCache
-from sextant.apiserver.persistence.encoded import FieldExtractor, Stored
+from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import BodyStream, SharedChunk
@@ -31,7 +31,7 @@ class Encoder(Protocol):
     @property
     def key(self) -> str: ...
 
-    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes: ...
+    def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes: ...
 
     def bookmark(self, revision: int, *, initial_end: bool) -> bytes: ...
 
@@ -50,14 +50,14 @@ class Selection:
     fields: FieldSelector
     extract: FieldExtractor
 
-    def matches(self, stored: Stored) -> bool:
+    def matches(self, stored: StoredObject) -> bool:
         if not stored.key.startswith(self.key_prefix):
             return False
         if not self.labels.empty and not self.labels.matches(stored.labels):
             return False
         return self.fields.empty or self.fields.matches(self._values(stored))
 
-    def seen(self, change: Change) -> tuple[str, Stored] | None:
+    def seen(self, change: Change) -> tuple[str, StoredObject] | None:
         """Filter a change by the selectors: an object that starts matching is ADDED, one that stops is DELETED."""
         was = change.old is not None and self.matches(change.old)
         if change.type == DELETED:
@@ -66,7 +66,7 @@ class Selection:
             return (MODIFIED if was else ADDED, change.new)
         return (DELETED, change.left) if was else None
 
-    def _values(self, stored: Stored) -> Mapping[str, str]:
+    def _values(self, stored: StoredObject) -> Mapping[str, str]:
         return stored.fields(self.api_version, self.extract)
 
 
@@ -84,7 +84,7 @@ class Watcher:
         self.first = True
         self.group: WatchGroup | None = None
 
-    def send(self, change: Change, type_: str, stored: Stored) -> None:
+    def send(self, change: Change, type_: str, stored: StoredObject) -> None:
         """Write one event. Its encoding is cached and shared between watchers with the same encoder."""
         frame_key = (f"{type_} first" if self.first else type_, self.encoder.key)
         frame = change.frames.get(frame_key)
@@ -131,7 +131,7 @@ class WatchGroup:
 
 
 # The change it comes from (None: it was there before), and what the watcher sees of it.
-Entry = tuple[Change | None, str, Stored]
+Entry = tuple[Change | None, str, StoredObject]
 GroupKey = tuple[bytes, str, str, str]
 
 

@@ -8,7 +8,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.protobuf import watch_frame
 from sextant.apimachinery.table import build_table, table_row
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.foundation.jsonio import JSONObject
 
 META_VERSION = "meta.k8s.io/v1"
@@ -28,7 +28,7 @@ class ObjectEncoder(_JsonErrors):
         self._kind = registered.resource.kind
         self.key = f"object {self._api_version}"
 
-    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
+    def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
         return b'{"type":"%b","object":%b}\n' % (type_.encode(), stored.json(self._api_version))
 
     def bookmark(self, revision: int, *, initial_end: bool) -> bytes:
@@ -42,10 +42,10 @@ class MetadataEncoder(_JsonErrors):
         self._api_version = registered.api_version
         self.key = f"metadata {self._api_version}"
 
-    def object(self, stored: Stored) -> JSONObject:
+    def object(self, stored: StoredObject) -> JSONObject:
         return meta.partial_object_metadata(orjson.loads(stored.json(self._api_version)))
 
-    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
+    def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
         return b'{"type":"%b","object":%b}\n' % (type_.encode(), stored.partial(self._api_version))
 
     def bookmark(self, revision: int, *, initial_end: bool) -> bytes:
@@ -70,7 +70,7 @@ class TableEncoder(_JsonErrors):
         columns = self._registered.columns()
         return build_table(columns, rows, list_metadata=list_metadata, with_columns=with_columns)
 
-    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes:
+    def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes:
         item = orjson.loads(stored.json(self._registered.api_version))
         list_metadata = {"resourceVersion": str(stored.revision)}
         return event_frame(type_, self.table([item], list_metadata, with_columns=first))
@@ -100,7 +100,7 @@ class ProtobufEncoder:
         self._partial = partial
         self.key = f"protobuf {self._api_version} {partial}"
 
-    def event(self, type_: str, stored: Stored, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
+    def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
         document = orjson.loads(stored.json(self._api_version))
         return watch_frame(type_, meta.partial_object_metadata(document) if self._partial else document)
 

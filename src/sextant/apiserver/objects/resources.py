@@ -14,11 +14,11 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass(eq=False)
 class RegisteredResource:
-    """One served (group, version, plural): its names, its rules and its store.
+    """A served (group, version, plural) with its names, strategy and store.
 
-    ``schema`` is called when first needed; compiling is too slow to do at start. ``defaults`` fills defaults that are code
-    (built-in kinds); schema defaults are filled by the schema. ``typed`` kinds answer type errors and unknown fields as Go
-    structs do and take strategic merge patches; custom resources do neither.
+    ``schema`` is compiled lazily, to keep startup fast. ``defaults`` applies a built-in kind's defaults; schema
+    defaults are applied by the schema. ``typed`` kinds report type errors and unknown fields as Go structs do and
+    accept strategic merge patches; custom resources do neither.
     """
 
     resource: Resource
@@ -48,7 +48,7 @@ class RegisteredResource:
 
 @dataclass(frozen=True, slots=True)
 class RegistryEvent:
-    """``type`` is ADDED or REMOVED; replacing a resource sends ADDED with the new one only."""
+    """A resource was ADDED to or REMOVED from the registry. A replacement sends only ADDED."""
 
     type: str
     registered: RegisteredResource

@@ -33,7 +33,7 @@ from sextant.apiserver.objects.contract import (
     WriteOptions,
     WriteResult,
 )
-from sextant.apiserver.persistence.encoded import Stored, copy
+from sextant.apiserver.persistence.encoded import StoredObject, copy
 from sextant.apiserver.persistence.versionview import VersionView
 from sextant.foundation import tracing
 from sextant.foundation.clock import Clock
@@ -113,7 +113,7 @@ class GenericStore:
     async def get(self, namespace: str, name: str, *, resource_version: str = "") -> JSONObject:
         return await self.view.load(await self.find(namespace, name, resource_version=resource_version))
 
-    async def find(self, namespace: str, name: str, *, resource_version: str = "") -> Stored:
+    async def find(self, namespace: str, name: str, *, resource_version: str = "") -> StoredObject:
         """The object as bytes, ready to be encoded in this version."""
         wanted = parse_revision(resource_version)
         found = await self.kind.objects.get(self.kind.objects.key(namespace, name))
@@ -234,7 +234,7 @@ class GenericStore:
         return WriteResult(await self.create(obj, namespace=namespace, options=options), created=True)
 
     async def _replace(
-        self, found: Stored, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
+        self, found: StoredObject, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
     ) -> WriteResult | None:
         """Try to write an update once. Returns None if a concurrent write won."""
         rules, start = self.rules, self._clock.now()
@@ -259,7 +259,7 @@ class GenericStore:
             tracing.record_write(self._clock, start, new, old)
         return written
 
-    async def _store(self, found: Stored, new: JSONObject, options: WriteOptions) -> WriteResult | None:
+    async def _store(self, found: StoredObject, new: JSONObject, options: WriteOptions) -> WriteResult | None:
         if deletion.is_finished(new, self.rules.group_kind):
             return await self._remove(found, new, dry_run=options.dry_run)
         value = await self.view.dump(new, self.kind.storage_version)
@@ -274,7 +274,7 @@ class GenericStore:
         new["metadata"]["resourceVersion"] = str(revision)
         return WriteResult(new)
 
-    async def _remove(self, found: Stored, obj: JSONObject, *, dry_run: bool) -> WriteResult | None:
+    async def _remove(self, found: StoredObject, obj: JSONObject, *, dry_run: bool) -> WriteResult | None:
         revision = found.revision if dry_run else await self.kind.objects.remove(found.key, found.revision)
         if revision is None:
             return None
@@ -334,7 +334,7 @@ class GenericStore:
                 return written
         raise status.conflict(self.rules.group_resource, name, objectmeta.CONFLICT)
 
-    async def _delete_once(self, found: Stored, options: DeleteOptions) -> WriteResult | None:
+    async def _delete_once(self, found: StoredObject, options: DeleteOptions) -> WriteResult | None:
         old = await self.view.load(found)
         deletion.check_preconditions(old, options, self.rules.group_resource)
         await options.admission.validate(None, old)
@@ -396,7 +396,7 @@ class _Observation:
     def on_reset(self) -> None:
         """Do nothing: the cache emits the differences after it has relisted."""
 
-    def _document(self, stored: Stored) -> JSONObject:
+    def _document(self, stored: StoredObject) -> JSONObject:
         document: JSONObject = orjson.loads(stored.json(self._api_version))
         return document
 

@@ -30,7 +30,7 @@ def describe(resource: Resource, custom: JSONObject | None) -> DescribedResource
 
 
 def custom_name(resource: Resource) -> str:
-    """``com.example.v1.Widget``: the group's labels in reverse order."""
+    """Return a custom resource's definition name, with the group reversed: ``com.example.v1.Widget``."""
     return ".".join((*reversed(resource.group.split(".")), resource.version, resource.kind))
 
 

@@ -77,7 +77,7 @@ def copy(obj: JSONObject) -> JSONObject:
     return document
 
 
-class Stored:
+class StoredObject:
     """A stored object at one revision, shared by all readers and parsed lazily."""
 
     __slots__ = ("_fields", "_json", "_labels", "key", "revision", "value", "views")
@@ -127,9 +127,9 @@ class Stored:
         """Drop the cached encodings to free memory, once the object has been superseded."""
         self._json.clear()
 
-    def at(self, revision: int) -> "Stored":
-        """The same content under a later revision: what a DELETED event carries."""
-        later = Stored(self.key, revision, self.value)
+    def at(self, revision: int) -> "StoredObject":
+        """Return the same object with a later revision, for a DELETED event."""
+        later = StoredObject(self.key, revision, self.value)
         later.views = self.views
         later._labels = self._labels
         later._fields = self._fields

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from sextant.apimachinery import status
 from sextant.apiserver.persistence.backend import Backend
-from sextant.apiserver.persistence.encoded import Stored
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.encryption import EncryptedBackend
 from sextant.apiserver.persistence.keys import namespace_prefix, object_key
 from sextant.store.engine import (
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 class Page(NamedTuple):
     """One page of a range read. It ends at ``last_key``, and ``remaining`` keys follow."""
 
-    items: list[Stored]
+    items: list[StoredObject]
     revision: int
     remaining: int
 
@@ -53,7 +53,7 @@ class ObjectStorage:
     def key(self, namespace: str, name: str) -> bytes:
         return object_key(self.prefix, namespace, name)
 
-    async def get(self, key: bytes) -> Stored | None:
+    async def get(self, key: bytes) -> StoredObject | None:
         """The object's latest state."""
         response = await self.engine.range(RangeRequest(key))
         return stored_of(response.kvs[0]) if response.kvs else None
@@ -120,8 +120,8 @@ def _unchanged(key: bytes, revision: int) -> Compare:
     return Compare(key, CompareTarget.MOD, CompareResult.EQUAL, revision)
 
 
-def stored_of(kv: KeyValue) -> Stored:
+def stored_of(kv: KeyValue) -> StoredObject:
     if not kv.value.startswith(b"{"):
         cause = "is encrypted with a key that is not configured, or was written by another server than this one"
         raise status.internal(f'the value of "{kv.key.decode()}" {cause}')
-    return Stored(kv.key, kv.mod_revision, kv.value)
+    return StoredObject(kv.key, kv.mod_revision, kv.value)

@@ -5,7 +5,7 @@ from typing import Protocol
 
 import orjson
 
-from sextant.apiserver.persistence.encoded import Stored, api_version_of, decode, encode
+from sextant.apiserver.persistence.encoded import StoredObject, api_version_of, decode, encode
 from sextant.foundation.jsonio import JSONObject
 
 # Fills defaults in an object read from the store, in place; returns whether anything changed.
@@ -48,8 +48,8 @@ class VersionView:
     def is_converted(self) -> bool:
         return self._converter is not None
 
-    async def prepare(self, items: Iterable[Stored]) -> None:
-        """Convert ``items`` in advance, so that ``Stored.json`` can return this version."""
+    async def prepare(self, items: Iterable[StoredObject]) -> None:
+        """Convert ``items`` in advance, so that ``StoredObject.json`` can return this version."""
         if self.is_plain:
             return
         missing = [item for item in items if self.api_version not in item.views]
@@ -57,7 +57,7 @@ class VersionView:
         for item, document in zip(missing, documents, strict=True):
             item.views[self.api_version] = encode(document)
 
-    async def load(self, stored: Stored) -> JSONObject:
+    async def load(self, stored: StoredObject) -> JSONObject:
         """Return a new copy of the object in this version."""
         document: JSONObject
         if self.is_plain:

@@ -35,7 +35,7 @@ class FrontProxy:
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """``signing_key`` signs service-account tokens; those of ``verifying_keys`` are accepted as well."""
+    """The API server's keys. ``signing_key`` signs service-account tokens; ``verifying_keys`` are also accepted."""
 
     signing_key: PrivateKey = field(default_factory=new_key)
     verifying_keys: tuple[PublicKey, ...] = ()

@@ -227,10 +227,10 @@ def choose_container(pod: JSONObject, wanted: str) -> str:
 
 
 def split_proxy_name(name: str) -> tuple[str, str, str]:
-    """``[scheme:]name[:port]`` of a proxy request.
+    """Split a proxy request's ``[scheme:]name[:port]``.
 
     Raises:
-        StatusError: 400, it has another form.
+        StatusError: 400, it is malformed.
 
     """
     parts = name.split(":")

@@ -26,7 +26,7 @@ PAGE_SIZE = 500
 
 
 class Sink(Protocol):
-    """Where a reflector writes; called from one task, in the order of the server's events."""
+    """The store that a reflector writes to. It is called from one task, in the order of the server's events."""
 
     def replace(self, objects: Iterable[JSONObject], resource_version: str) -> None: ...
     def add(self, obj: JSONObject) -> None: ...

@@ -1,4 +1,4 @@
-"""How many replicas each set of a deployment should have at this moment. Pure."""
+"""Pure functions that compute the desired size of each of a Deployment's ReplicaSets."""
 
 import math
 
@@ -143,9 +143,9 @@ def needs_scaling(deployment: JSONObject, sets: ReplicaSets) -> bool:
 
 
 def proportional_sizes(deployment: JSONObject, sets: ReplicaSets) -> Sizes:
-    """Spread a change of size in the middle of a rollout over the active sets by their shares.
+    """Proportional scaling: spread a size change during a rollout over the active ReplicaSets.
 
-    What rounding leaves goes to the largest, of equals the newest when growing and the oldest when shrinking.
+    The rounding remainder goes to the largest; on a tie, to the newest when growing and the oldest when shrinking.
     """
     active = [replica_set for replica_set in sets if replicas_of(replica_set) > 0]
     total = total_replicas(active)

@@ -84,7 +84,7 @@ class GarbageCollector:
         self._attend(self._graph.upsert(obj))
 
     def _note_kind(self, obj: JSONObject) -> None:
-        """Trigger rediscovery of the monitored resources when an API definition is added, changed or removed."""
+        """Trigger rediscovery of the monitored resources when a CRD is added, changed or removed."""
         if obj["kind"] == CUSTOMRESOURCEDEFINITIONS.kind:
             self._kinds_changed.set()
 

@@ -26,7 +26,7 @@ def wanted_resources(resources: Iterable[APIResource]) -> set[ResourceType]:
 
 
 def ownership_only(obj: JSONObject) -> JSONObject:
-    """Keep of an object only what the graph needs."""
+    """Strip an object to the metadata that the ownership graph needs."""
     metadata = {key: obj["metadata"][key] for key in _KEPT if obj["metadata"].get(key)}
     return {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
 

@@ -53,7 +53,7 @@ def replaces_only_ended(job: JSONObject) -> bool:
 
 
 def is_failed(job: JSONObject, pod: JSONObject) -> bool:
-    """Whether a pod counts as failed; one that is being deleted does, unless only ended pods may be replaced."""
+    """Whether a pod counts as failed. A terminating pod does, unless only terminated pods may be replaced."""
     if pods.phase(pod) == "Failed":
         return True
     return not replaces_only_ended(job) and pods.is_terminating(pod) and pods.phase(pod) != "Succeeded"

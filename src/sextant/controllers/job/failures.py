@@ -90,7 +90,7 @@ def backoff_left(job: JSONObject, owned: Pods, now: float) -> float:
 
 
 def delay_after(failures: int) -> float:
-    """How long after the last of so many failures in a row the next pod may be made."""
+    """Return the backoff delay after this many consecutive failures."""
     return min(BACKOFF_SECONDS * 2.0 ** min(failures - 1, 30), BACKOFF_MAXIMUM)
 
 

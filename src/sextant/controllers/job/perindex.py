@@ -60,7 +60,7 @@ def index_failures(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailure
 
 
 def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> FinishedCondition | None:
-    """Why failed indexes end the job, if they do."""
+    """Return the Job's failure condition if failed indexes end it, otherwise None."""
     spec, count = job["spec"], len(failures.failed)
     maximum = spec.get("maxFailedIndexes")
     if maximum is not None and count > maximum:

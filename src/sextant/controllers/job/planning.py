@@ -62,7 +62,7 @@ def wanted_active(job: JSONObject, active: Pods, counters: PodCounters, done: se
 
 
 def replaceable(job: JSONObject, terminating: int, shortage: int) -> int:
-    """Return how many pods may be created: fewer while the old ones are still ending, if the job says so."""
+    """Return how many pods may be created, holding back for terminating pods if podReplacementPolicy requires it."""
     if replaces_only_ended(job):
         return max(0, shortage - terminating)
     return shortage

@@ -159,7 +159,7 @@ def make_pod(at: StatefulSetState, number: int) -> JSONObject:
 
 
 def make_claims(at: StatefulSetState, number: int) -> list[JSONObject]:
-    """Make the claims that the pod of an ordinal needs; they outlive it, and the set unless its policy says otherwise."""
+    """Build an ordinal's claims. They outlive its pod and, unless the retention policy differs, the set."""
     metadata = at.stateful_set["metadata"]
     selected = (at.spec.get("selector") or {}).get("matchLabels") or {}
     claims = []

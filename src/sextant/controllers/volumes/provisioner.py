@@ -67,7 +67,7 @@ def _is_asked(claim: JSONObject) -> bool:
 
 
 def problem_of(claim: JSONObject, node: JSONObject | None) -> str:
-    """Why there can be no volume for the claim on the node, "" if there can. Pure."""
+    """Return why a volume cannot be provisioned for the claim on the node, or ""."""
     if claim["spec"].get("volumeMode") == "Block":
         return "volumeMode Block is not supported, only Filesystem"
     if node is None:

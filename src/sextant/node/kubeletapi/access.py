@@ -4,7 +4,7 @@ Unlike with the kubelet, ``nodes/proxy`` opens neither logs nor streams: those a
 """
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.reviews import Reviews
+from sextant.client.reviews import ReviewClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.messages import Request, TransportError
@@ -14,7 +14,7 @@ ALLOWED_GROUP = "system:masters"
 _SUBRESOURCES = {"metrics": ("metrics",), "stats": ("stats",), "pods": ("pods", "proxy")}
 
 
-async def authorize(request: Request, section: str, node: str, reviews: Reviews | None) -> None:
+async def authorize(request: Request, section: str, node: str, reviews: ReviewClient | None) -> None:
     """Raise RequestError unless the sender may have what lies under ``section``, the first part of the path."""
     identity = request.peer.identity
     if identity is not None and (identity.common_name in ALLOWED_NAMES or ALLOWED_GROUP in identity.organizations):
@@ -32,7 +32,7 @@ async def authorize(request: Request, section: str, node: str, reviews: Reviews 
     raise RequestError(403, f"Forbidden (user={subject['user']}, resource=nodes, subresource={named})")
 
 
-async def _subject(request: Request, reviews: Reviews | None) -> JSONObject:
+async def _subject(request: Request, reviews: ReviewClient | None) -> JSONObject:
     """Return the sender as a SubjectAccessReview names users."""
     if (identity := request.peer.identity) is not None:
         return {"user": identity.common_name, "groups": [*identity.organizations, "system:authenticated"]}

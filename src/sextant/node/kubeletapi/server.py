@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 import orjson
 
-from sextant.client.reviews import Reviews
+from sextant.client.reviews import ReviewClient
 from sextant.cri.spdy_transports import FORWARD_PROTOCOL, TUNNEL_PROTOCOL, is_spdy
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
@@ -50,7 +50,7 @@ class KubeletServer:
         pods: Callable[[], list[JSONObject]],
         tls: KubeletTLS,
         measures: NodeMeasures | None = None,
-        reviews: Reviews | None = None,
+        reviews: ReviewClient | None = None,
     ) -> None:
         self._reviews = reviews
         self._config = config

@@ -20,7 +20,7 @@ def is_scored(resource: str, pod: PodInfo) -> bool:
 
 
 def utilization(used: Numbers, capacity: Numbers) -> Numbers:
-    """Whole percent, at most 100; 0 without capacity."""
+    """Return the utilization in whole percent, capped at 100; 0 if there is no capacity."""
     return np.floor(np.minimum(used, capacity) * 100.0 / np.maximum(capacity, 1.0))
 
 

@@ -1,1 +1,1 @@
-"""Persistent volumes: what the claims of a pod need of its node, and binding them before the pod."""
+"""Volume scheduling: the node constraints of a pod's claims, and binding the claims before the pod."""

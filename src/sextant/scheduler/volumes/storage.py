@@ -90,7 +90,7 @@ class Storage:
         return replace(pod, volumes=needs, volume_selectors=tuple(filter(None, map(node_affinity_of, volumes))))
 
     def attached(self, pod: PodInfo) -> frozenset[CsiVolume]:
-        """What the pod counts against its node's limits; a claim without a volume stands for the one that it will get."""
+        """Return the pod's CSI volumes that count against attach limits. An unbound claim counts as one volume."""
         found: set[CsiVolume] = set()
         for claim in filter(None, (self.claims.get(f"{pod.namespace}/{name}") for name in pod.claims)):
             if claim["spec"].get("volumeName"):

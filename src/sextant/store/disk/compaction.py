@@ -30,7 +30,7 @@ class SegmentView(NamedTuple):
     forgets: int
 
     def rows(self) -> Iterable[list[Row]]:
-        """Yield what is kept of each frame."""
+        """Yield the live rows of each frame."""
         needed = iter(self.needed)
         for frame in self.segment.verified(self.size):
             rows, _ = decode_rows(frame)

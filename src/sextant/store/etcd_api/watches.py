@@ -1,8 +1,8 @@
-"""The Watch service: many watches over one stream, without a task while they keep up.
+"""The gRPC Watch service: many watches on one stream, with no task while they stay synced.
 
-Replies of one watch are in order: created, events, cancelled. Events of a revision come whole, unless the client asked for
-fragments. A stream that its client reads too slowly makes its watches fall behind; they catch up from the history at the
-client's pace, so nothing grows without bound.
+Each watch's responses are ordered: created, events, cancelled. A revision is never split unless the client requested
+fragments. If the client reads too slowly, its watches become unsynced and catch up from history at its pace, so buffers
+stay bounded.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""A client of etcd's v3 API, for asyncio: of a real etcd cluster, or of ``sextant run store``.
+"""An asyncio client for etcd's v3 API. It works with a real etcd cluster and with ``sextant run store``.
 
 ::
 
@@ -17,12 +17,12 @@
         async with client.leadership(b"election", b"me") as leader: ...
         await client.user_add("reader", "secret")                      # users, roles, members: see Administration
 
-Whatever etcd can do is a request of its own: ``client.range(RangeRequest(...))``, ``client.txn(TxnRequest(...))``.
+The full API is available as requests: ``client.range(RangeRequest(...))``, ``client.txn(TxnRequest(...))``.
 
-Promises: an operation is tried again, on another endpoint, only where that cannot do it twice; a write of which nobody knows
-whether it happened raises ``UnknownOutcomeError``; reads are linearizable unless they say ``serializable``; a watch goes on
-over lost connections without a gap or a duplicate, or says that compaction passed it; a lease that is lost is told.
-Does not: choose a leader for its requests, cache, retry a write that may have happened.
+An operation is retried on another endpoint only if that cannot apply it twice; a write with an unknown outcome raises
+``UnknownOutcomeError`` instead. Reads are linearizable unless ``serializable`` is set. A watch resumes after a lost
+connection without gaps or duplicates, or raises if it was compacted. A lost lease is reported. The client does not
+cache, and does not route requests to the leader.
 Upstream counterpart: etcd's Go package ``clientv3`` with its ``concurrency``.
 """
 

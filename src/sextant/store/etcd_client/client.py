@@ -72,7 +72,7 @@ class EtcdOptions:
     sync_seconds: float = 0.0
     """The interval for refreshing the endpoints from the member list; 0 disables it."""
     tls: ClientTLS | None = None
-    """Whom to trust and which certificate to show; with it, endpoints without a scheme are ``https``."""
+    """The CA and client certificate. If set, endpoints without a scheme use ``https``."""
     credentials: Credentials | None = None
 
 

@@ -245,10 +245,10 @@ class Leadership(LeasedOwnership):
         self._value = value
 
     async def proclaim(self, value: bytes) -> None:
-        """Change the value that others see.
+        """Update the leader's value without a new election.
 
         Raises:
-            LeaseLostError: somebody else leads.
+            LeaseLostError: this client is no longer the leader.
 
         """
         assert self._lease is not None

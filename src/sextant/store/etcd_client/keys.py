@@ -29,7 +29,7 @@ def absent(key: bytes) -> Compare:
 
 
 def unchanged(kv: KeyValue) -> Compare:
-    """Return the condition that nobody has written or deleted the key since it was read."""
+    """Return the condition that the key has not been written or deleted since ``kv`` was read."""
     return Compare(kv.key, CompareTarget.MOD, CompareResult.EQUAL, kv.mod_revision)
 
 
@@ -100,7 +100,10 @@ class Keys:
         return (await self.txn(TxnRequest((absent(key),), (put,)))).succeeded
 
     async def replace(self, old: KeyValue, value: bytes) -> bool:
-        """Set a key unless somebody has changed it since ``old`` was read; return whether it was set. It keeps its lease."""
+        """Compare-and-swap: set a key, keeping its lease, if it is unchanged since ``old``.
+
+        Returns whether it was set.
+        """
         put = PutRequest(old.key, value, ignore_lease=True)
         return (await self.txn(TxnRequest((unchanged(old),), (put,)))).succeeded
 

@@ -436,7 +436,7 @@ class WatchSession:
 
 
 def tells_progress_early(version: str) -> bool:
-    """Whether an etcd of this version answers a request for progress before it has sent what that covers."""
+    """Whether this etcd version may send a progress notification before the events that it covers."""
     numbers = tuple(int(number) for number in re.findall(r"\d+", version)[:3])
     return numbers < (3, 4, 31) or (3, 5) <= numbers < (3, 5, 13) if numbers else False
 

@@ -95,7 +95,7 @@ def _skewed(placed: Placed, nodes: Collection[JSONObject]) -> Iterator[str]:
 def _with_counts(
     placed: Placed, rules_of: Callable[[JSONObject], Iterable[JSONObject]]
 ) -> Iterator[tuple[JSONObject, str | None, JSONObject, Counter[str | None], bool]]:
-    """For each rule of each pod: the pod, its domain, the rule, the pods meant by domain, and whether it is one of them."""
+    """Yield, per rule of each pod: the pod, its domain, the rule, matching pods per domain, and whether it matches."""
     counted: dict[Hashable, Counter[str | None]] = {}
     for pod, node in placed:
         for rule in rules_of(pod["spec"]):

@@ -50,9 +50,9 @@ Client::
       provably
     not acted on is tried again, on the next endpoint where there are several.
 
-Promises: a unary handler that returns bytes costs no task, a stream by callbacks neither; sizes, times and rates are
-bounded as in ``wire.limits``. Does not: encode protobuf, retry what may have happened, balance load. Upstream
-counterpart: grpc-go.
+Unary handlers that return bytes and callback-driven streams need no task. Sizes, times and rates are limited as in
+``wire.limits``. There is no protobuf encoding or load balancing, and a call that may have been processed is never
+retried. Upstream counterpart: grpc-go.
 """
 
 from sextant.wire.grpc.calls import AsyncCall, CallCallbacks, ServerCall, StreamCall, UnaryCall

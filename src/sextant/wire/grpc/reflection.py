@@ -69,7 +69,7 @@ def _symbols(descriptor: bytes, scope: str, *, is_message: bool) -> Iterator[str
 
 
 class Reflection:
-    """Answers for the services registered with ``services`` by the time of the question."""
+    """The gRPC reflection service, for the services currently registered in ``services``."""
 
     def __init__(self, services: Services, files: Iterable[bytes] = ()) -> None:
         self._services = services

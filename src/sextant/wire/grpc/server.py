@@ -191,7 +191,7 @@ class Services:
 
 
 class GrpcServer(HttpServer):
-    """An ``HttpServer`` of gRPC services; what is not gRPC goes to ``handler``, or is answered 415."""
+    """An ``HttpServer`` for gRPC services. Non-gRPC requests go to ``handler``, or get 415 if there is none."""
 
     def __init__(
         self,

@@ -108,10 +108,10 @@ def _read_string(block: bytes, position: int) -> tuple[bytes, int]:
 
 
 class Decoder:
-    """Blocks to header lists.
+    """The HPACK decoder.
 
-    A list is collected up to ``list_bytes`` (names, values and 32 per field) and ``list_fields``; beyond that the block is still
-    decoded, to keep the table right, and ``is_truncated`` says so. Beyond ``bomb_bytes`` decoding stops.
+    A header list is collected up to ``list_bytes`` (names, values and 32 per field) and ``list_fields``. Beyond that,
+    decoding continues to keep the table in sync, and ``is_truncated`` is set. Beyond ``bomb_bytes``, it stops.
     """
 
     __slots__ = (

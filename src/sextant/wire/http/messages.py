@@ -293,9 +293,9 @@ NO_BODY: Final = _NoBody()
 
 
 class BodyReadError(Exception):
-    """A request body cannot be read to its end: it is malformed, too slow, or its sender is gone.
+    """A request body cannot be read completely: it is malformed or too slow, or the client disconnected.
 
-    A handler lets it pass; the server answers ``status`` and closes the connection.
+    Handlers should let it propagate; the server responds with ``status`` and closes the connection.
     """
 
     def __init__(self, message: str, status: int = 400) -> None:

@@ -57,12 +57,12 @@ def _covers(exception: str, origin: Origin) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """How an origin is reached: ``proxy`` is None for a straight way."""
+    """The route to an origin. ``proxy`` is None for a direct connection."""
 
     origin: Origin
     proxy: Origin | None = None
     proxy_fields: tuple[tuple[str, str], ...] = ()
-    """What the proxy itself is told: credentials, and the headers that are set for it."""
+    """The headers sent to the proxy itself, including its credentials."""
     socks_login: tuple[str, str] | None = field(default=None, repr=False)
     """User and password, perhaps empty, where the proxy speaks SOCKS5."""
     egress: EgressPolicy | None = field(default=None, repr=False, compare=False)

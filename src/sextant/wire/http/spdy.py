@@ -79,7 +79,7 @@ Event = StreamOpened | DataReceived | StreamReset | GoneAway
 
 
 class SpdyServer:
-    """One connection. ``receive`` returns events; what is to be sent collects until ``take``."""
+    """The server side of one SPDY connection. ``receive`` returns events; ``take`` returns the bytes to send."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -137,7 +137,7 @@ class SpdyServer:
         self._frame(_GOAWAY, 0, struct.pack("!II", self._last, 0))
 
     def forget(self, stream: int) -> None:
-        """Both sides have ended the stream."""
+        """Drop a stream that both sides have closed."""
         self._open.discard(stream)
 
     def _frame(self, kind: int, flags: int, payload: bytes) -> None:

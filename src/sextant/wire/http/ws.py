@@ -1,6 +1,7 @@
-"""WebSocket (RFC 6455) without I/O, over wsproto: the opening handshake's values and the frames after it.
+"""Sans-I/O WebSocket (RFC 6455) on top of wsproto: the opening handshake and the framing.
 
-Promises: whole messages of bounded size, pings answered, the closing handshake tracked. permessage-deflate is never negotiated.
+It delivers whole messages of bounded size, answers pings and tracks the closing handshake. permessage-deflate is never
+negotiated.
 """
 
 import base64

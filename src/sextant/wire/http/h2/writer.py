@@ -23,7 +23,7 @@ def _nobody_listens() -> None:
 
 
 class SendQueue:
-    """The part of a stream that the sender works on: its flow-control window, and what waits for that window."""
+    """A stream's send state: its flow control window and the data queued for it."""
 
     __slots__ = (
         "id",
@@ -144,7 +144,7 @@ class Sender:
         return drained
 
     def take(self, limit: int) -> list[Chunk]:
-        """Return what may be sent now, frames in order, of bodies up to ``limit`` bytes."""
+        """Return the frames that can be sent now, in order, with at most ``limit`` bytes of body data."""
         chunks, size = self._out, self._out_bytes
         self._out, self._out_bytes, self.unsent_answers = [], 0, 0
         ring = self._ring
