@@ -1,4 +1,4 @@
-"""One version of one model, loaded and warm. The only module that uses onnxruntime."""
+"""One loaded and warmed-up version of a model. This is the only module that uses onnxruntime."""
 
 import logging
 import math
@@ -32,7 +32,7 @@ def load_library() -> Any:
 
 
 def open_session(source: Path | bytes) -> Any:
-    """Return a session that computes in its caller's thread: on processors, several of these beat one that has many."""
+    """Return a single-threaded ONNX session. On CPUs, several concurrent calls beat one multi-threaded call."""
     if isinstance(source, bytes):
         # onnxruntime looks for external data beside the model's file, and for a model in memory in the working directory.
         with TemporaryDirectory(prefix="sextant-model-") as empty:
@@ -50,7 +50,7 @@ def open_session(source: Path | bytes) -> Any:
 
 
 class Model:
-    """Making one blocks until it has run once. ``run`` may be called from several threads."""
+    """A loaded model. The constructor blocks for a warm-up run, and ``run`` is thread-safe."""
 
     def __init__(self, source: Path | bytes) -> None:
         self._session = open_session(source)
@@ -97,7 +97,10 @@ class Model:
 
 
 def _fits(wanted: tuple[int, ...], given: tuple[int, ...]) -> bool:
-    """An empty shape may be a scalar's or unknown; onnxruntime tells them apart."""
+    """Whether a shape matches the declared one.
+
+    An empty declaration may mean scalar or unknown; onnxruntime decides.
+    """
     return not wanted or (len(wanted) == len(given) and all(a in (-1, b) for a, b in zip(wanted, given, strict=True)))
 
 
