@@ -58,7 +58,7 @@ def decode_request(data: bytes) -> Request:
     """Read a ``DiscoveryRequest``.
 
     Raises:
-        ProtoError: it is none.
+        ProtoError: the input is invalid.
 
     """
     found = SCHEMA["DiscoveryRequest"].decode(data)
@@ -75,7 +75,7 @@ def decode_delta_request(data: bytes) -> Request:
     """Read a ``DeltaDiscoveryRequest``.
 
     Raises:
-        ProtoError: it is none.
+        ProtoError: the input is invalid.
 
     """
     return _short_request(data) if len(data) < 128 else _delta_request(data)

@@ -87,7 +87,7 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
     """Find the command and read its flags and arguments.
 
     Raises:
-        LineError: there is no such command or flag, or an argument is missing.
+        UsageError: there is no such command or flag, or an argument is missing.
 
     """
     rest, path = list(words), ""

@@ -41,7 +41,7 @@ def discoverers(found: DiscoveryConfigs, registry: Registry) -> Iterator[tuple[s
     """Yield the discoverers of a job, each with a unique name.
 
     Raises:
-        NotCarriedOutError: the job uses an unimplemented mechanism; the others are yielded first.
+        UnsupportedDiscoveryError: the job uses an unimplemented mechanism; the others are yielded first.
 
     """
     problems: list[str] = []

@@ -22,7 +22,7 @@ class ByteSize(int):
         """Read a number with a unit.
 
         Raises:
-            ValueError: it is none.
+            ValueError: the input is invalid.
 
         """
         found = _FORM.fullmatch(str(text).strip())
