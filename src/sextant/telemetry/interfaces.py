@@ -17,10 +17,10 @@ class ServerAuthenticator(Protocol):
     """Authenticates incoming requests."""
 
     async def authenticate(self, headers: Headers) -> Mapping[str, Any]:
-        """Return what is known of the sender, for ``payload.client.auth``.
+        """Authenticate a request, and return the data for ``payload.client.auth``.
 
         Raises:
-            UnauthenticatedError: the request is refused.
+            UnauthenticatedError: authentication failed.
 
         """
         ...

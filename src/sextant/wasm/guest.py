@@ -79,7 +79,7 @@ class Guest:
         self.module = module
         self.limits = limits
         self.printed = b""
-        """The end of what it wrote to standard output and error in this turn."""
+        """The tail of the guest's standard output and error in this turn."""
         self._store = library.Store(engine().native)
         self._store.set_limits(limits.memory_bytes, MAX_TABLE_ELEMENTS, instances=1, tables=4, memories=1)
         system = library.WasiConfig()

@@ -76,7 +76,7 @@ class Model:
             logger.info("a model does not take the smallest input of zeros and stays cold: %s", error)
 
     def check(self, inputs: Mapping[str, Tensor], outputs: Sequence[str]) -> None:
-        """Refuse what does not fit the model, with the tensor's name."""
+        """Reject inputs and outputs that do not match the model, naming the tensor."""
         if inputs.keys() != self.inputs.keys():
             raise InferenceError(f"expected the inputs {list(self.inputs)}, got {list(inputs)!r:.400}")
         if unknown := [name for name in outputs if name not in self.outputs]:

@@ -27,7 +27,7 @@ _LENGTH = struct.Struct("<I")
 
 
 class TensorType(NamedTuple):
-    """What a model or a request declares. In a model, -1 is a dimension of any size."""
+    """A tensor's declared name, data type and shape. In a model, -1 is a dynamic dimension."""
 
     name: str
     datatype: str

@@ -26,7 +26,7 @@ GATEWAY_API: Final = "gateway.networking.k8s.io"
 KUBERNETES_GATEWAY: Final = "KubernetesGateway"
 """The Gateway API's ``Gateway``, as Istio calls it to tell it from its own."""
 KEY_SET: Final = "JSONWebKeySet"
-"""Not a kind of the API: what a ``jwksUri`` answered, named by that URI."""
+"""The pseudo-kind of a fetched JWKS, which is named by its URI."""
 ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")
 
 _INGRESS_CLASSES: Final = ResourceType(INGRESSES.group, "v1", "ingressclasses", "IngressClass", namespaced=False)

@@ -244,7 +244,7 @@ class Exchange:
         return responses
 
     def _advance(self, type_url: str, now: float, responses: list[bytes], *, may_remove: bool) -> None:
-        """Append the next response of a type, if there is something to say."""
+        """Append the next response of a type, if one is needed."""
         subscription = self.subscriptions[type_url]
         wanted = self._snapshot.get(type_url, EMPTY)
         plan = self._plan(type_url, subscription, wanted, may_remove=may_remove)

@@ -34,7 +34,7 @@ class Shards:
         """The number of queued samples."""
 
     def add(self, source: Hashable, parts: Sequence[Part], now: float) -> None:
-        """Append what is to be sent for a source."""
+        """Queue request parts on a source's shard."""
         shard = self._shards.setdefault(source, _Shard())
         if not shard.waiting and not shard.is_taken and parts:
             self._ready.append(source)

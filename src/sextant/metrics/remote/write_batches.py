@@ -79,7 +79,7 @@ class PartBuilder:
         self._view: _View | None = None
 
     def parts(self, batch: Batch) -> Iterator[Part]:
-        """Yield what is sent of a batch."""
+        """Yield the request parts for a batch."""
         if batch.vanished:
             ended = self._make_view(batch.vanished, None, frozenset(), has_starts=False)
             yield from self._columns(ended, np.full(len(batch.vanished), STALE), batch.time, {}, {})

@@ -1,4 +1,4 @@
-"""Asks DNS servers as the system's settings say: by datagrams, and by a stream where the answer is too long for one."""
+"""A DNS client that follows the system's resolver settings, using UDP with TCP fallback."""
 
 import asyncio
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ TIMEOUT_SECONDS: Final = 2.0
 
 @dataclass(frozen=True, slots=True)
 class ResolverSettings:
-    """Which servers are asked, and what is appended to names."""
+    """The resolver configuration: name servers and search domains."""
 
     servers: tuple[str, ...] = ()
     port: int = 53
@@ -52,7 +52,7 @@ class ResolverSettings:
         return cls(tuple(servers), search=search, dots=dots)
 
     def names(self, name: str) -> Iterator[str]:
-        """Yield what to ask for, in order."""
+        """Yield the names to query, in search order."""
         if name.endswith("."):
             yield name
             return
@@ -61,7 +61,7 @@ class ResolverSettings:
 
 
 class ResolutionError(Exception):
-    """No server says whether the name exists."""
+    """A DNS lookup failed without a definite answer."""
 
 
 async def resolve(name: str, type_: str, settings: ResolverSettings) -> tuple[Record, ...]:

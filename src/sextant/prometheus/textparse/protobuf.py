@@ -70,7 +70,7 @@ class _Found:
 
 
 class ProtobufReader:
-    """Reads the protobuf expositions of one target; see ``columns.Reader``. A ``sample_limit`` of 0 is none."""
+    """Parses one target's protobuf scrapes; see ``columns.Reader``. A ``sample_limit`` of 0 means no limit."""
 
     def __init__(
         self,

@@ -134,7 +134,7 @@ class Resolver:
         return expanded, True
 
     def _reference(self, text: str) -> str:
-        """Return the first innermost ``${…}`` that is not escaped, "" if there is none."""
+        """Return the first innermost unescaped ``${…}``, or "" if there is none."""
         start = 0
         while (close := text.find("}", start)) >= 0:
             opening = text.rfind("${", start, close + 1)

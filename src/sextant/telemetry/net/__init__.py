@@ -1,1 +1,1 @@
-"""What network components share: addresses, TLS, authentication, compression; on ``sextant.wire``."""
+"""Shared networking for components, built on ``sextant.wire``: addresses, TLS, authentication and compression."""

@@ -30,10 +30,10 @@ def infer(
     statements: Sequence[str] = (),
     conditions: Sequence[str] = (),
 ) -> str:
-    """Return the one of ``candidates`` that can run all texts.
+    """Return the context among ``candidates`` that supports all statements and conditions.
 
     Raises:
-        ParseError: a text cannot be read, or no context has all that the texts use.
+        ParseError: one is invalid, or no context supports them all.
 
     """
     hints = _hints(statements, conditions)

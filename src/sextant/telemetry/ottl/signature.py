@@ -1,4 +1,4 @@
-"""How a function is declared: its parameters by type, and what builds its closure."""
+"""OTTL function signatures: typed parameters, and the builder of each function's closure."""
 
 import struct
 from collections.abc import Callable, Sequence

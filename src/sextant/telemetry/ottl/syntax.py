@@ -21,7 +21,7 @@ class Symbol:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """One field of a path with what indexes it."""
+    """One field of a path, with its index keys."""
 
     name: str
     keys: "tuple[Node, ...]"
@@ -115,7 +115,7 @@ class Statement:
 
 @dataclass(slots=True)
 class Hints:
-    """What a text uses, from which its context is inferred."""
+    """The paths, functions and enums that a statement uses, for context inference."""
 
     paths: list[Path] = field(default_factory=list)
     functions: set[str] = field(default_factory=set)

@@ -10,7 +10,7 @@ MAX_INT = (1 << 63) - 1
 
 
 class Kind(Enum):
-    """What a token is."""
+    """The type of a token."""
 
     BYTES = auto()
     FLOAT = auto()
@@ -23,7 +23,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``value`` is what a literal stands for; for all others it is their text."""
+    """A token. ``value`` is a literal's parsed value, or otherwise the token's text."""
 
     kind: Kind
     text: str

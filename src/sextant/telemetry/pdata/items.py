@@ -30,10 +30,10 @@ def read_value(value: Any) -> AttributeValue:
 
 
 def write_value(value: Any, given: AttributeValue) -> None:
-    """Make an ``AnyValue`` say ``given``.
+    """Set an ``AnyValue`` to a Python value.
 
     Raises:
-        TypeError: telemetry has no such values.
+        TypeError: OTLP cannot represent it.
 
     """
     value.Clear()

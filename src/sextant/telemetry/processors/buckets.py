@@ -1,6 +1,6 @@
-"""Buckets of exponential histograms: bucket i counts what lies between base**i and base**(i+1), with base = 2**2**-scale.
+"""Exponential histogram buckets. Bucket i covers base**i to base**(i+1), with base = 2**2**-scale.
 
-Work grows with the number of buckets, never with their distance, which whoever sent them chose.
+Work is proportional to the number of buckets, never to their distance, which the sender controls.
 """
 
 import math

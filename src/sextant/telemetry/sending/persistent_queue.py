@@ -140,7 +140,7 @@ class PersistentQueueStore:
     # writing
 
     async def _write(self) -> None:
-        """Write what is pending, group by group, until nothing is."""
+        """Write the pending records in groups until none is left."""
         try:
             while self._pending:
                 group, self._pending = self._pending, []

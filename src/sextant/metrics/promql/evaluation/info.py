@@ -21,7 +21,7 @@ _Identity = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class InfoSelector:
-    """What the second argument asks for: which info metrics, and which of their labels."""
+    """The second argument of ``info``: the info metrics and the labels to take from them."""
 
     names: tuple[Matcher, ...]
     labels: tuple[Matcher, ...]

@@ -34,7 +34,7 @@ ANCHORED: Final = ("changes", "delta", "increase", "rate", "resets")
 SMOOTHED: Final = ("delta", "increase", "rate")
 
 _AT_ONCE: Final = 1 << 17
-"""How many values a function works on at once."""
+"""Number of values processed per batch."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ IDENTITY: Final = (SERVICE_NAMESPACE, SERVICE_NAME, SERVICE_INSTANCE)
 
 @dataclass(slots=True)
 class Resource:
-    """What all data points of a resource share."""
+    """The labels shared by all data points of a resource."""
 
     attributes: Mapping[str, str]
     identity: Mapping[str, str]

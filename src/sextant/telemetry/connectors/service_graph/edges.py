@@ -38,7 +38,7 @@ class Edge:
         return self.key[2:] or None
 
     def take_client(self, other: "Edge") -> None:
-        """Take over what is known of the producer."""
+        """Copy the client side from the producer's edge."""
         self.client, self.client_seconds, self.connection = other.client, other.client_seconds, other.connection
         self.is_failed = self.is_failed or other.is_failed
         self.dimensions |= other.dimensions

@@ -24,7 +24,7 @@ class Counter:
 
 @dataclass(slots=True)
 class Series(Generic[V]):
-    """One set of attributes and what was counted for it."""
+    """One attribute set and its aggregate."""
 
     attributes: list[KeyValue]
     value: V

@@ -34,7 +34,7 @@ AnyHistogram = ExplicitHistogram | ExponentialHistogram
 
 
 class ResourceSeries:
-    """What was counted for one resource."""
+    """The span metrics of one resource."""
 
     def __init__(self, config: SpanMetricsConfig, attributes: Any) -> None:
         self.attributes = [KeyValue.FromString(pair.SerializeToString()) for pair in attributes]

@@ -1,4 +1,4 @@
-"""Writes what arrives to the store, and serves the pages."""
+"""The ``explorer`` exporter: writes payloads to the store, and serves the web UI."""
 
 import asyncio
 from pathlib import Path

@@ -24,7 +24,7 @@ from sextant.telemetry.interfaces import Endpoint
 
 
 class ObserverConfig(ClusterAccess, frozen=True):
-    """What is observed."""
+    """Configuration of ``k8s_observer``: the kinds of objects to observe."""
 
     node: str = ""
     namespaces: list[str] = msgspec.field(default_factory=list)

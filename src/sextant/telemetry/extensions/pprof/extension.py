@@ -23,7 +23,7 @@ class PprofConfig(HTTPServerConfig, frozen=True):
 
 
 class Pprof:
-    """Answers what ``go tool pprof http://localhost:1777/debug/pprof/profile`` asks for."""
+    """Serves the profiles that ``go tool pprof http://localhost:1777/debug/pprof/profile`` requests."""
 
     def __init__(self, config: PprofConfig, settings: Settings) -> None:
         self._clock = settings.clock

@@ -193,7 +193,7 @@ def build_truncate_all(
 
 @declare_builder(EDITORS, "append", ("target", TARGET), ("value", ANY, ...), ("values", optional(LIST), None))
 def build_append(_: Environment, target: Expression, value: Expression, values: Expression) -> Getter:
-    """Add to a list; a single value becomes the first element of one, and what is missing comes to be."""
+    """Append to a list. A scalar target becomes the list's first element, and a missing one is created."""
     if value.constant is ... and values.constant is None:
         raise EvalError("at least one of the optional arguments ('value' or 'values') must be provided")
     change = setter(target)

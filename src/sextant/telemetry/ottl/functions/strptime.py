@@ -77,7 +77,7 @@ def zone_named(name: str) -> tzinfo:
 
 @dataclass(slots=True)
 class _Parts:
-    """What has been read of a time so far."""
+    """The state of parsing one time."""
 
     text: str
     layout: str

@@ -14,7 +14,7 @@ _SPACE: Final = " \t\r\n"
 
 
 class Kind(Enum):
-    """What a node is."""
+    """The type of an XML node."""
 
     DOCUMENT = auto()
     ELEMENT = auto()

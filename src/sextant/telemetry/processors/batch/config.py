@@ -7,7 +7,7 @@ from sextant.telemetry.sending.config import check_keys
 
 
 class BatchConfig(Config, frozen=True):
-    """Sizes are items; 0 for ``send_batch_max_size`` is no limit, 0 for ``timeout`` sends at once."""
+    """Batch sizes count items. A ``send_batch_max_size`` of 0 means no limit, and a ``timeout`` of 0 sends at once."""
 
     timeout: Duration = Duration(0.2)
     send_batch_size: int = 8192

@@ -226,7 +226,7 @@ class ClusterView:
 
 
 def _keeping(objects: dict[str, Object], key: str) -> EventHandler:
-    """Return what keeps the metadata of objects."""
+    """Return an event handler that caches the metadata of objects."""
 
     def put(found: Object) -> None:
         objects[found["metadata"][key]] = {"metadata": found["metadata"]}

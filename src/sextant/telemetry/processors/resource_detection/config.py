@@ -66,7 +66,7 @@ class Remote(Detector, frozen=True):
 
 
 class Patterns(Config, frozen=True):
-    """Names, in which ``*`` and ``?`` stand for others."""
+    """Name patterns with the wildcards ``*`` and ``?``."""
 
     included: list[str] = msgspec.field(default_factory=list)
     excluded: list[str] = msgspec.field(default_factory=list)

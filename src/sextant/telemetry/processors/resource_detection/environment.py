@@ -62,13 +62,13 @@ _LOGS: Final = {
 
 
 def heroku(environ: Mapping[str, str]) -> dict[str, Value]:
-    """Return what a dyno's environment says."""
+    """Detect Heroku attributes from a dyno's environment."""
     found: dict[str, Value] = {key: environ[name] for name, key in _HEROKU.items() if name in environ}
     return found | ({"cloud.provider": "heroku"} if "heroku.app.id" in found else {})
 
 
 def aws_lambda(environ: Mapping[str, str]) -> dict[str, Value]:
-    """Return what a function's environment says; nothing outside of one."""
+    """Detect AWS Lambda attributes from the environment, or none outside Lambda."""
     if not environ.get("AWS_LAMBDA_FUNCTION_NAME"):
         return {}
     found: dict[str, Value] = {key: environ[name] for name, key in _LAMBDA.items() if name in environ}

@@ -31,7 +31,7 @@ async def _json(ask: MetadataRequest, path: str, headers: Sequence[tuple[str, st
 
 
 async def docker(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
-    """Return what Docker's daemon says of the host, and of the container this runs in."""
+    """Detect host and container attributes from the Docker daemon."""
     info = await _json(ask, "/info")
     found: dict[str, Value] = {"os.type": str(info.get("OSType", "")).lower(), "host.name": info.get("Name", "")}
     if wanted & {"container.name", "container.image.name"}:
@@ -42,7 +42,7 @@ async def docker(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Valu
 
 
 async def ec2(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
-    """Return what the metadata server of an EC2 instance says."""
+    """Detect EC2 attributes from the instance metadata service."""
     token = await ask("/latest/api/token", [(f"{_KEY}-ttl-seconds", "60")], "PUT")
     headers = [(_KEY, token)]
     document = await _json(ask, "/latest/dynamic/instance-identity/document", headers)
@@ -66,14 +66,14 @@ async def ec2(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
 
 
 async def eks(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
-    """Return what is known of a node of EKS; the cluster's name is among its tags."""
+    """Detect EKS attributes. The cluster's name comes from the instance's tags."""
     found = await ec2(ask, ["^(aws:)?eks:cluster-name$"] if "k8s.cluster.name" in wanted else [])
     named = {"k8s.cluster.name" if key.startswith("ec2.tag.") else key: value for key, value in found.items()}
     return named | {"cloud.platform": "aws_eks"}
 
 
 async def aks(ask: MetadataRequest) -> dict[str, Value]:
-    """Return what is known of a node of AKS, whose resource group is called ``MC_group_cluster_location``."""
+    """Detect AKS attributes. The cluster's name comes from the resource group, ``MC_group_cluster_location``."""
     group = (await azure(ask, [])).get("azure.resourcegroup.name", "")
     parts = group.split("_")
     name = parts[2] if len(parts) == 4 and parts[0].upper() == "MC" else group
@@ -81,7 +81,7 @@ async def aks(ask: MetadataRequest) -> dict[str, Value]:
 
 
 async def gcp(ask: MetadataRequest) -> dict[str, Value]:
-    """Return what the metadata server of a Google Cloud machine says; on a node of GKE also the cluster's name."""
+    """Detect Google Cloud attributes from the metadata server, including the cluster's name on GKE."""
     instance = await _json(ask, "/computeMetadata/v1/instance/?recursive=true", _GOOGLE)
     project = await ask("/computeMetadata/v1/project/project-id", _GOOGLE)
     zone = str(instance.get("zone", "")).rpartition("/")[2]
@@ -104,7 +104,7 @@ async def gcp(ask: MetadataRequest) -> dict[str, Value]:
 
 
 async def azure(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
-    """Return what the metadata server of an Azure machine says."""
+    """Detect Azure attributes from the instance metadata service."""
     path = "/metadata/instance/compute?api-version=2020-09-01&format=json"
     compute = await _json(ask, path, [("metadata", "true")])
     keys = {
@@ -127,7 +127,7 @@ async def azure(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
 
 
 async def kubernetes_node(client: RestClient, name: str, wanted: frozenset[str]) -> dict[str, Value]:
-    """Return what the API server says of a node and its cluster; without permission for the latter only the former."""
+    """Detect a Kubernetes node's attributes and, if permitted, its cluster's."""
     node = await client.call("GET", f"/api/v1/nodes/{name}")
     found: dict[str, Value] = {"k8s.node.name": name, "k8s.node.uid": node["metadata"]["uid"]}
     machine = node.get("status", {}).get("nodeInfo", {}).get("machineID")

@@ -23,10 +23,10 @@ _RELEASE: Final = {"NAME": "os.name", "VERSION_ID": "os.version", "BUILD_ID": "o
 
 
 async def detect(root: Path, wanted: frozenset[str], sources: Sequence[str]) -> dict[str, Value]:
-    """Return what is known of the machine whose files are under ``root``.
+    """Detect host and operating system attributes from the files under ``root``.
 
     Raises:
-        DetectionError: no source knows the host's name.
+        DetectionError: no source gives the host name.
 
     """
     found: dict[str, Value] = {"os.type": "linux", "host.name": await _name(sources or ("dns", "os"))}
@@ -88,7 +88,7 @@ def _release(root: Path) -> dict[str, str]:
 
 
 def _cpu(root: Path) -> dict[str, Value]:
-    """Return what is said of the first processor."""
+    """Return the attributes of the first CPU."""
     found: dict[str, Value] = {}
     for line in _text(root / "proc/cpuinfo").split("\n\n")[0].splitlines():
         name, _, value = (part.strip() for part in line.partition(":"))

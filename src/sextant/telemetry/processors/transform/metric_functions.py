@@ -71,7 +71,7 @@ def add_metric(context: Context, metric: Any) -> None:
 def _extracted(
     name: str, default: str, add: Callable[[Any, Any], None]
 ) -> Callable[[Environment, Expression, Expression], Getter]:
-    """Return what builds a function that makes a sum from one number of each data point."""
+    """Return the builder of a function that extracts one field of each data point into a sum metric."""
 
     def build(_: Environment, is_monotonic: Expression, suffix: Expression) -> Getter:
         def run(context: Context) -> None:

@@ -34,7 +34,7 @@ class Header(Config, frozen=True):
 
 
 class FileLogConfig(Config, frozen=True):
-    """Which files, how they are read, and what becomes of their lines."""
+    """Configuration of the ``file_log`` receiver: the files, how to read them, and the operators."""
 
     include: list[str] = msgspec.field(default_factory=list)
     exclude: list[str] = msgspec.field(default_factory=list)
@@ -102,7 +102,7 @@ class FileLogConfig(Config, frozen=True):
         return Criteria(self.include, self.exclude, self.exclude_older_than, self.ordering_criteria)
 
     def splitter(self) -> Splitter:
-        """Return what finds records.
+        """Return the record splitter.
 
         Raises:
             ValueError: the encoding is unknown.

@@ -159,7 +159,7 @@ def expanded(pattern: str) -> Iterator[str]:
 
 
 def path_pattern(text: str) -> Regex:
-    """Return what a pattern with ``*``, ``**``, ``?`` and ``[...]`` matches."""
+    """Compile a path glob with ``*``, ``**``, ``?`` and ``[...]``."""
     parts: list[str] = []
     index = 0
     while index < len(text):

@@ -173,7 +173,7 @@ class FilesystemScraper:
             raise ScrapeError("; ".join(problems))
 
     def _mounts(self) -> Iterator[Mount]:
-        """Yield what is to be measured, as the first process sees it."""
+        """Yield the mounts to report, as PID 1 sees them."""
         try:
             text = self._files.text("/proc/1/mountinfo")
         except OSError:

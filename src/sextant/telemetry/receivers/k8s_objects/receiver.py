@@ -23,7 +23,7 @@ from sextant.wire.http.messages import TransportError
 
 
 class NoObjectsError(SextantError):
-    """The cluster does not have what is wanted."""
+    """The cluster serves none of the configured resources."""
 
 
 class K8sObjects:

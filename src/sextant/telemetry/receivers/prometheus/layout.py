@@ -57,7 +57,7 @@ class Family:
 
 @dataclass(slots=True)
 class Layout:
-    """Families by job and instance, then by scope; and what ``target_info`` says."""
+    """A target's metric families by job and instance, then by scope, and its ``target_info`` labels."""
 
     families: dict[tuple[str, str], dict[Scope, dict[tuple[str, str], Family]]] = field(default_factory=dict)
     targets: dict[tuple[str, str], dict[str, str]] = field(default_factory=dict)
@@ -150,5 +150,5 @@ def _pair(key: str, value: str) -> KeyValue:
 
 
 def described(family: Family) -> dict[str, Any]:
-    """Return the fields of a metric that say what it is."""
+    """Return a metric's name and description fields."""
     return {"name": family.name, "description": family.metadata.help}

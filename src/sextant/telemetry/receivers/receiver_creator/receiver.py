@@ -58,7 +58,7 @@ class _Wanted:
 
 @dataclass(slots=True)
 class _Served:
-    """An endpoint as it was last seen, and what runs for it."""
+    """An endpoint's last seen state and its running receivers."""
 
     endpoint: Endpoint
     wanted: list[_Wanted] = field(default_factory=list)

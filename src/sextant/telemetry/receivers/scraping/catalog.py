@@ -37,7 +37,7 @@ class Catalog:
 
 
 def catalog(scope: str, table: str, resource: str = "") -> Catalog:
-    """Return what a table says; ``resource`` names attributes, with a ``-`` before those that have to be enabled."""
+    """Parse a metric table. ``resource`` lists resource attributes; a leading ``-`` disables one by default."""
     measures = {measure.name: measure for measure in _measures(table)}
     names = resource.split()
     return Catalog(scope, measures, {name.removeprefix("-"): not name.startswith("-") for name in names})

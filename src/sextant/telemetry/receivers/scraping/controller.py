@@ -18,7 +18,7 @@ class ScrapeError(SextantError):
 
 
 class Controller:
-    """Calls ``scrape`` from the start to the stop, never twice at once."""
+    """Calls ``scrape`` at the collection interval, never concurrently."""
 
     def __init__(self, config: IntervalConfig, settings: Settings, next_: Consumer, scrape: Scrape) -> None:
         self._interval = config

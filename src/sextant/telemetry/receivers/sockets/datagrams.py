@@ -85,7 +85,7 @@ class DatagramServer:
 
 
 class _Receiver(asyncio.DatagramProtocol):
-    """What the event loop calls."""
+    """The asyncio datagram protocol."""
 
     def __init__(self, receive: Receive) -> None:
         self._receive = receive

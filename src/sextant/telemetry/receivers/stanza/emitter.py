@@ -10,7 +10,7 @@ from sextant.telemetry.sending.config import RetryConfig
 
 
 class LogSender:
-    """Passes entries on; what is refused is tried again if the configuration says so, else it is lost."""
+    """Sends entries to the next consumer. Rejected ones are retried if so configured, and otherwise dropped."""
 
     def __init__(self, next_: Consumer, settings: Settings, retry: RetryConfig, transport: str = "") -> None:
         self._next = next_

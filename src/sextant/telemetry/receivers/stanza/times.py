@@ -101,7 +101,7 @@ def zone(name: str, default: tzinfo) -> tzinfo:
 
 
 def by_layout(layout: str, location: tzinfo, others: Mapping[str, tzinfo]) -> ReadTime:
-    """Return what reads times by a layout of strptime; ``others`` are time zones by their abbreviations.
+    """Return a parser for a strptime layout. ``others`` maps abbreviations to time zones.
 
     Raises:
         ValueError: the layout has unknown directives.
@@ -144,10 +144,10 @@ def with_year(time: Time, now: int) -> int:
 
 
 def by_epoch(layout: str) -> ReadTime:
-    """Return what reads numbers: ``s``, ``ms``, ``us``, ``ns``, or seconds with a fraction as ``s.ms``, ``s.us``, ``s.ns``.
+    """Return a parser for epoch times: ``s``, ``ms``, ``us``, ``ns``, ``s.ms``, ``s.us`` or ``s.ns``.
 
     Raises:
-        ValueError: the layout is another.
+        ValueError: the layout is unknown.
 
     """
     if layout not in _EPOCHS and layout not in _SPLIT_EPOCHS:

@@ -22,7 +22,7 @@ _GAUGES: Final = Mapping(statsd_type="timing", observer_type="gauge")
 
 @dataclass(slots=True)
 class _Instruments:
-    """What one sender measured."""
+    """The aggregated metrics of one sender."""
 
     address: str
     gauges: dict[Description, tuple[float, int]] = field(default_factory=dict)

@@ -37,7 +37,7 @@ class InputConfig(Config, frozen=True):
         self.splitter()
 
     def splitter(self) -> Splitter:
-        """Return what finds messages.
+        """Return the message splitter.
 
         Raises:
             ValueError: the encoding is unknown.

@@ -36,7 +36,7 @@ class TimeBlock(Config, frozen=True):
         self.reader()
 
     def reader(self) -> ReadTime:
-        """Return what reads the time.
+        """Return the timestamp parser.
 
         Raises:
             ValueError: the layout, or a time zone, is unknown.

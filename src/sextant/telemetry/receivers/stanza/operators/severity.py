@@ -38,10 +38,10 @@ class SeverityBlock(Config, frozen=True):
         self.numbers()
 
     def numbers(self) -> dict[str, int]:
-        """Return severity numbers by what is written.
+        """Return the mapping from written values to severity numbers.
 
         Raises:
-            ValueError: a severity or a value is none, or there is no field.
+            ValueError: a severity or value is invalid, or ``parse_from`` is missing.
 
         """
         if self.parse_from is None:

@@ -31,7 +31,7 @@ class SyslogSettings(Config, frozen=True):
         self.reader()
 
     def reader(self) -> Syslog:
-        """Return what reads messages.
+        """Return the syslog message parser.
 
         Raises:
             ValueError: the settings exclude each other.

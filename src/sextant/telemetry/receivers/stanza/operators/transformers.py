@@ -235,7 +235,7 @@ class RegexReplaceConfig(FieldConfig, frozen=True):
 
 
 class RegexReplace(FieldOperator):
-    """Replaces what a pattern finds."""
+    """The ``regex_replace`` operator."""
 
     def __init__(self, config: RegexReplaceConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
