@@ -20,6 +20,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import lock_holder
 from tests.support.clusters import CHECKOUT, IMAGE, Cluster, Kubectl, needs_kubectl, needs_node, until, why_no_node
 from tests.support.effort import long_test
+from tests.support.peers import PEERS
 
 USER = "daemon"
 BECOME = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
@@ -59,7 +60,8 @@ def preparation(scratch: Path) -> str:
     lines = ["set -e", "ip link set lo up", f"ip address add {OUTSIDE}/32 dev lo"]
     lines += [f"mount --bind {ids} /etc/{table}" for table in ("subuid", "subgid")]
     lines += [f"mknod -m 666 {scratch}/tun c 10 200", f"mount --bind {scratch}/tun /dev/net/tun"]
-    needed = {path: closed for path in (Path(sys.base_prefix), CHECKOUT) if (closed := closed_parent(path))}
+    folders = filter(Path.exists, (Path(sys.base_prefix), CHECKOUT, PEERS))
+    needed = {path: closed for path in folders if (closed := closed_parent(path))}
     for number, path in enumerate(needed):
         lines += [f"mkdir {scratch}/{number}", f"mount --bind {path} {scratch}/{number}"]
     lines += [f"mount -t tmpfs -o mode=755 none {closed}" for closed in set(needed.values())]
