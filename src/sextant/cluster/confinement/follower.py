@@ -57,7 +57,7 @@ class Follower:
             return
         if pid != self._pid:
             self._pid, self._shown = pid, {}
-        profile = profile_of(self._system, self._layout, named_by_objects)
+        profile = profile_of(self._system, self._layout, named_by_objects, is_update=True)
         grants = {grant.path: grant for grant in (*self._shown, *profile.grants)}
         current = {grant: inode for grant in grants.values() if (inode := _inode(grant.host_path))}
         deleted = [grant.path for grant in self._shown if grants[grant.path] not in current]

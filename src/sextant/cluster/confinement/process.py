@@ -4,6 +4,7 @@ import os
 import shutil
 import sys
 import tempfile
+from pathlib import Path
 
 from sextant.cluster.confinement import sandbox
 from sextant.cluster.confinement.profile import profile_of
@@ -23,23 +24,28 @@ def confine(system: System, layout: Layout) -> None:
     if profile.obstacle:
         _warn(f"{system.name} is not confined: {profile.obstacle}")
         return
-    if (temporary := scratch / "tmp").exists():
-        shutil.rmtree(temporary)
-    temporary.mkdir()
     try:
-        sandbox.enter_namespace(profile.grants, temporary)
+        sandbox.enter_namespace(profile.grants, scratch)
     except sandbox.UnavailableError as error:
         _warn(f"{system.name} is not confined: that needs Linux 5.12 and the right to make mount namespaces ({error})")
         return
-    # A cache of its own: the node runs the compiled WebAssembly that it finds in root's.
-    os.environ.update(TMPDIR=str(temporary), XDG_CACHE_HOME=str(scratch / "cache"))
-    tempfile.tempdir = None
     sandbox.drop_privileges(profile.capabilities)
+    _use_scratch(scratch)
     for capability, reason in profile.capabilities.items():
         _warn(f"{system.name} keeps {capability}: {reason}")
     if (abi := sandbox.landlock_abi()) < sandbox.LANDLOCK_SCOPES_ABI:
         tracing = ", and trace those without capabilities" if abi < 2 else ""
         _warn(f"{system.name} can signal root's processes{tracing}: this kernel lacks the Landlock of Linux 6.12")
+
+
+def _use_scratch(scratch: Path) -> None:
+    """Remove the last run's temporary files; only once confined, since that run may have left links there."""
+    (temporary := scratch / "tmp").mkdir(exist_ok=True)
+    for entry in temporary.iterdir():
+        shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
+    # A cache of its own: the node runs the compiled WebAssembly that it finds in root's.
+    os.environ.update(TMPDIR=str(temporary), XDG_CACHE_HOME=str(scratch / "cache"))
+    tempfile.tempdir = None
 
 
 def _warn(text: str) -> None:

@@ -7,7 +7,6 @@ import stat
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -27,6 +26,7 @@ _ETC = (
     *("ld.so.cache", "localtime", "os-release", "machine-id", "mime.types", "ssl/certs", "ssl/openssl.cnf"),
     *("pki/tls/certs", "pki/ca-trust", "ca-certificates", "crypto-policies"),
 )
+_REPLACED = (Path("/etc/resolv.conf"), Path("/etc/hosts"))
 _PATH_VARIABLES = ("SEXTANT_ENVOY", "LD_LIBRARY_PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _REGISTRY_HOSTS = ("/etc/containerd/certs.d", "/etc/docker/certs.d")
 
@@ -66,8 +66,13 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
     return overrides
 
 
-def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] = ()) -> Profile:
-    """Return what the system may use now, and create the missing files and directories that it is to write."""
+def profile_of(
+    system: System, layout: Layout, named_by_objects: Iterable[Path] = (), *, is_update: bool = False
+) -> Profile:
+    """Return what the system may use now, and create the missing files and directories that it is to write.
+
+    An update leaves out the installation, but for the files that a running machine replaces.
+    """
     declared, override = system.confinement, load_overrides(layout).get(system.name, Override())
     assert declared is not None, "only asked for a system that is confined"
     own = (system.scratch(layout), *(layout.root / name for name in declared.directories))
@@ -88,7 +93,7 @@ def profile_of(system: System, layout: Layout, named_by_objects: Iterable[Path] 
     if declared.pulls_artifacts or needs.names_artifacts:
         logins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute() / "config.json"
         needs.read |= {logins, *_registry_hosts()}
-    named = {*_named_grants(needs, layout, own), *map(Grant, _installation())}
+    named = {*_named_grants(needs, layout, own), *map(Grant, _REPLACED if is_update else _installation())}
     grants = {part for grant in named for form in _with_real_path(grant) for part in _around(form, layout.root)}
     writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
     grants = {grant for grant in grants if writable.isdisjoint((grant.path, *grant.path.parents))}
@@ -131,7 +136,6 @@ def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterat
             yield Grant(file, is_writable=True)
 
 
-@cache
 def _installation() -> set[Path]:
     """Return Python with all that it imports, the system's programs and libraries, and its public settings."""
     trust = ssl.get_default_verify_paths()
