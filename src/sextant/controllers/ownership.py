@@ -94,7 +94,7 @@ class ControllerRefManager:
         self._owned = owned
 
     async def claim(self, owner: JSONObject, selector: Selector, found: Iterable[JSONObject]) -> Objects:
-        """Adopt and release as planned and return what then is owned."""
+        """Adopt and release the candidates; return the objects that are owned afterwards."""
         claims = plan_claims(owner, selector, found)
         if claims.adopt:
             # The cached owner may be gone already, and another of its name be there: only the server knows.

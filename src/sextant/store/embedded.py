@@ -516,7 +516,7 @@ class EmbeddedEngine:
                 waiter.set_exception(error) if error else waiter.set_result(None)
         self._physical_waiters.clear()
 
-    # what the upkeep asks for
+    # used by the background tasks
 
     @property
     def clock(self) -> Clock:

@@ -115,7 +115,7 @@ def evaluate_put(pending: Pending, request: PutRequest, has_lease: Callable[[int
 
 
 def _replacing(previous: KeyValue | None, request: PutRequest, revision: int) -> KeyValue:
-    """Return what ``request`` puts in the place of ``previous``."""
+    """Return the KeyValue that a put creates, given the key's ``previous`` one."""
     key, value, lease, _, ignore_value, ignore_lease = request
     if previous is None:
         return _key_value((key, value, revision, revision, 1, lease))

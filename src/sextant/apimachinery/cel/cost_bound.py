@@ -37,7 +37,7 @@ class MinimumCost(NamedTuple):
 
 
 def least_cost(tree: Node, compiler: Compiler, variables: Mapping[str, Any]) -> MinimumCost:
-    """Return the minimum cost of ``tree``, compiled by ``maker``. Macro-free parts are evaluated on a small budget."""
+    """Return the minimum cost of ``tree``, compiled by ``compiler``. Macro-free parts run on a small budget."""
     known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
     try:
         return _CostBounder(compiler).least(tree, known)

@@ -189,7 +189,7 @@ def _says_too_much(metadata: JSONObject) -> bool:
 
 
 def _check_values(node: JSONObject, path: Path, *, top: bool) -> Iterator[FieldError]:
-    """Check the value validations of a node: patterns, and what stands under logical junctors."""
+    """Check a node's value validations: patterns, and the contents of allOf, anyOf, oneOf and not."""
     pattern = node.get("pattern")
     if isinstance(pattern, str):
         try:

@@ -18,7 +18,7 @@ class ImageLocality(Plugin):
         return Scope.NODES if any(image in columns.images for image in pod.images) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """From 0 for at most 23 MiB there to 100 for 1000 MiB per container, counted down where few nodes have an image."""
+        """Score by image size on the node: 0 up to 23 MiB, 100 at 1000 MiB per container; rare images count less."""
         present = np.zeros(columns.capacity)
         for image in pod.images:
             if nodes := len(columns.images.slots(image)):
