@@ -869,6 +869,15 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.sending.persistent_queue:MOST_DAMAGED": "MAX_DAMAGED",
     "sextant.apiserver.persistence.encoded:Stored": "StoredObject",
     "sextant.client.reviews:Reviews": "ReviewClient",
+    "sextant.mesh.generate.routes:default_route(site)": "context",
+    "sextant.mesh.generate.routes:route_action(site)": "context",
+    "sextant.mesh.generate.routes:forwardings(site)": "context",
+    "sextant.mesh.generate.routes:http_routes(site)": "context",
+    "sextant.mesh.generate.httproutes:ranked_routes(site)": "context",
+    "sextant.mesh.generate.httproutes:ingress_routes(site)": "context",
+    "sextant.mesh.generate.httproutes:localhost_routes(site)": "context",
+    "sextant.metrics.web.openapi:openapi(site)": "router",
+    "sextant.mesh.generate.routes:Site": "RouteContext",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

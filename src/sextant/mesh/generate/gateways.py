@@ -12,7 +12,7 @@ from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tc
 from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, ranked_routes
 from sextant.mesh.generate.routes import (
     EVERY_PATH,
-    Site,
+    RouteContext,
     forwardings,
     http_routes,
     route_configuration,
@@ -133,10 +133,10 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
     terminates = "PASSTHROUGH" not in mode
     is_http = port.protocol.may_be_http or (protocol == "HTTPS" and terminates)
     transport = tls.terminating(world, proxy, server["tls"], is_http=is_http) if terminates else None
-    site = Site(world, proxy, port.number, f"{gateway.namespace}/{gateway.name}", terminates)
+    context = RouteContext(world, proxy, port.number, f"{gateway.namespace}/{gateway.name}", terminates)
     bound = [
         (virtual_service, admitted_hosts(gateway, server, virtual_service.namespace, hosts_of(world, virtual_service)))
-        for virtual_service in virtual_services(world, proxy, site.gateway)
+        for virtual_service in virtual_services(world, proxy, context.gateway)
     ]
     if is_http:
         name = (
@@ -150,14 +150,14 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
         }
         layout.add_http(socket, name, secure if terminates else {}, is_grpc_web=port.is_grpc_web)
         for config, hosts in bound:
-            _merge_routes(layout, name, port.number, hosts, http_routes(site, config))
+            _merge_routes(layout, name, port.number, hosts, http_routes(context, config))
         if server.get("tls", {}).get("httpsRedirect"):
             for host in (*names, *(host for _, hosts in bound for host in hosts)):
                 layout.host(name, host, port.number)["require_tls"] = "ALL"
     else:
         section = "tls" if protocol in ("TLS", "HTTPS") and not terminates else "tcp"
         for config, hosts in bound:
-            for where in forwardings(site, config, section) if hosts else ():
+            for where in forwardings(context, config, section) if hosts else ():
                 asked = admitted_hosts(gateway, server, config.namespace, where.server_names)
                 if asked or section == "tcp":
                     layout.add_tcp(
@@ -188,10 +188,10 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
         }
         layout.add_http(layout.socket(443), tables[443], secure)
     for port, name in tables.items():
-        site = Site(world, proxy, port)
-        by_host = ingress_routes(site, ingresses)
+        context = RouteContext(world, proxy, port)
+        by_host = ingress_routes(context, ingresses)
         if proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true":
-            by_host = localhost_routes(site, ingresses) | by_host
+            by_host = localhost_routes(context, ingresses) | by_host
         for host, routes in by_host.items():
             _merge_routes(layout, name, port, [host], routes)
 
@@ -251,11 +251,11 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
         if transport
         else {},
     )
-    site = Site(world, layout.proxy, listener.port, is_tls=bool(transport))
+    context = RouteContext(world, layout.proxy, listener.port, is_tls=bool(transport))
     claims.sort(key=lambda claim: specificity(claim[0]), reverse=True)
     for domain in {listener.hostname, *(host for host, _ in claims)}:
         for _, equals in groupby((claim for claim in claims if covers(claim[0], domain)), key=lambda claim: claim[0]):
-            layout.host(name, domain, listener.port)["routes"] += ranked_routes(site, (route for _, route in equals))
+            layout.host(name, domain, listener.port)["routes"] += ranked_routes(context, (route for _, route in equals))
         layout.host(name, domain, listener.port)
     for domain in set(neighbours) - {listener.hostname} if transport else ():
         layout.host(name, domain, listener.port)["routes"] = [

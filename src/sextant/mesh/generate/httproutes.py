@@ -11,7 +11,7 @@ from sextant.mesh.generate.filters import Forwarding
 from sextant.mesh.generate.routes import (
     EVERY_PATH,
     REDIRECT_CODES,
-    Site,
+    RouteContext,
     cors_policy,
     header_changes,
     mirror_policy,
@@ -39,7 +39,7 @@ _PATH_RANKS: Final = {"Exact": 3, "PathPrefix": 2, "RegularExpression": 1}
 _ANY_PATH: Final = {"type": "PathPrefix", "value": "/"}
 
 
-def ranked_routes(site: Site, configs: Iterable[Config]) -> list[Route]:
+def ranked_routes(context: RouteContext, configs: Iterable[Config]) -> list[Route]:
     """Return the routes of one host, the most specific match first; among equals the older object, then its order."""
     matches = [
         (config, index, rule, match)
@@ -54,41 +54,41 @@ def ranked_routes(site: Site, configs: Iterable[Config]) -> list[Route]:
             "match": _match(match),
             "metadata": provenance(config, f"spec.rules[{index}]"),
             **_header_changes(rule),
-            **_action(site, config, rule, match),
+            **_action(context, config, rule, match),
         }
         for config, index, rule, match in matches
     ]
 
 
-def ingress_routes(site: Site, ingresses: Iterable[Config]) -> dict[str, list[Route]]:
+def ingress_routes(context: RouteContext, ingresses: Iterable[Config]) -> dict[str, list[Route]]:
     """Return the routes of each host: the longest path first, an exact one before a prefix, a default backend last."""
     ranked: dict[str, list[tuple[tuple[int, bool], Route]]] = {}
     defaults = []
     for config in ingresses:
         if to := config.spec.get("defaultBackend"):
             ranked.setdefault("*", [])
-            defaults.append(_ingress_route(site, config, "spec.defaultBackend", EVERY_PATH, to))
+            defaults.append(_ingress_route(context, config, "spec.defaultBackend", EVERY_PATH, to))
         for index, rule in enumerate(config.spec.get("rules") or ()):
             own = ranked.setdefault(rule.get("host") or "*", [])
             for place, one in enumerate((rule.get("http") or {}).get("paths") or ()):
                 match, field = _ingress_match(one), f"spec.rules[{index}].http.paths[{place}]"
                 path = match.get("path") or match.get("prefix") or match["path_separated_prefix"]
                 rank = -len(path), "path" not in match
-                own.append((rank, _ingress_route(site, config, field, match, one.get("backend", {}))))
+                own.append((rank, _ingress_route(context, config, field, match, one.get("backend", {}))))
     return {
         host: [route for _, route in sorted(own, key=lambda pair: pair[0])] + defaults[:1]
         for host, own in ranked.items()
     }
 
 
-def localhost_routes(site: Site, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
+def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
     """Return the routes of each Ingress's first host under ``NAME.localhost`` and ``NAME.NAMESPACE.localhost``.
 
     Where two namespaces have an Ingress of one name, the older one gets the short form.
     """
     by_host: dict[str, list[Route]] = {}
     for config in sorted(ingresses, key=lambda ingress: ingress.seniority):
-        routes = ingress_routes(site, [config])
+        routes = ingress_routes(context, [config])
         first = next((rule.get("host") or "*" for rule in config.spec.get("rules") or ()), "*")
         for name in (config.name, f"{config.name}.{config.namespace}"):
             by_host.setdefault(f"{name}.localhost", routes.get(first, []))
@@ -108,16 +108,16 @@ def _ingress_match(entry: JSONMapping) -> RouteMatch:
     return {"path": path}
 
 
-def _ingress_route(site: Site, config: Config, field: str, match: RouteMatch, to: JSONMapping) -> Route:
+def _ingress_route(context: RouteContext, config: Config, field: str, match: RouteMatch, to: JSONMapping) -> Route:
     ref = to.get("service", {})
-    hostname, wanted = site.world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {}).values()
+    hostname, wanted = context.world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {}).values()
     clusters = (
         cluster_name(hostname, port.number)
-        for service in services_named(site.world, hostname, site.proxy.namespace)
+        for service in services_named(context.world, hostname, context.proxy.namespace)
         for port in service.ports
         if port.number in wanted or port.name in wanted
     )
-    action = route_action(site, [{"name": next(clusters, UNKNOWN_SERVICE), "weight": 1}])
+    action = route_action(context, [{"name": next(clusters, UNKNOWN_SERVICE), "weight": 1}])
     return {"match": match, "metadata": provenance(config, field), "route": action}
 
 
@@ -219,14 +219,14 @@ def _path_rewrite(spec: JSONMapping, match: JSONMapping) -> RegexMatchAndSubstit
     return {"pattern": {"regex": pattern}, "substitution": text.replace("\\", "\\\\")}
 
 
-def _redirect(site: Site, spec: JSONMapping, match: JSONMapping) -> RedirectAction:
-    port = spec.get("port") or {"http": 80, "https": 443}.get(spec.get("scheme", ""), site.port)
+def _redirect(context: RouteContext, spec: JSONMapping, match: JSONMapping) -> RedirectAction:
+    port = spec.get("port") or {"http": 80, "https": 443}.get(spec.get("scheme", ""), context.port)
     # Envoy keeps an unusual port of the request's host unless it is given another
-    keeps_port = "hostname" not in spec and site.redirect_port(None, site.port)
+    keeps_port = "hostname" not in spec and context.redirect_port(None, context.port)
     return {
         "host_redirect": spec.get("hostname"),
         "scheme_redirect": spec.get("scheme"),
-        "port_redirect": port if keeps_port else site.redirect_port(spec.get("scheme"), port),
+        "port_redirect": port if keeps_port else context.redirect_port(spec.get("scheme"), port),
         "regex_rewrite": _path_rewrite(spec, match),
         "response_code": REDIRECT_CODES[spec.get("statusCode", 302)],
     }
@@ -241,16 +241,16 @@ def _retries(rule: JSONMapping) -> JSONObject | None:
     return {"attempts": spec.get("attempts", 2), "retryOn": ",".join(conditions), **backoff}
 
 
-def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) -> Route:
-    targets, redirects = _targets(site.world, route, rule), _filters(rule, "requestRedirect")
+def _action(context: RouteContext, route: Config, rule: JSONMapping, match: JSONMapping) -> Route:
+    targets, redirects = _targets(context.world, route, rule), _filters(rule, "requestRedirect")
     if unsupported_filters(rule) or not (targets or redirects):
         # for gRPC, Envoy turns 503 into UNAVAILABLE and 404 into UNIMPLEMENTED
         return {
             "direct_response": {"status": 500 if route.kind == "HTTPRoute" else 503 if rule.get("backendRefs") else 404}
         }
     if redirects:
-        return {"redirect": _redirect(site, redirects[0], match)}
-    action, timeouts = route_action(site, targets, _retries(rule)), rule.get("timeouts", {})
+        return {"redirect": _redirect(context, redirects[0], match)}
+    action, timeouts = route_action(context, targets, _retries(rule)), rule.get("timeouts", {})
     action["cluster_not_found_response_code"] = "INTERNAL_SERVER_ERROR" if route.kind == "HTTPRoute" else None
     action["timeout"] = duration(timeouts.get("request", "0s"))
     if "backendRequest" in timeouts:
@@ -263,7 +263,7 @@ def _action(site: Site, route: Config, rule: JSONMapping, match: JSONMapping) ->
     for spec in _filters(rule, "requestMirror"):
         share = spec.get("fraction", {"numerator": spec.get("percent", 100)})
         mirror = mirror_policy(
-            _cluster(site.world, route, spec["backendRef"]), 100 * share["numerator"] / share.get("denominator", 100)
+            _cluster(context.world, route, spec["backendRef"]), 100 * share["numerator"] / share.get("denominator", 100)
         )
         action.setdefault("request_mirror_policies", []).append(mirror)
     fields: Route = {"route": action}

@@ -19,7 +19,7 @@ from sextant.mesh.generate.envoy import (
 )
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding
-from sextant.mesh.generate.routes import Site, forwardings
+from sextant.mesh.generate.routes import RouteContext, forwardings
 from sextant.mesh.generate.schema.listener import FilterChain, Listener
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
@@ -125,7 +125,7 @@ def _forwardings(world: World, scope: Workload, service: Service, port: Port) ->
         yield forwarding(world, route, route.spec.get("hostnames", ()))
     for section in ("tls", "tcp"):
         for config in virtual_services_for(world, scope, service.hostname, section):
-            yield from forwardings(Site(world, scope, port.number), config, section)
+            yield from forwardings(RouteContext(world, scope, port.number), config, section)
     yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
 
 

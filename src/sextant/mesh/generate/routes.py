@@ -68,7 +68,7 @@ _HOST_HEADERS: Final = ("host", ":authority")
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class RouteContext:
     """The context in which routes are generated: the proxy, the port and the gateway."""
 
     world: World
@@ -98,14 +98,16 @@ class Site:
         return 0 if (scheme or ("https" if self.is_tls else "http"), port) in (("http", 80), ("https", 443)) else port
 
 
-def default_route(site: Site, cluster: str) -> Route:
-    return {"name": "default", "match": EVERY_PATH, "route": route_action(site, [{"name": cluster, "weight": 1}])}
+def default_route(context: RouteContext, cluster: str) -> Route:
+    return {"name": "default", "match": EVERY_PATH, "route": route_action(context, [{"name": cluster, "weight": 1}])}
 
 
-def route_action(site: Site, targets: Sequence[ClusterWeight], retries: JSONMapping | None = None) -> RouteAction:
+def route_action(
+    context: RouteContext, targets: Sequence[ClusterWeight], retries: JSONMapping | None = None
+) -> RouteAction:
     """Return an action that leads to weighted clusters, with the hashing that their DestinationRules ask for."""
-    hashing = [policy for target in targets for policy in _hash_policies(site, target["name"])][:1]
-    retries = site.world.settings.default_http_retry_policy if retries is None else retries
+    hashing = [policy for target in targets for policy in _hash_policies(context, target["name"])][:1]
+    retries = context.world.settings.default_http_retry_policy if retries is None else retries
     action: RouteAction = {
         "timeout": "0s",
         "hash_policy": hashing,
@@ -116,12 +118,12 @@ def route_action(site: Site, targets: Sequence[ClusterWeight], retries: JSONMapp
     return action | {"weighted_clusters": {"clusters": targets}}
 
 
-def _hash_policies(site: Site, cluster: str) -> Iterator[HashPolicy]:
+def _hash_policies(context: RouteContext, cluster: str) -> Iterator[HashPolicy]:
     if not cluster.startswith("outbound|"):
         return
     _, port, subset, host = cluster.split("|", 3)
-    for service in services_for(site.world, site.proxy, host)[:1]:
-        policy = traffic_policy(destination_rule(site.world, site.proxy, service), int(port), subset)
+    for service in services_for(context.world, context.proxy, host)[:1]:
+        policy = traffic_policy(destination_rule(context.world, context.proxy, service), int(port), subset)
         match policy.get("loadBalancer", {}).get("consistentHash"):
             case {"httpHeaderName": name}:
                 yield {"header": {"header_name": name}}
@@ -152,22 +154,22 @@ def _retry_policy(spec: JSONMapping, *, is_sticky: bool) -> RetryPolicy | None:
     }
 
 
-def forwardings(site: Site, config: Config, section: str) -> Iterator[Forwarding]:
+def forwardings(context: RouteContext, config: Config, section: str) -> Iterator[Forwarding]:
     """Yield the routes of a VirtualService's ``tls`` or ``tcp`` section that apply in this context."""
     for index, rule in enumerate(config.spec.get(section, ())):
-        targets = tuple((target["name"], target["weight"]) for target in _targets(site, rule, config.namespace))
+        targets = tuple((target["name"], target["weight"]) for target in _targets(context, rule, config.namespace))
         for match in rule.get("match") or [{}]:
-            if site.meets(match, config.namespace):
+            if context.meets(match, config.namespace):
                 names, subnets = tuple(match.get("sniHosts", ())), tuple(match.get("destinationSubnets", ()))
                 yield Forwarding(targets, names, subnets, config, f"spec.{section}[{index}]")
 
 
-def http_routes(site: Site, config: Config) -> list[Route]:
+def http_routes(context: RouteContext, config: Config) -> list[Route]:
     """Return a route for each match that applies in this context, up to the first catch-all."""
     routes = []
-    for owner, index, rule in _rules(site.world, config):
+    for owner, index, rule in _rules(context.world, config):
         for match in rule.get("match") or [{}]:
-            if site.meets(match, owner.namespace):
+            if context.meets(match, owner.namespace):
                 route: Route = {
                     "name": ".".join(filter(None, (rule.get("name"), match.get("name")))),
                     "match": _match(match),
@@ -175,7 +177,7 @@ def http_routes(site: Site, config: Config) -> list[Route]:
                     "metadata": provenance(owner, f"spec.http[{index}]"),
                     "typed_per_filter_config": _filters(rule),
                 }
-                routes.append(Route({**route, **_header_changes(rule), **_action(site, rule, owner.namespace)}))
+                routes.append(Route({**route, **_header_changes(rule), **_action(context, rule, owner.namespace)}))
                 if takes_everything(route):
                     return routes
     return routes
@@ -310,10 +312,10 @@ def _host_change(holder: JSONMapping) -> HostRewrite:
     return {"host_rewrite_literal": hosts[0]} if hosts else {}
 
 
-def _targets(site: Site, rule: JSONMapping, namespace: str) -> list[ClusterWeight]:
+def _targets(context: RouteContext, rule: JSONMapping, namespace: str) -> list[ClusterWeight]:
     return [
         {
-            "name": site.cluster(destination["destination"], namespace),
+            "name": context.cluster(destination["destination"], namespace),
             "weight": destination.get("weight") or 100,
             **_header_changes(destination),
             **_host_change(destination),
@@ -339,9 +341,9 @@ def _mirrors(rule: JSONMapping) -> Iterator[tuple[JSONMapping, float]]:
         yield mirror["destination"], mirror.get("percentage", {"value": 100}).get("value", 0)
 
 
-def _action(site: Site, rule: JSONMapping, namespace: str) -> Route:
+def _action(context: RouteContext, rule: JSONMapping, namespace: str) -> Route:
     if "redirect" in rule:
-        return {"redirect": _redirect(site, rule["redirect"])}
+        return {"redirect": _redirect(context, rule["redirect"])}
     if direct := rule.get("directResponse"):
         body: DataSource = {}
         if "string" in direct.get("body", {}):
@@ -349,10 +351,10 @@ def _action(site: Site, rule: JSONMapping, namespace: str) -> Route:
         if "bytes" in direct.get("body", {}):
             body["inline_bytes"] = direct["body"]["bytes"]
         return {"direct_response": {"status": direct["status"], "body": body or None}}
-    action = route_action(site, _targets(site, rule, namespace), rule.get("retries"))
+    action = route_action(context, _targets(context, rule, namespace), rule.get("retries"))
     action |= cast("RouteAction", _host_change(rule))
     action["request_mirror_policies"] = [
-        mirror_policy(site.cluster(to, namespace), share) for to, share in _mirrors(rule) if share
+        mirror_policy(context.cluster(to, namespace), share) for to, share in _mirrors(rule) if share
     ]
     action["timeout"] = duration(rule.get("timeout", "0s"))
     rewrite = rule.get("rewrite", {})
@@ -363,14 +365,14 @@ def _action(site: Site, rule: JSONMapping, namespace: str) -> Route:
     return {"route": action | {"prefix_rewrite": rewrite.get("uri")}}
 
 
-def _redirect(site: Site, spec: JSONMapping) -> RedirectAction:
-    port = site.port if spec.get("derivePort") == "FROM_REQUEST_PORT" else spec.get("port", 0)
+def _redirect(context: RouteContext, spec: JSONMapping) -> RedirectAction:
+    port = context.port if spec.get("derivePort") == "FROM_REQUEST_PORT" else spec.get("port", 0)
     return {
         "host_redirect": spec.get("authority"),
         "path_redirect": spec.get("uri"),
         "prefix_rewrite": spec.get("prefixRewrite"),
         "scheme_redirect": spec.get("scheme"),
-        "port_redirect": site.redirect_port(spec.get("scheme"), port),
+        "port_redirect": context.redirect_port(spec.get("scheme"), port),
         "response_code": REDIRECT_CODES[spec.get("redirectCode") or 301],
     }
 

@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 from sextant.mesh.gatewayapi.attachment import service_routes
 from sextant.mesh.generate.envoy import BLACK_HOLE, PASSTHROUGH
 from sextant.mesh.generate.httproutes import HTTP_KINDS, ranked_routes
-from sextant.mesh.generate.routes import EVERY_PATH, Site, default_route, http_routes, route_configuration
+from sextant.mesh.generate.routes import EVERY_PATH, RouteContext, default_route, http_routes, route_configuration
 from sextant.mesh.generate.schema.route import Route
 from sextant.mesh.generate.schema.route import VirtualHost as EnvoyVirtualHost
 from sextant.mesh.model.graph import derived
@@ -40,7 +40,7 @@ def unknown_destination(world: World, scope: Workload) -> str:
     if not allows_any(world, scope):
         return BLACK_HOLE
     egress = sidecar_spec(world, scope).get("outboundTrafficPolicy", {}).get("egressProxy")
-    return Site(world, scope, 0).cluster(egress, scope.namespace) if egress else PASSTHROUGH
+    return RouteContext(world, scope, 0).cluster(egress, scope.namespace) if egress else PASSTHROUGH
 
 
 def service_domains(world: World, namespace: str, service: Service) -> list[str]:
@@ -56,11 +56,11 @@ def service_domains(world: World, namespace: str, service: Service) -> list[str]
 
 
 def routes_to(world: World, scope: Workload, service: Service, port: Port) -> list[Route]:
-    site = Site(world, scope, port.number)
+    context = RouteContext(world, scope, port.number)
     if attached := service_routes(world, scope.namespace, service, port, HTTP_KINDS):
-        return ranked_routes(site, attached)
-    found = (http_routes(site, config) for config in virtual_services_for(world, scope, service.hostname, "http"))
-    return next(filter(None, found), None) or [default_route(site, cluster_name(service.hostname, port.number))]
+        return ranked_routes(context, attached)
+    found = (http_routes(context, config) for config in virtual_services_for(world, scope, service.hostname, "http"))
+    return next(filter(None, found), None) or [default_route(context, cluster_name(service.hostname, port.number))]
 
 
 def _host(hostname: str, port: int, domains: Sequence[str], routes: list[Route], *, with_port: bool) -> VirtualHost:
@@ -115,7 +115,7 @@ def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequen
                 for host, each in services.items()
                 if not any(port != 80 or candidate.port(80) for candidate in each)
             ]
-            if hosts and (routes := http_routes(Site(world, scope, port), config)):
+            if hosts and (routes := http_routes(RouteContext(world, scope, port), config)):
                 found += [(port, _host(host, port, [host], routes, with_port=with_port)) for host in hosts]
     return found
 

@@ -18,7 +18,7 @@ from sextant.foundation.regex import Regex
 from sextant.mesh.generate.authz import policies
 from sextant.mesh.generate.envoy import seconds
 from sextant.mesh.generate.envoyfilters import MESSAGES
-from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, Site, http_routes
+from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, RouteContext, http_routes
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
@@ -228,7 +228,7 @@ def _virtual_service(config: Config) -> Iterator[str]:
     if not rules:
         found.append("spec: http, tcp or tls must be provided in virtual service")
     yield from found or _failure(
-        "spec.http", message, "VirtualHost", {"routes": http_routes(Site(World(), Workload(), 80), config)}
+        "spec.http", message, "VirtualHost", {"routes": http_routes(RouteContext(World(), Workload(), 80), config)}
     )
 
 

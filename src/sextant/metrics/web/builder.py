@@ -109,22 +109,22 @@ def build_site(parts: WebDependencies) -> WebRouter:
     flags = parts.flags
     prefix = flags.text("web.route-prefix") or urlsplit(parts.external_url).path
     series = Series(parts.source)
-    site = WebRouter(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
+    router = WebRouter(parts.is_ready, series.values, prefix.rstrip("/"), flags.text("web.cors.origin"))
     for path, (methods, endpoint) in _endpoints(parts, series).items():
-        site.endpoints[API + path] = (methods, endpoint)
-    site.handlers |= _receivers(parts) | _service(parts) | _searches(parts, site.endpoints[f"{API}/metadata"][1])
-    site.handlers[f"{API}/notifications/live"] = (("GET",), parts.notifications.live)
-    site.handlers[f"{API}/openapi.yaml"] = (READ, partial(openapi, site))
+        router.endpoints[API + path] = (methods, endpoint)
+    router.handlers |= _receivers(parts) | _service(parts) | _searches(parts, router.endpoints[f"{API}/metadata"][1])
+    router.handlers[f"{API}/notifications/live"] = (("GET",), parts.notifications.live)
+    router.handlers[f"{API}/openapi.yaml"] = (READ, partial(openapi, router))
     if parts.cluster is not None:
-        site.handlers["/metrics/kube-state"] = (READ, parts.cluster)
+        router.handlers["/metrics/kube-state"] = (READ, parts.cluster)
     if flags.is_on("agent"):
-        site.values_of_label = _not_in_agent
-        for path, (methods, _) in site.endpoints.items():
+        router.values_of_label = _not_in_agent
+        for path, (methods, _) in router.endpoints.items():
             if path.removeprefix(f"{API}/").startswith(_NEED_STORAGE):
-                site.endpoints[path] = (methods, _not_in_agent)
-    site.always = {"/-/healthy", "/-/ready", "/metrics", f"{API}/status/walreplay"}
-    site.fallback = Pages(flags.text("web.page-title"), site.prefix, flags.text("web.user-assets"))
-    return site
+                router.endpoints[path] = (methods, _not_in_agent)
+    router.always = {"/-/healthy", "/-/ready", "/metrics", f"{API}/status/walreplay"}
+    router.fallback = Pages(flags.text("web.page-title"), router.prefix, flags.text("web.user-assets"))
+    return router
 
 
 def _endpoints(parts: WebDependencies, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:

@@ -39,8 +39,8 @@ _PARAMETERS: Final = {
 """The parameters of each path. ``!`` marks a required one."""
 
 
-async def openapi(site: WebRouter, _request: Request) -> Reply:
-    routes = {path: methods for table in (site.endpoints, site.handlers) for path, (methods, _) in table.items()}
+async def openapi(router: WebRouter, _request: Request) -> Reply:
+    routes = {path: methods for table in (router.endpoints, router.handlers) for path, (methods, _) in table.items()}
     served = {path.removeprefix(API): methods for path, methods in routes.items() if path.startswith(API)}
     paths = {
         path: {method.lower(): _operation(path) for method in methods if method != "HEAD"}
@@ -49,7 +49,7 @@ async def openapi(site: WebRouter, _request: Request) -> Reply:
     document = {
         "openapi": "3.1.0",
         "info": {"title": "Prometheus API", "version": "v1"},
-        "servers": [{"url": site.prefix + API}],
+        "servers": [{"url": router.prefix + API}],
         "paths": paths,
     }
     return Response(

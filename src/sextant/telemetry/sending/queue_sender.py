@@ -73,7 +73,7 @@ class QueueSender:
         counters: Counters,
         host: Host,
     ) -> None:
-        self._attempts = attempts
+        self._retry_sender = attempts
         self._config = config or QueueConfig()
         self._batch = self._config.batch
         self._keys = [key.lower() for key in self._batch.partition.metadata_keys] if self._batch else []
@@ -241,7 +241,7 @@ class QueueSender:
     async def _isolate(self, payload: Payload) -> int:
         """Send a payload, splitting it to isolate rejected parts. Return the number of items lost."""
         try:
-            await self._attempts.send(payload)
+            await self._retry_sender.send(payload)
         except OversizedError:
             pieces = split_bytes(payload, payload.size // 2)
             if len(pieces) == 1:

@@ -38,7 +38,7 @@ class FileLog:
         self._attributes = {key: template(value) for key, value in config.attributes.items()}
         self._resource = {key: template(value) for key, value in config.resource.items()}
         self._header = None if config.header is None else Regex(config.header.pattern)
-        self._marks = Checkpoints()
+        self._checkpoints = Checkpoints()
         self._open: dict[Checkpoint, LogFile] = {}
         self._unreadable: set[str] = set()
         self._store: Path | None = None
@@ -53,8 +53,8 @@ class FileLog:
             storage = self._settings.extensions.get(self._config.storage, Storage)  # type: ignore[type-abstract]
             self._store = storage.directory("receiver", str(self._settings.id)) / _FILE
             marks = await asyncio.to_thread(load, self._store)
-            for mark in marks:
-                self._marks.add(mark)
+            for checkpoint in marks:
+                self._checkpoints.add(checkpoint)
             # what came while nobody looked is new as well
             self._from_beginning = self._from_beginning or bool(marks)
         host.spawn(self._poll_on(), name="log files")
@@ -91,7 +91,7 @@ class FileLog:
             await self._read_batch([], is_all=True)
         await self._sender.send(self._pipeline.flush(self._now()))
         self._from_beginning = True
-        self._marks.forget(self._poll - self._config.polls_to_archive)
+        self._checkpoints.forget(self._poll - self._config.polls_to_archive)
         await self._save()
 
     def _now(self) -> int:
@@ -100,18 +100,20 @@ class FileLog:
     async def _save(self) -> None:
         if self._store is not None and self._is_dirty:
             self._is_dirty = False
-            await asyncio.to_thread(save, self._store, list(self._marks))
+            await asyncio.to_thread(save, self._store, list(self._checkpoints))
 
     async def _read_batch(self, paths: list[str], *, is_all: bool) -> None:
         found = await asyncio.to_thread(self._opened, paths)
         earlier, self._open = self._open, found
-        for mark, file in earlier.items():
+        for checkpoint, file in earlier.items():
             # it was moved, not cut: what came since the last look is only to be had from here
-            if mark.seen < self._poll and (await asyncio.to_thread(file.fingerprint)).startswith(mark.fingerprint):
-                await self._read(mark, file, is_last=is_all and self._config.force_flush_period > 0)
+            if checkpoint.seen < self._poll and (await asyncio.to_thread(file.fingerprint)).startswith(
+                checkpoint.fingerprint
+            ):
+                await self._read(checkpoint, file, is_last=is_all and self._config.force_flush_period > 0)
             file.close()
-        for mark, file in list(found.items()):
-            await self._read(mark, file, is_last=self._config.delete_after_read)
+        for checkpoint, file in list(found.items()):
+            await self._read(checkpoint, file, is_last=self._config.delete_after_read)
             if self._config.acquire_fs_lock:
                 file.unlock()
             if file.problem:
@@ -138,71 +140,73 @@ class FileLog:
                     self._settings.logger.error("Failed to open file: %s", error)  # noqa: TRY400 - it says what happened
                 continue
             self._unreadable.discard(path)
-            mark = self._mark_of(file)
-            if mark is None or mark in found:
+            checkpoint = self._checkpoint_of(file)
+            if checkpoint is None or checkpoint in found:
                 file.close()
             else:
-                found[mark] = file
+                found[checkpoint] = file
         return found
 
-    def _mark_of(self, file: LogFile) -> Checkpoint | None:
+    def _checkpoint_of(self, file: LogFile) -> Checkpoint | None:
         """Return a file's checkpoint, creating one if the file is new. Return None if the file is empty."""
         fingerprint = file.fingerprint()
         if not fingerprint:
             return None
-        mark = self._marks.find(fingerprint)
-        if mark is None:
+        checkpoint = self._checkpoints.find(fingerprint)
+        if checkpoint is None:
             self._settings.logger.info("Started watching file %s", file.path)
-            mark = Checkpoint(fingerprint, 0 if self._from_beginning else file.end())
-            mark.is_in_header = self._header is not None
-            self._marks.add(mark)
+            checkpoint = Checkpoint(fingerprint, 0 if self._from_beginning else file.end())
+            checkpoint.is_in_header = self._header is not None
+            self._checkpoints.add(checkpoint)
             self._is_dirty = True
-        elif mark.seen == self._poll and mark.path != file.path:
+        elif checkpoint.seen == self._poll and checkpoint.path != file.path:
             return None  # a copy
-        elif not file.is_packed and mark.offset > file.size:
-            mark.offset = {"read_whole_file": 0, "read_new": file.size}.get(self._config.on_truncate, mark.offset)
+        elif not file.is_packed and checkpoint.offset > file.size:
+            checkpoint.offset = {"read_whole_file": 0, "read_new": file.size}.get(
+                self._config.on_truncate, checkpoint.offset
+            )
         stamp = file.stat().st_mtime_ns, file.size
-        is_same = mark.path == file.path and mark.stamp == stamp and not mark.waiting
-        mark.seen = self._poll
+        is_same = checkpoint.path == file.path and checkpoint.stamp == stamp and not checkpoint.waiting
+        checkpoint.seen = self._poll
         if is_same and (self._config.skip_unmodified_files or file.is_packed):
             return None
         if self._config.acquire_fs_lock and not file.lock():
             return None
-        self._marks.extend(mark, fingerprint)
-        mark.path, mark.stamp = file.path, stamp
-        return mark
+        self._checkpoints.extend(checkpoint, fingerprint)
+        checkpoint.path, checkpoint.stamp = file.path, stamp
+        return checkpoint
 
     # records
 
-    async def _read(self, mark: Checkpoint, file: LogFile, *, is_last: bool) -> None:
+    async def _read(self, checkpoint: Checkpoint, file: LogFile, *, is_last: bool) -> None:
         attributes = await asyncio.to_thread(self._about, file)
         while not self._is_ending:
             records = await asyncio.to_thread(
-                file.records, mark, self._splitter, self._clock.monotonic(), is_last=is_last
+                file.records, checkpoint, self._splitter, self._clock.monotonic(), is_last=is_last
             )
             if not records:
                 return
             entries = [
-                self._entry(record, mark.records + number, {**attributes, **mark.attributes})
+                self._entry(record, checkpoint.records + number, {**attributes, **checkpoint.attributes})
                 for number, record in enumerate(records, 1)
-                if not self._is_header(mark, record) and record.body
+                if not self._is_header(checkpoint, record) and record.body
             ]
             if not await self._sender.send(self._pipeline.run(entries, self._now())):
-                return  # the mark stays, for the next run
-            mark.offset = records[-1].next
-            mark.records += len(records)
+                return  # the checkpoint stays, for the next run
+            checkpoint.offset = records[-1].next
+            checkpoint.records += len(records)
             self._is_dirty = True
 
-    def _is_header(self, mark: Checkpoint, record: Record) -> bool:
+    def _is_header(self, checkpoint: Checkpoint, record: Record) -> bool:
         """Whether a record is part of the header. If so, its attributes are saved for later records."""
-        if not mark.is_in_header or self._header is None or self._config.header is None:
+        if not checkpoint.is_in_header or self._header is None or self._config.header is None:
             return False
-        mark.is_in_header = isinstance(record.body, str) and self._header.search(record.body)
-        if mark.is_in_header:
+        checkpoint.is_in_header = isinstance(record.body, str) and self._header.search(record.body)
+        if checkpoint.is_in_header:
             operators = LogPipeline(self._config.header.metadata_operators, self._settings.logger)
             for entry in operators.run([Entry(record.body)], self._now()):
-                mark.attributes |= entry.attributes
-        return mark.is_in_header
+                checkpoint.attributes |= entry.attributes
+        return checkpoint.is_in_header
 
     def _entry(self, record: Record, number: int, attributes: dict[str, Any]) -> Entry:
         entry = Entry(record.body, attributes, observed=self._now())
