@@ -9,6 +9,7 @@ import pytest
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.model.runs import condition_of, is_done
 from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
+from tests.support.egress import allow_list
 from tests.support.registries import BY_KEY, KEY, policy
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(600)]
@@ -21,6 +22,7 @@ def systems(node_cluster):
         "registry": f"--directory={node_cluster.root / 'registry'}",
         "pipelines": f"--kubeconfig={node_cluster.kubeconfig}",
     }
+    Kubectl(node_cluster, "kube-system").apply(json.dumps(allow_list("127.0.0.1:5000")))
     with ExitStack() as stack:
         for process in [stack.enter_context(node_cluster.running([*SEXTANT, "run", *one])) for one in flags.items()]:
             assert any("ready:" in line for line in process.stderr)

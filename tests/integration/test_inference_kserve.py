@@ -18,6 +18,7 @@ from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.egress import allow
 from tests.support.onnxmodels import factor_of, put, serving, times
 from tests.support.waits import becomes
 
@@ -59,6 +60,7 @@ async def test_a_canary_survives_a_bad_revision_and_a_restart_and_is_promoted(tm
     site = HttpServer(download, [TCPListener()])
     async with Cluster(OPTIONS) as cluster, running({"site": site}):
         client, url = cluster.client(), f"http://127.0.0.1:{site.addresses[0][1]}"
+        await allow(client, tmp_path, url.removeprefix("http://"))
         async with serving(kubeconfig=str(cluster.kubeconfig)) as server:
             await settle(
                 client, put(tmp_path / "first model/any.onnx", times(2)).parent.as_uri(), canaryTrafficPercent=20

@@ -17,6 +17,7 @@ from sextant.client.rest import WriteOptions
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wasm.errors import WasmError
+from tests.support.egress import allow
 from tests.support.waits import becomes
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 
@@ -82,6 +83,7 @@ async def outcome(client, namespace="default", resource=CONFIGMAPS, document=MAP
 
 async def test_a_policy_refuses_watches_mutates_and_goes(tmp_path):
     async with policed() as client:
+        await allow(client, tmp_path)
         await enact(client, module(tmp_path / "no", NO), LOCAL)
         assert "denied the request: not today" in await outcome(client)
         assert (await outcome(client, "kube-public"))["kind"] == "ConfigMap"
@@ -180,6 +182,7 @@ async def test_policies_of_kubewarden():
         await enact(client, privileged, resource="pods")
         assert "Privileged container is not allowed" in await outcome(client, "default", PODS, pod(privileged=True))
         rule = {"rule": "MustRunAs", "ranges": [{"min": 1000, "max": 2000}]}
+        await allow(client, users)
         await enact(
             client,
             users,

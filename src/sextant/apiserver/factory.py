@@ -1,10 +1,12 @@
 """Builds a complete API server on any storage engine."""
 
 from dataclasses import dataclass, field
+from functools import partial
 
 from sextant.apiserver.assembly import Edges, EdgesConfig
+from sextant.apiserver.egress import publish_local_registry, record_exemptions
 from sextant.apiserver.request.user import IN_PROCESS
-from sextant.apiserver.server import ApiServer, ApiServerConfig
+from sextant.apiserver.server import ApiServer, ApiServerConfig, Extension
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Host
 from sextant.foundation.registry import Deps, Factory
@@ -19,6 +21,8 @@ class ServerConfig:
 
     core: ApiServerConfig = field(default_factory=ApiServerConfig)
     edges: EdgesConfig = field(default_factory=EdgesConfig)
+    local_registry: str = ""
+    """``HOST:PORT`` of the cluster's own registry, if it has one."""
 
 
 class CompleteApiServer:
@@ -26,7 +30,12 @@ class CompleteApiServer:
 
     def __init__(self, config: ServerConfig, engine: Engine) -> None:
         self._edges = Edges(config.edges)
-        self.server = ApiServer(engine, config.core, SystemClock(), extensions=[self._edges])
+        extensions: list[Extension] = [
+            self._edges,
+            record_exemptions,
+            partial(publish_local_registry, config.local_registry),
+        ]
+        self.server = ApiServer(engine, config.core, SystemClock(), extensions=extensions)
 
     async def start(self, host: Host) -> None:
         await self.server.start(host)

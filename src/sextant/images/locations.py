@@ -10,32 +10,45 @@ from sextant.foundation.clock import SystemClock
 from sextant.images.artifacts import fetch_artifact
 from sextant.images.errors import ImageError
 from sextant.images.policy.model import load_policies
+from sextant.images.remote.access import Access, user_credentials
 from sextant.images.remote.hosts import RegistryHost
 from sextant.images.remote.http import RegistryHttp
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.messages import TransportError
 
 MAX_REDIRECTS = 10
 
 
-async def fetch_file(location: str, max_bytes: int, image_policy: str = "", media_types: Collection[str] = ()) -> bytes:
+async def fetch_file(
+    location: str,
+    max_bytes: int,
+    image_policy: str = "",
+    media_types: Collection[str] = (),
+    *,
+    egress: EgressPolicy | None = None,
+) -> bytes:
     """Return the file at ``location``. With an ``image_policy`` file, only what one of its policies accepts is returned."""
     scheme = location.partition("://")[0].lower() if "://" in location else ""
     if scheme in ("oci", "registry"):
         policies = load_policies(Path(image_policy)) if image_policy else []
         name = location.partition("://")[2]
         artifact = await fetch_artifact(
-            name, policies, media_types=media_types, max_bytes=max_bytes, must_be_covered=bool(image_policy)
+            name,
+            policies,
+            media_types=media_types,
+            max_bytes=max_bytes,
+            must_be_covered=bool(image_policy),
+            access=Access(user_credentials(), egress=egress),
         )
         return artifact.data
     if image_policy:
         raise ImageError(f"{location} cannot be verified by {image_policy}: it is not in a registry")
     try:
         if scheme in ("http", "https"):
-            return await _download(location, max_bytes)
+            return await _download(location, max_bytes, egress)
         if scheme in ("", "file"):
-            return await asyncio.to_thread(
-                _read, Path(unquote(urlsplit(location).path) if scheme else location), max_bytes
-            )
+            path = Path(unquote(urlsplit(location).path) if scheme else location)
+            return await asyncio.to_thread(_read, await egress.check_file(path) if egress else path, max_bytes)
     except (OSError, TransportError, ValueError) as error:
         raise ImageError(f"cannot read {location}: {error}") from error
     raise ImageError(f"{location}: unknown scheme {scheme!r} (valid values: file, http, https, oci, registry)")
@@ -47,9 +60,9 @@ def _read(path: Path, max_bytes: int) -> bytes:
     return path.read_bytes()
 
 
-async def _download(location: str, max_bytes: int) -> bytes:
+async def _download(location: str, max_bytes: int, egress: EgressPolicy | None) -> bytes:
     async with AsyncExitStack() as stack:
-        http = RegistryHttp(RegistryHost(urlsplit(location).netloc), SystemClock(), silence=30)
+        http = RegistryHttp(RegistryHost(urlsplit(location).netloc), SystemClock(), silence=30, egress=egress)
         stack.push_async_callback(http.close)
         url = location
         for _ in range(MAX_REDIRECTS):

@@ -8,15 +8,18 @@ from sextant.images.artifacts import WASM_TYPES
 from sextant.images.locations import fetch_file
 from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import HostFunctions, Module
+from sextant.wire.egress import EgressPolicy
 
 MAX_MODULE_BYTES = 128 << 20
 
 logger = logging.getLogger("sextant.wasm")
 
 
-async def load_module(location: str, host: HostFunctions, image_policy: str = "") -> Module:
+async def load_module(
+    location: str, host: HostFunctions, image_policy: str = "", *, egress: EgressPolicy | None = None
+) -> Module:
     """Fetch, verify and compile; see ``images.locations`` for the forms of ``location``."""
-    code = await fetch_file(location, MAX_MODULE_BYTES, image_policy, WASM_TYPES)
+    code = await fetch_file(location, MAX_MODULE_BYTES, image_policy, WASM_TYPES, egress=egress)
     logger.info("compiling %s, sha256:%s", location, hashlib.sha256(code).hexdigest())
     try:
         return await asyncio.to_thread(Module, code, host)

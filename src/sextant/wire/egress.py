@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Literal, Self
 from urllib.parse import unquote, urlsplit
 
 from sextant.foundation.errors import SextantError
@@ -26,6 +26,10 @@ ALLOW_LIST_NAME: Final = "sextant-egress"
 """The ConfigMap whose key ``allow`` holds the administrator's allow-list."""
 EXEMPTIONS_NAME: Final = "sextant-egress-exemptions"
 """The ConfigMap that records what objects named before the cluster had this policy."""
+LOCAL_REGISTRY_NAMESPACE: Final = "kube-public"
+LOCAL_REGISTRY_NAME: Final = "local-registry-hosting"
+LOCAL_REGISTRY_KEY: Final = "localRegistryHosting.v1"
+"""Where a cluster names its own registry, by the convention of KEP-1755."""
 
 _DENIED: Final = {
     "a loopback address": ("127.0.0.0/8", "::1/128"),
@@ -127,6 +131,16 @@ def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | 
     return (host.removesuffix(".") if address is None else ip_network(address)), port
 
 
+@dataclass(frozen=True, slots=True)
+class Exemption:
+    """The allow-list entries for what an object named, at one generation, before the cluster had this policy."""
+
+    object: str
+    generation: int
+    allow: list[str]
+    version: Literal[1] = 1
+
+
 def entry_for(location: str) -> str:
     """Return the narrowest allow-list entry that covers a URL, a path or an image reference; "" if there is none."""
     if location.startswith("/"):
@@ -140,7 +154,9 @@ def entry_for(location: str) -> str:
         return unquote(parts.path)
     if not parts.hostname or parts.scheme not in ("http", "https", "oci", "registry"):
         return ""
-    return join_host_port(parts.hostname, port) if port else parts.hostname
+    if port:
+        return join_host_port(parts.hostname, port)
+    return parts.hostname if parts.path else ""  # a bare word names an image of the default registry
 
 
 async def _nothing_allowed() -> AllowList:

@@ -22,6 +22,7 @@ from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.manifest import OCI_LAYER, Descriptor
 from sextant.images.signing.attach import append_layer
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.egress import allow
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 
 EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
@@ -60,6 +61,7 @@ async def test_a_bundled_task_with_an_entrypoint_and_credentials(cluster, tmp_pa
     await create(cluster, SERVICEACCOUNTS, "default", secrets=[{"name": "login"}])
     write_archive(tmp_path / "tool.tar", [write_layer({})], name="tool", config={"Cmd": ["/tool"]})
     async with serving(tmp_path) as served, controller(cluster), served.open("bundle:1") as repository:
+        await allow(cluster.client(), served.address)
         image = await sextant("image", "push", tmp_path / "tool.tar", f"{served.address}/tool")
         task = {"spec": {"steps": [{"image": image, "args": ["work"], "onError": "continue"}]}}
         layer = gzip.compress(write_layer({"t": FileEntry(json.dumps(task).encode())}))
@@ -155,6 +157,7 @@ async def test_provenance_tells_only_what_the_pipeline_did(cluster, tmp_path, mo
     monkeypatch.setattr(Signer, "_key", AsyncMock(return_value=KEY))
     await create(cluster, SERVICEACCOUNTS, "default")
     async with serving(tmp_path) as served, controller(cluster):
+        await allow(cluster.client(), served.address)
         log_result(monkeypatch, "IMAGES", str(image := await served.push()))
         for task in yamlio.load_all(await sextant("pipeline", "catalogue", f"--image={served.address}/tools")):
             await create(cluster, TASKS, "", **task)

@@ -1,5 +1,6 @@
 """Loads each policy's module and registers its webhook."""
 
+from functools import partial
 from typing import Any
 
 from sextant.addons.admissionpolicy import program, wapc
@@ -15,6 +16,7 @@ from sextant.addons.admissionpolicy.kinds import (
 )
 from sextant.addons.admissionpolicy.webhook import Webhook
 from sextant.client.controller import Context, Operator
+from sextant.client.egress import egress_policy
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
@@ -50,7 +52,7 @@ class Policies:
     async def _reconcile(self, policy: Policy, ctx: Context[Any]) -> None:
         name, is_mutating = unique_name(policy), policy.spec.mutating
         try:
-            self._webhook.evaluators[name] = await self._evaluator(policy)
+            self._webhook.evaluators[name] = await self._evaluator(policy, ctx)
             wanted = webhook_configuration(policy, self._webhook.url, self._webhook.ca_bundle)
             await self._client.apply(_CONFIGURATIONS[is_mutating], wanted, field_manager=MANAGER, force=True)
         except SextantError as error:
@@ -61,7 +63,7 @@ class Policies:
         ctx.status.policy_status, ctx.status.mode = "active", policy.spec.mode
         ctx.conditions.set("PolicyActive", True, "PolicyActive", "The policy webhook has been created")
 
-    async def _evaluator(self, policy: Policy) -> Evaluator:
+    async def _evaluator(self, policy: Policy, ctx: Context[Any]) -> Evaluator:
         name, spec = unique_name(policy), policy.spec
         present = self._webhook.evaluators.get(name)
         if present and present.spec == spec:
@@ -70,7 +72,10 @@ class Policies:
             module = present.module
         else:
             location = spec.module if "://" in spec.module else f"registry://{spec.module}"
-            module = await load_module(location, {**wapc.HOST, **program.HOST}, self._image_policy)
+            egress = egress_policy(self._client, policy.metadata, partial(ctx.event, "Warning"))
+            module = await load_module(
+                location, {**wapc.HOST, **program.HOST}, self._image_policy, egress=egress if policy.namespace else None
+            )
         readable = spec.context_aware_resources if isinstance(spec, ClusterSpec) else []
         evaluator = Evaluator(name, spec, module, Capabilities(self._client, readable), self._client.clock)
         await evaluator.check_settings()

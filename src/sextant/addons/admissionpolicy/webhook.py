@@ -64,7 +64,7 @@ class Webhook:
         try:
             asked = msgspec.json.decode(await request.body(MAX_REVIEW_BYTES), type=_Review).request
             response = await evaluator.review(asked)
-        except msgspec.DecodeError as error:
+        except (msgspec.DecodeError, RecursionError) as error:
             return text_page(400, f"not an AdmissionReview: {error}")
         except WasmError as error:
             logger.warning("%s failed: %r", name, str(error))

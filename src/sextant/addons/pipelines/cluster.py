@@ -2,7 +2,9 @@
 
 import copy
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from functools import partial
 
 from sextant.addons.pipelines.model.credentials import DOCKER_CONFIG, credential_files
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
@@ -11,6 +13,7 @@ from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Result
+from sextant.client.egress import egress_policy
 from sextant.client.events import EventRecorder
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS, ResourceType
 from sextant.client.response_status import is_already_exists, is_not_found
@@ -25,8 +28,31 @@ _RETRY_SECONDS = 2.0
 _TRANSIENT = ("exceeded quota", "status unknown for quota", 'serviceaccount "default" not found')
 
 
+@dataclass(frozen=True, slots=True)
+class ResolverNamespaces:
+    """The ``allowed-namespaces`` and ``blocked-namespaces`` of Tekton's cluster resolver."""
+
+    allowed: Collection[str] = ()
+    blocked: Collection[str] = ()
+
+    def refusal(self, namespace: str) -> str:
+        """Return why the resolver may not read from ``namespace``, or ""."""
+        if namespace in self.blocked:
+            return f"access to specified namespace {namespace} is blocked"
+        if self.allowed and namespace not in self.allowed:
+            return f"access to specified namespace {namespace} is not allowed"
+        return ""
+
+
 class Cluster:
-    def __init__(self, client: RestClient, caches: dict[ResourceType, SharedInformer], events: EventRecorder) -> None:
+    def __init__(
+        self,
+        client: RestClient,
+        caches: dict[ResourceType, SharedInformer],
+        events: EventRecorder,
+        resolver_namespaces: ResolverNamespaces | None = None,
+    ) -> None:
+        self.resolver_namespaces = resolver_namespaces or ResolverNamespaces()
         self.client = client
         self.caches = caches
         self.events = events
@@ -91,7 +117,9 @@ class Cluster:
     async def access_of(self, run: JSONObject) -> Access:
         """Return registry access with the same credentials as the run's steps."""
         files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
-        return Access(parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets"), clock=self.client.clock)
+        credentials = parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets")
+        egress = egress_policy(self.client, run["metadata"], partial(self.events.warning, run))
+        return Access(credentials, clock=self.client.clock, egress=egress)
 
     async def advance(
         self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta
 
 from sextant.addons.pipelines.chains.signer import Signer
-from sextant.addons.pipelines.cluster import BY_OWNER, Cluster
+from sextant.addons.pipelines.cluster import BY_OWNER, Cluster, ResolverNamespaces
 from sextant.addons.pipelines.model.kinds import KINDS, MANAGED_BY, MANAGER, PIPELINERUNS, TASKRUNS, definition
 from sextant.addons.pipelines.model.runs import owner_of
 from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRuns
@@ -39,6 +39,10 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     shell_image: Annotated[
         str, Meta(description="An image with sh and base64, to read the results of tasks that have no shell.")
     ] = ""
+    allowed_namespaces: Annotated[
+        str, Meta(description="Comma-separated namespaces that the cluster resolver may read; all by default.")
+    ] = ""
+    blocked_namespaces: Annotated[str, Meta(description="Comma-separated namespaces that it may not read.")] = ""
 
 
 class Pipelines:
@@ -50,7 +54,8 @@ class Pipelines:
             for resource_type in (TASKRUNS, PIPELINERUNS)
         }
         caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
-        self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER))
+        lists = (text.replace(",", " ").split() for text in (config.allowed_namespaces, config.blocked_namespaces))
+        self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER), ResolverNamespaces(*lists))
 
     async def start(self, host: Host) -> None:
         cluster = self._cluster

@@ -67,6 +67,8 @@ async def resolve(
                 f"{resource.kind} {name!r} of bundle {params.get('bundle')!r}: {problem}", reason
             ) from problem
     namespace = params.get("namespace") or run["metadata"]["namespace"]
+    if resolver == "cluster" and (refusal := cluster.resolver_namespaces.refusal(namespace)):
+        raise RunError(refusal, reason)
     is_name = all(_NAME.fullmatch(part) for part in (name, namespace))
     if not is_name or (found := await cluster.find(resource, name, namespace)) is None:
         raise RunError(f'{resource.group_resource} "{name}" not found in namespace "{namespace}"', reason)

@@ -144,6 +144,8 @@ class Runner:
                 await self._handle(key)
             finally:
                 self.queue.done(key)
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise asyncio.CancelledError  # a failure in the reconciler's cleanup has taken its place
             if handled % _KEYS_PER_TURN == 0:
                 await self._clock.sleep(0)
 

@@ -25,9 +25,12 @@ from sextant.cluster.serve import Stage
 from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity
+from sextant.foundation.config import read_mapping
 from sextant.store.factory import StoreConfig, cluster_at
+from sextant.wire.egress import parse_address
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
+from sextant.wire.urls import join_host_port
 
 
 def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
@@ -75,8 +78,19 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     core = ApiServerConfig(listeners, encryption=read_encryption_config(encryption) if encryption.exists() else None)
     return {
         "store": cluster_at(store) if store else StoreConfig(layout.store),
-        "apiserver": ServerConfig(core, _edges(layout, pki, advertise)),
+        "apiserver": ServerConfig(core, _edges(layout, pki, advertise), _local_registry(layout, settings)),
     }
+
+
+def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
+    """Return the address of the registry that ``up --with registry`` starts, or ""."""
+    if "registry" not in settings.added:
+        return ""
+    file = layout.root / "registry.yaml"
+    given = read_mapping(file) if file.exists() else {}
+    address = parse_address(host := str(given.get("host", "127.0.0.1")))
+    is_everywhere = not host or (address is not None and address.is_unspecified)
+    return join_host_port("127.0.0.1" if is_everywhere else host, given.get("port", 5000))
 
 
 def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> EdgesConfig:

@@ -15,6 +15,7 @@ from sextant.images.remote.auth import Credentials
 from sextant.images.remote.client import Registry
 from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.repository import Repository
+from sextant.wire.egress import EgressPolicy, entry_for
 from sextant.wire.http.proxies import is_loopback
 
 HOSTS_DIRECTORIES = (Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d"))
@@ -29,6 +30,8 @@ class Access:
     insecure: Sequence[str] = ()
     hosts_directories: Sequence[Path] = HOSTS_DIRECTORIES
     clock: Clock = field(default_factory=SystemClock)
+    egress: EgressPolicy | None = None
+    """Applies to the registry, its token server and its redirects, where a tenant has named the image."""
 
     @asynccontextmanager
     async def open(self, reference: Reference) -> AsyncIterator[Repository]:
@@ -46,7 +49,12 @@ class Access:
             for server in servers:
                 shown = self.credentials[max(fitting, key=len)] if fitting and server.serves(host) else Credentials()
                 is_last = server is servers[-1]
-                registries.append(Registry(host, shown, self.clock, plain_http=plain, server=server, is_last=is_last))
+                egress = self.egress
+                if egress is not None and not server.serves(host):  # a mirror is the administrator's choice
+                    egress = egress.trusting(entry_for(server.origin))
+                registries.append(
+                    Registry(host, shown, self.clock, plain_http=plain, server=server, is_last=is_last, egress=egress)
+                )
                 stack.push_async_callback(registries[-1].close)
             yield Repository(reference, registries)
 

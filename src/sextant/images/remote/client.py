@@ -22,6 +22,7 @@ from sextant.images.oci.reference import Reference, is_digest
 from sextant.images.remote.auth import Authorizer, Credentials, read_all
 from sextant.images.remote.hosts import RegistryHost, default_host
 from sextant.images.remote.http import RegistryHttp, RegistryReply
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.proxies import is_loopback
 
@@ -53,12 +54,13 @@ class Registry:
         plain_http: bool,
         server: RegistryHost | None = None,
         is_last: bool = True,
+        egress: EgressPolicy | None = None,
     ) -> None:
         self.server = server or default_host(host, plain_http=plain_http)
         self._is_last = is_last
         self._clock = clock
         self._namespace = "" if self.server.serves(host) else host
-        self._http = RegistryHttp(self.server, clock, silence=_IDLE_SECONDS)
+        self._http = RegistryHttp(self.server, clock, silence=_IDLE_SECONDS, egress=egress)
         self._authorizer = Authorizer(credentials, self._http, clock, is_tls=self.server.scheme == "https")
 
     async def close(self) -> None:

@@ -3,9 +3,11 @@
 import os
 import ssl
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.images.remote.hosts import RegistryHost
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
@@ -75,7 +77,8 @@ class RegistryReply:
 class RegistryHttp:
     """Requests to one configured host and to where it leads; ``silence`` bounds the wait for the next bytes."""
 
-    def __init__(self, host: RegistryHost, clock: Clock, *, silence: float) -> None:
+    def __init__(self, host: RegistryHost, clock: Clock, *, silence: float, egress: EgressPolicy | None = None) -> None:
+        self._egress = egress
         self._host = Origin.parse(host.origin)
         self.clock = clock
         self._silence = silence
@@ -115,7 +118,7 @@ class RegistryHttp:
 
     def _route(self, origin: Origin) -> Route:
         url = proxy_for(origin, os.environ)
-        return Route.through(url, origin) if url else Route(origin)
+        return replace(Route.through(url, origin) if url else Route(origin), egress=self._egress)
 
     async def _exchange(
         self, origin: Origin, connection: ClientConnection, method: str, head: bytes, body: bytes

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from sextant import __version__
+from sextant.apimachinery.meta import DEEPEST, is_nested_deeper
 from sextant.foundation.errors import SextantError
 from sextant.foundation.exposition import family
 from sextant.foundation.jsonio import JSONObject
@@ -33,6 +34,7 @@ from sextant.wire.http.messages import Handler, Reply, Request, Response
 from sextant.wire.http.pages import StatusPages, not_found, text_page
 
 MAX_BODY_BYTES: Final = 16 << 20
+_TOO_DEEP: Final = f"the request is nested deeper than {DEEPEST} levels\n"
 _POLICY: Final = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'"
 
 
@@ -99,11 +101,14 @@ class Monitoring:
         if name not in self._debug:
             return not_found()
         try:
-            answer = self._debug[name](msgspec.json.decode(body, type=dict[str, Any]) if body else query)
+            asked = msgspec.json.decode(body, type=dict[str, Any]) if body else query
+            if is_nested_deeper(asked):
+                return text_page(400, _TOO_DEEP)
+            answer = self._debug[name](asked)
         except (SextantError, msgspec.DecodeError) as error:
             return text_page(400, f"{error}\n")
         except RecursionError:
-            return text_page(400, "the request is nested too deeply\n")
+            return text_page(400, _TOO_DEEP)
         return Response(200, [("content-type", "application/json")], msgspec.json.encode(answer))
 
     def _metrics(self) -> list[str]:

@@ -94,7 +94,7 @@ class Pilot:
         )
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
         self.control = Control(self._world, issuer, self._patches)
-        self.control.observers.append(KeySets(self._world, self.control.changed, host).review)
+        self.control.observers.append(KeySets(self._world, self.control.changed, host, self._client).review)
         self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
         if self._config.bridge_address:
             host.spawn(self._read_objects(), name="objects")

@@ -1,14 +1,13 @@
 """The public keys of token issuers, fetched once for all proxies."""
 
-import asyncio
-import socket
 from collections.abc import Callable
-from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
 
+from sextant.client.egress import shared_egress_policy
+from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.mesh.generate.authn import DISCOVERY_PATH, key_set_uri
@@ -17,10 +16,12 @@ from sextant.mesh.model.kinds import KEY_SET
 from sextant.mesh.model.services import declared_by
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.checks import check_key_set
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
+from sextant.wire.urls import build_url, join_host_port
 
 REFRESH_SECONDS: Final = 1200.0
 FETCH_SECONDS: Final = 5.0
@@ -34,29 +35,33 @@ class _Issuer(msgspec.Struct):
 class KeySets:
     """Fetches and caches the JWKS of each URI in use. The last good key set survives an issuer's outage."""
 
-    def __init__(self, world: World, changed: Callable[[str], None], host: Host) -> None:
+    def __init__(
+        self, world: World, changed: Callable[[str], None], host: Host, client: RestClient | None = None
+    ) -> None:
+        self._client = client
         self._world = world
         self._changed = changed
         self._host = host
-        self._wanted: set[str] = set()
+        self._wanted: dict[str, list[Config]] = {}
         self._followed: set[str] = set()
 
     def review(self) -> None:
-        rules = (
-            rule for policy in self._world.all("RequestAuthentication") for rule in policy.spec.get("jwtRules", ())
-        )
-        self._wanted = set(map(key_set_uri, rules)) - {""}
-        for uri in self._wanted - self._followed:
+        self._wanted = {}
+        for config in self._world.all("RequestAuthentication"):
+            for uri in filter(None, map(key_set_uri, config.spec.get("jwtRules", ()))):
+                self._wanted.setdefault(uri, []).append(config)
+        for uri in self._wanted.keys() - self._followed:
             self._followed.add(uri)
             self._host.spawn(self._follow(uri), name="key set")
 
     async def _follow(self, uri: str) -> None:
         backoff = Backoff()
         while uri in self._wanted:
+            egress = self._egress(uri)
             try:
-                body = await self._get(uri)
+                body = await self._get(uri, egress)
                 if uri.endswith(DISCOVERY_PATH):
-                    body = await self._get(msgspec.json.decode(body, type=_Issuer).jwks_uri)
+                    body = await self._get(msgspec.json.decode(body, type=_Issuer).jwks_uri, egress)
                 check_key_set(body)
             except (OSError, ValueError, TransportError, msgspec.DecodeError) as error:
                 self._host.logger.warning("cannot fetch the keys at %s: %s", uri, error)
@@ -68,13 +73,13 @@ class KeySets:
         self._followed.remove(uri)
         self._world.remove((KEY_SET, "", uri))
 
-    async def _get(self, uri: str) -> bytes:
+    async def _get(self, uri: str, egress: EgressPolicy) -> bytes:
         url = urlsplit(uri)
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError("not an HTTP URL")
         tls = ClientTLS(server_name=url.hostname) if url.scheme == "https" else None
-        origin = f"{url.scheme}://{await self._resolve(url.hostname)}:{url.port or (443 if tls else 80)}"
-        client = HttpClient(origin, tls, limits=_LIMITS, host=url.netloc)
+        origin = build_url(url.scheme, join_host_port(self._resolve(url.hostname), url.port or (443 if tls else 80)))
+        client = HttpClient(origin, tls, limits=_LIMITS, host=url.netloc, egress=egress)
         try:
             response = await client.request(
                 "GET", f"{url.path or '/'}?{url.query}".rstrip("?"), timeout_seconds=FETCH_SECONDS
@@ -85,17 +90,19 @@ class KeySets:
             raise ValueError(f"status {response.status}")
         return response.body
 
-    async def _resolve(self, name: str) -> str:
-        """Resolve an issuer's host, including cluster service names.
-
-        Link-local (cloud metadata) addresses are rejected.
-        """
+    def _resolve(self, name: str) -> str:
+        """Return the address of the Service that ``name`` means, so that it works outside the cluster; else ``name``."""
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
         configs = (config for host in hosts for config in self._world.all("Service", f"host:{host}"))
         services = (service for config in configs for service in declared_by(self._world, config))
-        name = next((address for service in services for address in service.addresses), name)
-        found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
-        address = ip_address(min(found, key=lambda one: one[0])[4][0])
-        if (getattr(address, "ipv4_mapped", None) or address).is_link_local:
-            raise ValueError(f"{address} is link-local")
-        return f"[{address}]" if address.version == 6 else str(address)
+        return next((address for service in services for address in service.addresses), name)
+
+    def _egress(self, uri: str) -> EgressPolicy:
+        """Return the policy of the objects that name ``uri``. A file is the administrator's, and may name loopback."""
+        configs = self._wanted[uri]
+        if self._client is None or not all(config.uid for config in configs):
+            return EgressPolicy().trusting("127.0.0.0/8", "::1")
+        objects = [
+            {key: getattr(config, key) for key in ("namespace", "name", "uid", "generation")} for config in configs
+        ]
+        return shared_egress_policy(self._client, objects)

@@ -14,12 +14,15 @@ from sextant.metrics.notifier.alerts import Notification, relabelled
 from sextant.metrics.notifier.send_loop import SendQueue
 from sextant.prometheus import relabel
 from sextant.prometheus.config.fields import SettingsError
+from sextant.prometheus.discovery.egress import target_egress
 from sextant.prometheus.discovery.manager import Finder
 from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
 from sextant.prometheus.scrape.config import check_address
 from sextant.prometheus.scrape.targets import SCHEME
+from sextant.wire.egress import EgressPolicy
+from sextant.wire.urls import build_url
 
 PATH: Final = "__alerts_path__"
 
@@ -39,7 +42,7 @@ def alertmanager_url(settings: Alertmanager, group: TargetGroup, target: Mapping
     is_kept = relabel.apply(settings.relabel_configs, labels)
     shown = labels if is_kept else before
     check_address(shown.get(ADDRESS, ""))
-    return f"{shown.get(SCHEME, '')}://{shown.get(ADDRESS, '')}{shown.get(PATH, '')}", is_kept
+    return build_url(shown.get(SCHEME, ""), shown.get(ADDRESS, ""), shown.get(PATH, "")), is_kept
 
 
 class AlertmanagerSet:
@@ -90,7 +93,7 @@ class AlertmanagerSet:
             self._groups[origin, group.source] = group
             if not group.targets:
                 del self._groups[origin, group.source]
-        kept: dict[str, None] = {}
+        kept: dict[str, EgressPolicy | None] = {}
         dropped: dict[str, None] = {}
         for group in self._groups.values():
             for target in group.targets:
@@ -99,14 +102,17 @@ class AlertmanagerSet:
                 except SettingsError as error:
                     self._logger.warning("Creating discovered Alertmanagers failed", extra={"err": str(error)})
                     continue
-                (kept if is_kept else dropped)[url] = None
+                if is_kept:
+                    kept[url] = target_egress(group, target, self.settings.relabel_configs)
+                else:
+                    dropped[url] = None
         self.dropped = list(dropped)
         for url in [url for url in self.queues if url not in kept]:
             del self.queues[url]
             self._senders.pop(url).cancel()
-        for url in kept:
+        for url, egress in kept.items():
             if url not in self.queues:
-                queue = SendQueue(url, self._client, self.settings.timeout, self._capacity)
+                queue = SendQueue(url, self._client, self.settings.timeout, self._capacity, egress)
                 self.queues[url] = queue
                 self._senders[url] = self._tasks.create(queue.run(), name=f"alerts for {url}")
 

@@ -13,6 +13,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.metrics.notifier.alerts import Notification
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.errors import RequestError
+from sextant.wire.egress import EgressPolicy
 
 BATCH_SIZE: Final = 256
 """Maximum number of alerts per request."""
@@ -32,7 +33,10 @@ class SendStatistics:
 class SendQueue:
     """Holds the newest ``capacity`` alerts. Failed sends are not retried, as the rules resend alerts regularly."""
 
-    def __init__(self, url: str, client: WebClient, timeout_seconds: float, capacity: int) -> None:
+    def __init__(
+        self, url: str, client: WebClient, timeout_seconds: float, capacity: int, egress: EgressPolicy | None = None
+    ) -> None:
+        self._egress = egress
         self.url = url
         self.statistics = SendStatistics()
         self._client = client
@@ -80,7 +84,7 @@ class SendQueue:
         headers = [("content-type", "application/json")]
         try:
             reply = await self._client.request(
-                "POST", self.url, headers=headers, body=body, timeout_seconds=self._timeout
+                "POST", self.url, headers=headers, body=body, timeout_seconds=self._timeout, egress=self._egress
             )
             reply.check(self.url)
         except RequestError as error:

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from sextant.metrics.promql import ParseError, parse_selector
+from sextant.metrics.promql.syntax.parser import MAX_QUERY
 from sextant.metrics.web.responses import ApiError, Kind, invalid
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import Matcher
@@ -20,6 +21,7 @@ LAST: Final = 9223309901257974
 LARGEST_FORM: Final = 10 << 20
 _SHORT_FORM: Final = 16 << 10
 """Larger forms are decoded in a worker thread."""
+_SHORT_SELECTORS: Final = 2000
 _LARGEST_FIELD: Final = 3 << 20
 """The longest query with every byte escaped."""
 _MOST_FIELDS: Final = 100_000
@@ -35,6 +37,7 @@ class Form:
     def __init__(self, pairs: Sequence[tuple[str, str]], **origin: str) -> None:
         self.origin = origin
         """The client's details, for the query log."""
+        self._selectors: dict[str, tuple[Matcher, ...] | ParseError] = {}
         self._values: dict[str, list[str]] = {}
         for name, value in pairs:
             self._values.setdefault(name, []).append(value)
@@ -56,7 +59,32 @@ class Form:
             pairs = _pairs(text) if len(text) < _SHORT_FORM else await asyncio.to_thread(_pairs, text)
         except ValueError as error:
             raise ApiError(Kind.BAD_DATA, f"error parsing form values: {error}") from error
-        return cls(pairs, clientIP=request.peer.address.rpartition(":")[0], method=request.method, path=request.path)
+        form = cls(pairs, clientIP=request.peer.address.rpartition(":")[0], method=request.method, path=request.path)
+        selectors = [*form.texts("match[]"), *form.texts("match_target")]
+        if (length := sum(map(len, selectors))) > MAX_QUERY:
+            raise ApiError(Kind.BAD_DATA, f"selectors are too long: {length} characters, limit {MAX_QUERY}")
+        if length >= _SHORT_SELECTORS:
+            await asyncio.to_thread(form._parse_selectors, selectors)
+        return form
+
+    def selector(self, text: str) -> tuple[Matcher, ...]:
+        """Parse a selector of this request; long ones have been parsed in a worker thread.
+
+        Raises:
+            ParseError: it is invalid.
+
+        """
+        found = self._selectors[text] if text in self._selectors else parse_selector(text)
+        if isinstance(found, ParseError):
+            raise found
+        return found
+
+    def _parse_selectors(self, texts: Sequence[str]) -> None:
+        for text in texts:
+            try:
+                self._selectors[text] = parse_selector(text)
+            except ParseError as error:
+                self._selectors[text] = error
 
     def text(self, name: str, default: str = "") -> str:
         return self._values.get(name, [default])[0]
@@ -125,7 +153,7 @@ class Form:
         if not texts and must_have_any:
             raise ApiError(Kind.BAD_DATA, "no match[] parameter provided")
         try:
-            found = [parse_selector(text) for text in texts]
+            found = [self.selector(text) for text in texts]
         except ParseError as error:
             raise (invalid("match[]", error) if names_parameter else ApiError(Kind.BAD_DATA, str(error))) from error
         if any(all(matcher.matches("") for matcher in matchers) for matchers in found):

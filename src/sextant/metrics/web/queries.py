@@ -37,6 +37,7 @@ from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind, invalid
 from sextant.metrics.web.result_json import render, seconds, value_text
+from sextant.prometheus.model.labels import Matcher
 
 MOST_POINTS: Final = 11_000
 _SHORT_QUERY: Final = 2000
@@ -245,6 +246,10 @@ def _statistics(result: Result, took: float) -> dict[str, Any]:
     return {"timings": timings, "samples": samples}
 
 
+def _selectors_of(query: str) -> list[tuple[Matcher, ...]]:
+    return [node.matchers for node in walk(parse(query)) if isinstance(node, VectorSelector)]
+
+
 class Exemplars:
     """``query_exemplars``."""
 
@@ -256,10 +261,9 @@ class Exemplars:
         if end < start:
             raise ApiError(Kind.BAD_DATA, "end timestamp must not be before start timestamp")
         try:
-            expr = parse(form.text("query"))
+            selectors = await asyncio.to_thread(_selectors_of, form.text("query"))
         except ParseError as error:
             raise ApiError(Kind.BAD_DATA, str(error)) from error
-        selectors = [node.matchers for node in walk(expr) if isinstance(node, VectorSelector)]
         if not selectors:
             return Answer(None)
         found = self._storage.select_exemplars(selectors, start, end)

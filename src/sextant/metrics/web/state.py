@@ -9,7 +9,7 @@ import orjson
 
 from sextant.foundation.go.floats import format_general
 from sextant.metrics.notifier.manager import Notifier
-from sextant.metrics.promql import ParseError, parse_selector
+from sextant.metrics.promql import ParseError
 from sextant.metrics.rules.alerts import Alert
 from sextant.metrics.rules.evaluation import AlertingRule, Rule
 from sextant.metrics.rules.groups import Group
@@ -106,7 +106,7 @@ class Targets:
     async def target_metadata(self, form: Form) -> Answer:
         limit, metric, selector = _count(form, "limit"), form.text("metric"), form.text("match_target")
         try:
-            matchers = parse_selector(selector) if selector else ()
+            matchers = form.selector(selector) if selector else ()
         except ParseError as error:
             raise invalid("match_target", error) from error
         found: list[dict[str, Any]] = []

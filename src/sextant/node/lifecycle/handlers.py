@@ -13,6 +13,7 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import ClientResponse
 from sextant.wire.proto.codec import length_delimited
 from sextant.wire.tls import ClientTLS
+from sextant.wire.urls import build_url, join_host_port
 
 RunCommand = Callable[[list[str]], Awaitable[str]]
 
@@ -65,8 +66,7 @@ async def _grpc_health(action: JSONMapping, address: str) -> str:
     """Ask ``grpc.health.v1.Health``. Its messages have one field each: the service's name, and the state as a number."""
     name = (action.get("service") or "").encode()
     request = length_delimited(b"\x0a", name) if name else b""
-    host = f"[{address}]" if ":" in address else address
-    channel = GrpcChannel(f"http://{host}:{action['port']}", user_agent="kube-probe/1.37")
+    channel = GrpcChannel(build_url("http", join_host_port(address, action["port"])), user_agent="kube-probe/1.37")
     try:
         reply = await channel.unary(GRPC_HEALTH_METHOD, request)
     except GrpcError as error:
@@ -80,7 +80,7 @@ async def _grpc_health(action: JSONMapping, address: str) -> str:
 async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -> str:
     scheme = (action.get("scheme") or "HTTP").lower()
     host = action.get("host") or address
-    origin = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port_number(action['port'], container)}"
+    origin = build_url(scheme, join_host_port(host, port_number(action["port"], container)))
     headers = [(http_header["name"], http_header.get("value") or "") for http_header in action.get("httpHeaders") or ()]
     named = next((value for name, value in headers if name.lower() == "host"), "")
     if not any(name.lower() == "user-agent" for name, _ in headers):

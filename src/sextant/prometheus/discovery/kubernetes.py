@@ -2,11 +2,13 @@
 
 import asyncio
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import EventHandler, SharedInformer, last_state
+from sextant.client.egress import read_allow_list
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster, load_client_config
 from sextant.client.resources import (
@@ -21,7 +23,7 @@ from sextant.client.resources import (
     SERVICES,
     ResourceType,
 )
-from sextant.client.rest import Selection
+from sextant.client.rest import RestClient, Selection
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -31,6 +33,7 @@ from sextant.prometheus.discovery.kubernetes_groups import GroupBuilder, Object,
 from sextant.prometheus.discovery.settings import KubernetesDiscovery, Role
 from sextant.prometheus.discovery.target_group import KIND, Publish, TargetGroup
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
+from sextant.wire.egress import AllowList, EgressPolicy
 
 GATHER_SECONDS: Final = 0.2
 """Changes within this window are published together."""
@@ -52,7 +55,10 @@ class UnsupportedClientError(SextantError):
 class KubernetesDiscoverer:
     """Watches the objects of one role and those they refer to, and rebuilds a target group when any of them changes."""
 
+    _client: RestClient
+
     def __init__(self, settings: KubernetesDiscovery) -> None:
+        self._egress = None if settings.role is Role.NODE else EgressPolicy(self._allow_list)
         self._settings = settings
         self._primary: list[SharedInformer] = []
         self._others: dict[str, list[SharedInformer]] = {}
@@ -69,7 +75,7 @@ class KubernetesDiscoverer:
     async def run(self, publish: Publish, clock: Clock) -> None:
         """Watch until cancelled."""
         config = client_config(self._settings)
-        client = connect(config, user_agent=USER_AGENT, clock=clock)
+        client = self._client = connect(config, user_agent=USER_AGENT, clock=clock)
         factory = InformerFactory(client)
         names = self._settings.namespaces.names or [""]
         if self._settings.namespaces.own_namespace:
@@ -91,6 +97,9 @@ class KubernetesDiscoverer:
                     self._publish(publish)
         finally:
             await client.close()
+
+    async def _allow_list(self) -> AllowList:
+        return await read_allow_list(self._client)
 
     def _watch(self, factory: InformerFactory, namespaces: Iterable[str]) -> None:
         role, attached = self._settings.role, self._settings.attach_metadata
@@ -165,7 +174,7 @@ class KubernetesDiscoverer:
                 del self._published[key]
             else:
                 self._published[key] = group
-            groups.append(group)
+            groups.append(replace(group, egress=self._egress))
         if groups:
             publish(groups)
 

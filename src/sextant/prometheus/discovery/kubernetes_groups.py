@@ -14,6 +14,8 @@ Find = Callable[[str, str], Object | None]
 """Returns the object of a kind (``pods``, ``services``, …) by its key, if it is known."""
 
 _PREFIX: Final = "__meta_kubernetes_"
+_LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+"""Holds the whole manifest with its environment; discovered labels are shown to callers without credentials."""
 _INVALID: Final = re.compile(r"[^a-zA-Z0-9_]")
 _NODE_ADDRESSES: Final = ("InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname")
 
@@ -258,7 +260,8 @@ def _own_labels(obj: Object, kind: str) -> Labels:
     found: Labels = {}
     for what, word in (("labels", "label"), ("annotations", "annotation")):
         for name, value in (obj["metadata"].get(what) or {}).items():
-            found[f"{_PREFIX}{kind}_{word}_{_sanitized(name)}"] = value
+            if name != _LAST_APPLIED:
+                found[f"{_PREFIX}{kind}_{word}_{_sanitized(name)}"] = value
             found[f"{_PREFIX}{kind}_{word}present_{_sanitized(name)}"] = "true"
     return found
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from sextant.foundation.clock import Clock
+from sextant.wire.egress import EgressPolicy
 
 KIND: Final = "discovery"
 """The registry kind of service discovery factories."""
@@ -19,6 +20,8 @@ class TargetGroup:
     source: str
     targets: Sequence[Mapping[str, str]] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
+    egress: EgressPolicy | None = field(default=None, compare=False, repr=False)
+    """Set where the targets come from a namespaced object."""
 
 
 Publish = Callable[[Sequence[TargetGroup]], None]

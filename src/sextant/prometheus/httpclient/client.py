@@ -1,7 +1,7 @@
 """An HTTP client for one ``http_config``, with connection reuse, redirects and a response size limit."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urljoin, urlsplit
 
@@ -10,6 +10,7 @@ from sextant.prometheus.config.http_client import HttpClient
 from sextant.prometheus.httpclient.credentials import Credentials, Pairs
 from sextant.prometheus.httpclient.dialer import Route, TlsSource, connect, route
 from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError, StatusError
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers
@@ -64,7 +65,8 @@ class WebClient:
         self._limits = limits or ClientLimits()
         self._tls = TlsSource(settings.tls_config)
         self._credentials = Credentials(settings, clock, self._post_for_token)
-        self._idle: dict[Origin, list[ClientConnection]] = {}
+        self._idle: dict[tuple[Origin, EgressPolicy | None], list[ClientConnection]] = {}
+        """By policy too: a connection must not serve a request that could not have made it."""
         self._for_tokens: WebClient | None = None
 
     async def request(
@@ -76,6 +78,7 @@ class WebClient:
         body: bytes = b"",
         timeout_seconds: float,
         largest_reply: int = LARGEST_REPLY,
+        egress: EgressPolicy | None = None,
     ) -> Reply:
         """Send a request and return the response, whatever its status.
 
@@ -85,7 +88,7 @@ class WebClient:
         """
         try:
             async with timeout(self.clock, timeout_seconds):
-                return await self._follow(method, url, headers, body, largest_reply)
+                return await self._follow(method, url, headers, body, largest_reply, egress)
         except TimeoutError as error:
             raise RequestError(f"{method} {shown_url(url)}: context deadline exceeded") from error
 
@@ -98,8 +101,8 @@ class WebClient:
         if self._for_tokens is not None:
             await self._for_tokens.close()
 
-    def route(self, origin: Origin) -> Route:
-        return route(origin, self.settings.proxy)
+    def route(self, origin: Origin, egress: EgressPolicy | None = None) -> Route:
+        return replace(route(origin, self.settings.proxy), egress=egress)
 
     async def connect(self, way: Route) -> ClientConnection:
         return await connect(way, self._tls, self.settings.tls_config.server_name, self._limits)
@@ -109,12 +112,18 @@ class WebClient:
         return await self._credentials.headers()
 
     async def _follow(
-        self, method: str, url: str, headers: Sequence[tuple[str, str]], body: bytes, largest_reply: int
+        self,
+        method: str,
+        url: str,
+        headers: Sequence[tuple[str, str]],
+        body: bytes,
+        largest_reply: int,
+        egress: EgressPolicy | None,
     ) -> Reply:
         first = urlsplit(url).netloc
         own = await self.headers()
         for _ in range(MOST_REDIRECTS + 1):
-            reply = await self._exchange(method, url, [*headers, *own], body, largest_reply)
+            reply = await self._exchange(method, url, [*headers, *own], body, largest_reply, egress)
             place = reply.headers.get("location")
             if reply.status not in _REDIRECTS or not place or not self.settings.follow_redirects:
                 return reply
@@ -125,15 +134,17 @@ class WebClient:
                 method, body = "GET", b""
         raise RequestError(f"{method} {shown_url(url)}: stopped after {MOST_REDIRECTS} redirects")
 
-    async def _exchange(self, method: str, url: str, headers: Pairs, body: bytes, largest_reply: int) -> Reply:
+    async def _exchange(
+        self, method: str, url: str, headers: Pairs, body: bytes, largest_reply: int, egress: EgressPolicy | None
+    ) -> Reply:
         parts = urlsplit(url)
         try:
             origin = Origin.parse(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}")
         except ValueError as error:
             raise RequestError(str(error)) from error
-        way = self.route(origin)
+        way = self.route(origin, egress)
         head = request_head(method, url, way, [("user-agent", self.user_agent), *headers], len(body))
-        connection, was_kept = await self._take(origin, way)
+        connection, was_kept = await self._take(way)
         try:
             try:
                 return await exchange(connection, method, head, body, largest_reply)
@@ -146,10 +157,10 @@ class WebClient:
         except BrokenConnectionError as error:
             raise RequestError(f"{method} {shown_url(url)}: {error}") from error
         finally:
-            self._give_back(origin, connection)
+            self._give_back(way, connection)
 
-    async def _take(self, origin: Origin, way: Route) -> tuple[ClientConnection, bool]:
-        idle = self._idle.get(origin, [])
+    async def _take(self, way: Route) -> tuple[ClientConnection, bool]:
+        idle = self._idle.get((way.origin, way.egress), [])
         while idle:
             connection = idle.pop()
             if connection.is_reusable and connection.idle_since + IDLE_SECONDS > self.clock.monotonic():
@@ -157,8 +168,8 @@ class WebClient:
             connection.abort()
         return await self.connect(way), False
 
-    def _give_back(self, origin: Origin, connection: ClientConnection) -> None:
-        idle = self._idle.setdefault(origin, [])
+    def _give_back(self, way: Route, connection: ClientConnection) -> None:
+        idle = self._idle.setdefault((way.origin, way.egress), [])
         if connection.is_reusable and len(idle) < MOST_IDLE:
             connection.idle_since = self.clock.monotonic()
             idle.append(connection)

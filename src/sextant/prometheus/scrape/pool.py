@@ -3,13 +3,14 @@
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.registry import Registry
 from sextant.foundation.tasks import TaskSet
+from sextant.prometheus.discovery.egress import target_egress
 from sextant.prometheus.discovery.manager import Finder
 from sextant.prometheus.discovery.target_group import TargetGroup
 from sextant.prometheus.httpclient.client import WebClient
@@ -174,7 +175,8 @@ class ScrapePool:
             if target is None:
                 built.dropped.append(discovered)
             else:
-                built.kept.append((target, discovered))
+                egress = target_egress(group, item, self.job.relabel_configs)
+                built.kept.append((replace(target, egress=egress) if egress else target, discovered))
         return built
 
     async def _follow_changes(self) -> None:

@@ -52,7 +52,10 @@ class Fetcher:
         Resolved on first use, so that a bad address fails only its target and not the job.
         """
         url = f"unix://{self._target.unix_socket}" if self._target.unix_socket else self._target.url
-        return self._client.route(Origin.parse(url.partition("?")[0]))
+        try:
+            return self._client.route(Origin.parse(url.partition("?")[0]), self._target.egress)
+        except ValueError as error:
+            raise RequestError(f"parse {quoted_url(self._target)}: invalid port or host: {error}") from error
 
     async def fetch(self) -> Fetched:
         """Fetch the target's metrics.
@@ -104,6 +107,7 @@ class Fetcher:
                 headers=self._fields[1:],
                 timeout_seconds=self._target.timeout,
                 largest_reply=self._largest,
+                egress=self._target.egress,
             )
         return reply
 

@@ -1,9 +1,8 @@
 """Builds scrape targets from discovered labels: relabeling, URL, interval and timeout."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
-from urllib.parse import quote, urlencode
 
 from sextant.foundation.errors import SextantError
 from sextant.prometheus import relabel
@@ -13,6 +12,8 @@ from sextant.prometheus.discovery.target_group import ADDRESS, META, TargetGroup
 from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.model.names import is_text
 from sextant.prometheus.scrape.config import ScrapeConfig, check_address
+from sextant.wire.egress import EgressPolicy
+from sextant.wire.urls import build_url
 
 SCHEME: Final = "__scheme__"
 PATH: Final = "__metrics_path__"
@@ -48,6 +49,7 @@ class Target:
     interval: Duration
     timeout: Duration
     unix_socket: str = ""
+    egress: EgressPolicy | None = field(default=None, compare=False, repr=False)
 
     def flag(self, name: str) -> bool:
         return dict(self.all_labels).get(name, "") in _TRUE
@@ -122,9 +124,5 @@ def _url(job: ScrapeConfig, labels: Mapping[str, str]) -> str:
     for name, value in labels.items():
         if name.startswith(_PARAMETER):
             parameters.setdefault(name.removeprefix(_PARAMETER), [""])[:1] = [value]
-    query = urlencode(sorted(parameters.items()), doseq=True)
-    path = labels.get(PATH, "")
-    slash = "" if path.startswith("/") or not path else "/"
-    host = labels.get(ADDRESS) or "localhost"
-    escaped = quote(path, safe="/:@!$&'()*+,;=~")
-    return f"{labels.get(SCHEME, 'http')}://{host}{slash}{escaped}{f'?{query}' if query else ''}"
+    query = [(name, value) for name, values in sorted(parameters.items()) for value in values]
+    return build_url(labels.get(SCHEME, "http"), labels.get(ADDRESS) or "localhost", labels.get(PATH, ""), query)

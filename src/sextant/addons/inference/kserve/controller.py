@@ -1,13 +1,17 @@
 """The InferenceService controller. Revisions are stored in the status, so a canary survives a restart."""
 
+from functools import partial
+
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import InferenceError
 from sextant.addons.inference.kserve.kind import InferenceService, Revision, Status
 from sextant.addons.inference.kserve.storage import load_model
 from sextant.addons.inference.model import Model
 from sextant.client.controller import Context, Operator
+from sextant.client.egress import egress_policy
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
+from sextant.wire.egress import EgressPolicy
 
 
 def model_name(service: InferenceService) -> str:
@@ -43,25 +47,28 @@ class InferenceServices:
         if percent is None or status.latest_rolled_out in (None, latest):
             percent = 100
         stable = status.latest_rolled_out if status.latest_rolled_out and percent < 100 else latest
+        egress = egress_policy(self._client, service.metadata, partial(ctx.event, "Warning"))
         try:
-            await self._serve(service, [stable, latest], percent)
+            await self._serve(service, [stable, latest], percent, egress)
         except (SextantError, OSError) as error:
             ctx.conditions.set("Ready", False, "ModelLoadFailed", str(error))
             if known and name not in self._loaded:
-                await self._serve(service, known, status.latest_percent or 0)
+                await self._serve(service, known, status.latest_percent or 0, egress)
             raise
         status.latest_rolled_out, status.latest_ready, status.latest_percent = stable, latest, percent
         status.url = f"{self._url}/v2/models/{name}"
         ctx.conditions.set("Ready", True, "Loaded", f"version {latest.version} has {percent}% of the traffic")
 
-    async def _serve(self, service: InferenceService, revisions: list[Revision], percent: int) -> None:
+    async def _serve(
+        self, service: InferenceService, revisions: list[Revision], percent: int, egress: EgressPolicy
+    ) -> None:
         name = model_name(service)
         if name in self._catalogue.rollouts and name not in self._loaded:
             raise InferenceError(f"the model repository has a model named {name} already")
         loaded = self._loaded.get(name, {})
         self._loaded[name] = models = {
             revision: loaded.get(revision)
-            or await load_model(revision.storage_uri, self._client, service.namespace, self._image_policy)
+            or await load_model(revision.storage_uri, self._client, service.namespace, self._image_policy, egress)
             for revision in dict.fromkeys(revisions)
         }
         self._catalogue.serve(name, {str(one.version): model for one, model in models.items()}, percent)

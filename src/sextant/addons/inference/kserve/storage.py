@@ -13,18 +13,30 @@ from sextant.addons.inference.repository import model_files, places_in
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.client.rest import RestClient
 from sextant.images.locations import fetch_file
+from sextant.wire.egress import EgressPolicy
 
 MAX_MODEL_BYTES = 2 << 30
 
 
-async def load_model(uri: str, client: RestClient, namespace: str, image_policy: str) -> Model:
+async def load_model(
+    uri: str, client: RestClient, namespace: str, image_policy: str, egress: EgressPolicy | None = None
+) -> Model:
+    """Load the model at ``uri``. ``egress`` applies to addresses and host files; a claim is the namespace's own."""
     if uri.startswith("gs://") and not image_policy:
         return await _load_bucket(uri)
     if image_policy or not uri.startswith(("pvc://", "file://")):
-        return await asyncio.to_thread(_load_download, await fetch_file(uri, MAX_MODEL_BYTES, image_policy))
+        return await asyncio.to_thread(
+            _load_download, await fetch_file(uri, MAX_MODEL_BYTES, image_policy, egress=egress)
+        )
     scheme, claim, path, *_ = urlsplit(uri)
-    root = await _claim_directory(client, namespace, claim) if scheme == "pvc" else Path("/")
-    return await asyncio.to_thread(_load_below, root, unquote(path).lstrip("/"))
+    path, root = unquote(path).lstrip("/"), Path("/")
+    if scheme == "pvc":
+        root = await _claim_directory(client, namespace, claim)
+    elif egress is not None:
+        real = await egress.check_file(root / path)
+        root = real if await asyncio.to_thread(real.is_dir) else real.parent
+        path = str(real.relative_to(root))
+    return await asyncio.to_thread(_load_below, root, path)
 
 
 async def _load_bucket(uri: str) -> Model:

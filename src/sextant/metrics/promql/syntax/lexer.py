@@ -66,6 +66,7 @@ OPERATORS: Final = frozenset(
     ]
 )
 
+_BATCH: Final = 256
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _COMMENT: Final = re.compile(r"#[^\r\n]*")
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -124,12 +125,20 @@ class Lexer:
         self.tokens: list[Token] = []
 
     def scan(self) -> list[Token]:
+        while self.scan_more():
+            pass
+        return self.tokens
+
+    def scan_more(self) -> bool:
+        """Add up to a batch of tokens; return whether more follow."""
+        wanted = len(self.tokens) + _BATCH
         try:
             while self._next():
-                pass
+                if len(self.tokens) >= wanted:
+                    return True
         except _LexError as error:
             self.tokens.append(Token(ERROR, str(error), self._at))
-        return self.tokens
+        return False
 
     def _next(self) -> bool:
         query = self._query

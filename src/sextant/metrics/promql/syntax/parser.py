@@ -109,7 +109,8 @@ class _Parser(TokenReader):
     def __init__(self, query: str, dialect: Dialect) -> None:
         if len(query) > MAX_QUERY:
             raise ParseError(query[:1], (0, 1), f"query is too long: {len(query)} characters, limit {MAX_QUERY}")
-        super().__init__(query, lexer.Lexer(query, has_any_names=dialect.unquoted_names).scan())
+        scanner = lexer.Lexer(query, has_any_names=dialect.unquoted_names)
+        super().__init__(query, scanner.tokens, scanner.scan_more)
         self._dialect = dialect
         self.types = Checker(query)
         self._durations = DurationParser(self)

@@ -15,9 +15,11 @@ T = TypeVar("T")
 class TokenReader:
     """A cursor in a list of tokens. The first recorded error is the one reported."""
 
-    def __init__(self, query: str, tokens: list[Token]) -> None:
+    def __init__(self, query: str, tokens: list[Token], scan_more: Callable[[], bool] | None = None) -> None:
+        """``scan_more`` extends ``tokens`` on demand, so that what follows an error is never scanned."""
         self.query = query
         self.tokens = tokens
+        self._scan_more = scan_more if scan_more is not None and scan_more() else None
         self._at = 0
         self._first_fault: ParseError | None = None
         self._contexts: list[tuple[str, str]] = []
@@ -37,6 +39,8 @@ class TokenReader:
     def take(self) -> Token:
         """Return the current token and advance, stopping at the last token."""
         token = self.peek
+        if self._scan_more is not None and self._at + 2 >= len(self.tokens) and not self._scan_more():
+            self._scan_more = None
         self._at = min(self._at + 1, len(self.tokens) - 1)
         return token
 

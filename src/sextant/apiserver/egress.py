@@ -1,0 +1,97 @@
+"""What the API server publishes for the egress policy before it serves: exemptions, and the cluster's own registry.
+
+Exemptions are recorded once per store, at the first start of a release that has the policy. No request has been served
+by then, so no object can be created or edited into the record. docs/format/egress-exemptions.md describes it.
+"""
+
+import logging
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.server import ApiServer
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import PutRequest, RangeRequest
+from sextant.wire import egress
+
+RECORDED_KEY: Final = b"/sextant/egress-exemptions-recorded"
+"""Outside the API, so that deleting the ConfigMap ends the exemptions and does not renew them."""
+
+_KINDS: Final = (
+    ("serving.kserve.io", "inferenceservices"),
+    ("policies.kubewarden.io", "admissionpolicies"),
+    ("security.istio.io", "requestauthentications"),
+    ("tekton.dev", "taskruns"),
+    ("tekton.dev", "pipelineruns"),
+)
+_LOCATION_FIELDS: Final = frozenset({"storageUri", "module", "jwksUri", "jwks_uri", "issuer", "image"})
+_MANAGED: Final = {"app.kubernetes.io/managed-by": "sextant"}
+
+logger = logging.getLogger("sextant.apiserver")
+
+
+async def record_exemptions(server: ApiServer) -> None:
+    """Record what the stored objects name, unless that has been done. A store that takes no writes is still served."""
+    if (await server.engine.range(RangeRequest(RECORDED_KEY))).kvs:
+        return
+    try:
+        if records := await _records(server):
+            await _create(server, egress.ALLOW_LIST_NAMESPACE, egress.EXEMPTIONS_NAME, records)
+        await server.engine.put(PutRequest(RECORDED_KEY, b"1"))
+    except SextantError as error:
+        logger.warning("exemptions from the egress policy are not recorded before the next start: %s", error)
+
+
+async def _records(server: ApiServer) -> dict[str, str]:
+    records = {}
+    for group, plural in _KINDS:
+        registered = server.registry.any_version(group, plural)
+        for obj in (await registered.store.list())["items"] if registered else ():
+            status, metadata = obj.get("status") or {}, obj["metadata"]
+            entries = sorted(set(map(egress.entry_for, _locations([obj.get("spec"), status]))) - {""})
+            if entries and not status.get("completionTime"):
+                exemption = egress.Exemption(f"{plural} {meta.key_of(obj)}", metadata.get("generation", 0), entries)
+                records[metadata["uid"]] = msgspec.json.encode(exemption).decode()
+    return records
+
+
+def _locations(value: object) -> Iterator[str]:
+    if isinstance(value, list):
+        for item in value:
+            yield from _locations(item)
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(item, str):
+                yield from _locations(item)
+            elif key in _LOCATION_FIELDS or (key == "value" and value.get("name") == "bundle"):
+                yield item
+
+
+async def publish_local_registry(address: str, server: ApiServer) -> None:
+    """Name the cluster's registry as KEP-1755 says; "" withdraws it. An administrator's own ConfigMap is left alone."""
+    store = server.registry.store_of("", "configmaps")
+    namespace, name = egress.LOCAL_REGISTRY_NAMESPACE, egress.LOCAL_REGISTRY_NAME
+    data = {egress.LOCAL_REGISTRY_KEY: f'host: "{address}"\n'}
+    live = next((item for item in (await store.list(namespace))["items"] if meta.name(item) == name), None)
+    if live is not None:
+        if live.get("data") == data or not _MANAGED.items() <= meta.labels(live).items():
+            return
+        await store.delete(namespace, name)
+    if address:
+        await _create(server, namespace, name, data)
+
+
+async def _create(server: ApiServer, namespace: str, name: str, data: dict[str, str]) -> None:
+    config_map: JSONObject = {
+        "metadata": {"name": name, "namespace": namespace, "labels": dict(_MANAGED)},
+        "data": data,
+    }
+    try:
+        await server.registry.store_of("", "configmaps").create(config_map, namespace=namespace)
+    except StatusError as error:
+        if error.reason != "AlreadyExists":  # another server of the cluster starts at the same time
+            raise

@@ -1,0 +1,101 @@
+"""The egress policy of a cluster: the administrator's allow-list and the recorded exemptions, read from the API."""
+
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import lru_cache, partial
+from typing import Final
+
+import msgspec
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import CONFIGMAPS
+from sextant.client.response_status import is_not_found
+from sextant.client.rest import RestClient
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONMapping
+from sextant.wire.egress import (
+    ALLOW_LIST_NAME,
+    ALLOW_LIST_NAMESPACE,
+    EXEMPTIONS_NAME,
+    LOCAL_REGISTRY_KEY,
+    LOCAL_REGISTRY_NAME,
+    LOCAL_REGISTRY_NAMESPACE,
+    AllowList,
+    EgressPolicy,
+    Exemption,
+)
+from sextant.wire.http.messages import TransportError
+
+WARNING_REASON: Final = "EgressExempted"
+
+logger = logging.getLogger("sextant.client.egress")
+
+
+def egress_policy(
+    client: RestClient, metadata: JSONMapping, record_event: Callable[[str, str], None] | None = None
+) -> EgressPolicy:
+    """Return the policy for the object with this ``metadata``.
+
+    The use of an exemption is logged, and passed to ``record_event`` as the reason and message of a Warning.
+    """
+
+    def warn(message: str) -> None:
+        _warn_once(f"{metadata.get('namespace')}/{metadata.get('name')}: {message}")
+        if record_event is not None:
+            record_event(WARNING_REASON, message)
+
+    return EgressPolicy(partial(read_allow_list, client), partial(_read_exemptions, client, [metadata]), warn)
+
+
+def shared_egress_policy(client: RestClient, objects: Sequence[JSONMapping]) -> EgressPolicy:
+    """Return the policy for one request that serves several objects, given by their metadata."""
+    return replace(egress_policy(client, objects[0]), exemptions=partial(_read_exemptions, client, objects))
+
+
+async def read_allow_list(client: RestClient) -> AllowList:
+    """Return the administrator's entries and the cluster's own registry. What cannot be read allows nothing."""
+    entries = (await _read(client, ALLOW_LIST_NAMESPACE, ALLOW_LIST_NAME)).get("allow", "")
+    hosting = (await _read(client, LOCAL_REGISTRY_NAMESPACE, LOCAL_REGISTRY_NAME)).get(LOCAL_REGISTRY_KEY, "")
+    allowed = AllowList.parse(f"{entries}\n{_registry_entry(hosting)}")
+    for entry in allowed.invalid:
+        _warn_once(f"ConfigMap {ALLOW_LIST_NAME}: {entry!r} is not HOST, HOST:PORT, a CIDR or an absolute path")
+    return allowed
+
+
+def _registry_entry(hosting: str) -> str:
+    try:
+        host: str = msgspec.convert(yamlio.load(hosting) or {}, dict[str, str]).get("host", "")
+    except (yamlio.YAMLError, msgspec.ValidationError) as error:
+        _warn_once(f"ConfigMap {LOCAL_REGISTRY_NAME} is invalid: {error}")
+        return ""
+    return host.replace("localhost:", "127.0.0.1:") if host.startswith("localhost:") else host
+
+
+async def _read_exemptions(client: RestClient, objects: Sequence[JSONMapping]) -> AllowList:
+    """The API server sets uid and generation, so neither a new nor an edited object matches a record."""
+    records = await _read(client, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME)
+    entries: list[str] = []
+    for metadata in (metadata for metadata in objects if metadata.get("uid") in records):
+        try:
+            exemption = msgspec.json.decode(records[metadata["uid"]], type=Exemption)
+        except msgspec.DecodeError as error:
+            _warn_once(f"ConfigMap {EXEMPTIONS_NAME}: the record {metadata['uid']} is invalid: {error}")
+            continue
+        if exemption.generation == metadata.get("generation"):
+            entries += exemption.allow
+    return AllowList.of(entries)
+
+
+async def _read(client: RestClient, namespace: str, name: str) -> dict[str, str]:
+    try:
+        return dict((await client.get(CONFIGMAPS, name, namespace)).get("data") or {})
+    except (StatusError, TransportError) as error:
+        if not (isinstance(error, StatusError) and is_not_found(error)):
+            _warn_once(f"ConfigMap {namespace}/{name} cannot be read, so it allows nothing: {error}")
+        return {}
+
+
+@lru_cache(maxsize=1024)
+def _warn_once(message: str) -> None:
+    logger.warning("%s", message)

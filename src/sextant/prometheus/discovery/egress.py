@@ -1,0 +1,28 @@
+"""The egress policy for a target that was discovered from a namespaced object. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from sextant.prometheus.discovery.target_group import ADDRESS, META, TargetGroup
+from sextant.prometheus.relabel import Rule
+from sextant.wire.egress import EgressPolicy, parse_address
+
+
+def target_egress(group: TargetGroup, target: Mapping[str, str], rules: Iterable[Rule]) -> EgressPolicy | None:
+    """Return the group's policy, if it has one, trusting what no tenant has chosen.
+
+    That is an address which a relabeling rule spells out, such as a blackbox exporter's, and a loopback pod IP: a node
+    reports one only for a pod in the host's network, which reaches loopback anyway.
+    """
+    if group.egress is None:
+        return None
+    pod_ip = parse_address({**group.labels, **target}.get(f"{META}kubernetes_pod_ip", ""))
+    own = [str(pod_ip)] if pod_ip is not None and pod_ip.is_loopback else []
+    return group.egress.trusting(*own, *_configured(rules))
+
+
+def _configured(rules: Iterable[Rule]) -> Iterator[str]:
+    for rule in rules:
+        if rule.target_label in (ADDRESS, "__unix_socket__"):
+            fixed, variable, _ = rule.replacement.partition("$")
+            if not variable or fixed.endswith((":", "/")):
+                yield fixed.removesuffix(":")

@@ -1,0 +1,201 @@
+"""Namespaced objects cannot make a system read the host's files or call its loopback.
+
+Every object here names a marker file or a mock server of the test's own.
+"""
+
+import json
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import pytest
+
+from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
+from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.apiserver.egress import RECORDED_KEY, publish_local_registry, record_exemptions
+from sextant.client.resources import CONFIGMAPS, EVENTS, ResourceType
+from sextant.foundation.lifecycle import running
+from sextant.mesh.server.config import MeshConfig
+from sextant.mesh.server.pilot import Pilot
+from sextant.store.engine import DeleteRangeRequest
+from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.egress import allow
+from tests.support.onnxmodels import put, serving, times
+from tests.support.waits import becomes, until
+
+MODELS = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
+POLICIES = ResourceType("policies.kubewarden.io", "v1", "admissionpolicies", "AdmissionPolicy")
+ISSUERS = ResourceType("security.istio.io", "v1", "requestauthentications", "RequestAuthentication")
+DENIED = "which the egress policy denies"
+
+
+def model(uri, runtime="model"):
+    return MODELS, {"predictor": {runtime: {"storageUri": uri}}}
+
+
+def bundled(bundle):
+    params = as_pairs({"bundle": bundle, "name": "t", "kind": "task"})
+    return TASKRUNS, {"taskRef": {"resolver": "bundles", "params": params}}
+
+
+ADDRESS_CASES = {
+    "storageUri over HTTP": lambda address: model(f"http://{address}/m.onnx"),
+    "storageUri in a registry": lambda address: model(f"oci://{address}/m", "onnx"),
+    "module over HTTP": lambda address: (POLICIES, {"module": f"http://{address}/x", "rules": []}),
+    "module in a registry": lambda address: (POLICIES, {"module": f"{address}/x", "rules": []}),
+    "bundle": lambda address: bundled(f"{address}/b"),
+    "step image": lambda address: (
+        TASKRUNS,
+        {"taskSpec": {"steps": [{"image": f"{address}/i", "args": ["a"], "onError": "continue"}]}},
+    ),
+    "jwksUri": lambda address: (ISSUERS, {"jwtRules": [{"issuer": "a", "jwksUri": f"http://{address}/keys"}]}),
+    "issuer": lambda address: (ISSUERS, {"jwtRules": [{"issuer": f"http://{address}"}]}),
+}
+FILE_CASES = {
+    "storageUri as a URL": lambda path: model(path.as_uri()),
+    "storageUri as a path": lambda path: model(str(path), "triton"),
+    "module": lambda path: (POLICIES, {"module": path.as_uri(), "rules": []}),
+}
+
+
+@dataclass
+class Mock:
+    address: str = ""
+    paths: list[str] = field(default_factory=list)
+    redirect: str = ""
+
+    async def __call__(self, request):
+        self.paths.append(request.path)
+        if self.redirect:
+            return Response(302, [("location", self.redirect)])
+        return Response(body=times(2)) if request.path == "/m.onnx" else Response(404)
+
+
+@asynccontextmanager
+async def mocked():
+    mock = Mock()
+    server = HttpServer(mock, [TCPListener()])
+    async with running({"mock": server}):
+        mock.address = f"127.0.0.1:{server.addresses[0][1]}"
+        yield mock
+
+
+@pytest.fixture
+async def mock():
+    async with mocked() as started:
+        yield started
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster(ClusterOptions((), scheduler=False, listen=True)) as started:
+        yield started
+
+
+def system_of(cluster, resource):
+    if resource is MODELS:
+        return serving(kubeconfig=str(cluster.kubeconfig))
+    if resource is POLICIES:
+        return running({"policies": PolicyServer(cluster.client(), PoliciesConfig())})
+    if resource is TASKRUNS:
+        return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig())})
+    silent = dict.fromkeys(("grpc_address", "secure_grpc_address", "monitoring_address", "https_address"), "")
+    return running({"mesh": Pilot(MeshConfig(**silent), cluster.client())})
+
+
+async def apply(cluster, resource, spec, name="it", namespace="default"):
+    metadata = {"name": name, "namespace": namespace}
+    document = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, "spec": spec}
+    return await cluster.client().apply(resource, document, field_manager="test")
+
+
+async def shows(cluster, resource, text, name="it"):
+    async def status():
+        found = json.dumps((await cluster.client().get(resource, name, "default")).get("status"))
+        return text in found or found
+
+    await becomes(status, seconds=20)
+
+
+@pytest.mark.parametrize("case", ADDRESS_CASES)
+async def test_loopback_is_denied_until_the_administrator_allows_it(cluster, mock, caplog, case):
+    resource, spec = ADDRESS_CASES[case](mock.address)
+    async with system_of(cluster, resource):
+        await apply(cluster, resource, spec)
+        await (until(lambda: DENIED in caplog.text) if resource is ISSUERS else shows(cluster, resource, DENIED))
+        assert mock.paths == []
+        await allow(cluster.client(), mock.address)
+        await apply(cluster, resource, spec, "later")
+        await until(lambda: mock.paths)
+
+
+@pytest.mark.parametrize("case", FILE_CASES)
+async def test_a_host_file_is_denied_without_telling_whether_it_exists(cluster, tmp_path, case):
+    marker = put(tmp_path / "marker.onnx", times(2))
+    async with system_of(cluster, FILE_CASES[case](marker)[0]):
+        for name, path in {"present": marker, "missing": tmp_path / "missing"}.items():
+            resource, spec = FILE_CASES[case](path)
+            await apply(cluster, resource, spec, name)
+            await shows(cluster, resource, f"{path} is a file of the host, {DENIED}", name)
+
+
+async def test_the_clusters_registry_is_allowed_but_not_where_it_redirects(cluster, mock):
+    await publish_local_registry(mock.address, cluster.api.server)
+    async with mocked() as other, system_of(cluster, MODELS):
+        await apply(cluster, *model(f"http://{mock.address.replace('127.0.0.1', 'localhost')}/m.onnx"))
+        await shows(cluster, MODELS, "Loaded")
+        mock.redirect = f"http://{other.address}/m.onnx"
+        for scheme in ("http", "oci"):
+            await apply(cluster, *model(f"{scheme}://{mock.address}/moved"), scheme)
+            await shows(cluster, MODELS, f"{other.address} is a loopback address", scheme)
+        assert other.paths == []
+    await publish_local_registry("", cluster.api.server)
+    assert (await cluster.client().list(CONFIGMAPS, "kube-public"))["items"] == []
+
+
+async def test_an_object_from_before_the_policy_works_with_a_warning_until_it_is_edited(cluster, mock, tmp_path):
+    client, server = cluster.client(), cluster.api.server
+    uris = {"url": f"http://{mock.address}/m.onnx", "file": put(tmp_path / "m.onnx", times(2)).as_uri()}
+    async with system_of(cluster, MODELS):
+        for name, uri in uris.items():
+            await apply(cluster, *model(uri), name)
+    await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in a store of an earlier release
+    await record_exemptions(server)
+    await apply(cluster, *model(uris["url"]), "new")
+
+    async def warned():
+        events = (await client.list(EVENTS, "default"))["items"]
+        return {event["involvedObject"]["name"] for event in events if event["reason"] == "EgressExempted"}
+
+    async with system_of(cluster, MODELS):
+        for name in uris:
+            await shows(cluster, MODELS, "Loaded", name)
+        await becomes(warned, set(uris))
+        await shows(cluster, MODELS, DENIED, "new")
+        await apply(cluster, *model(f"http://{mock.address}/other"), "url")
+        await shows(cluster, MODELS, DENIED, "url")
+    assert "/other" not in mock.paths
+    await client.delete(CONFIGMAPS, "sextant-egress-exemptions", "kube-system")
+    await record_exemptions(server)  # as at the next start
+    names = [item["metadata"]["name"] for item in (await client.list(CONFIGMAPS, "kube-system"))["items"]]
+    assert "sextant-egress-exemptions" not in names
+
+
+@pytest.mark.parametrize(
+    ("settings", "text"),
+    [
+        ({"allowed_namespaces": "default, shared"}, "namespace kube-public is not allowed"),
+        ({"blocked_namespaces": "kube-system,kube-public"}, "namespace kube-public is blocked"),
+        ({"allowed_namespaces": "kube-public"}, "the other's script"),
+    ],
+)
+async def test_the_cluster_resolver_reads_only_the_namespaces_that_it_may(cluster, settings, text):
+    params = as_pairs({"name": "it", "kind": "task", "namespace": "kube-public"})
+    async with running({"pipelines": Pipelines(cluster.client(), PipelinesConfig(**settings))}):
+        task = {"steps": [{"image": "localhost/unused", "script": "the other's script"}]}
+        await apply(cluster, TASKS, task, namespace="kube-public")
+        await apply(cluster, TASKRUNS, {"taskRef": {"resolver": "cluster", "params": params}})
+        await shows(cluster, TASKRUNS, text)
