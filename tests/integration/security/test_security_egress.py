@@ -9,56 +9,22 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
 from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
 from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.apiserver.egress import RECORDED_KEY, publish_local_registry, record_exemptions
-from sextant.client.resources import CONFIGMAPS, EVENTS, ResourceType
+from sextant.client.resources import CONFIGMAPS, EVENTS
 from sextant.foundation.lifecycle import running
-from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
 from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support.egress import allow
-from tests.support.onnxmodels import put, serving, times
+from tests.support.onnxmodels import put, times
+from tests.support.tenant_objects import ADDRESS_CASES, FILE_CASES, ISSUERS, MODELS, model, system_of
 from tests.support.waits import becomes, until
 
-MODELS = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
-POLICIES = ResourceType("policies.kubewarden.io", "v1", "admissionpolicies", "AdmissionPolicy")
-ISSUERS = ResourceType("security.istio.io", "v1", "requestauthentications", "RequestAuthentication")
 DENIED = "which the egress policy denies"
-
-
-def model(uri, runtime="model"):
-    return MODELS, {"predictor": {runtime: {"storageUri": uri}}}
-
-
-def bundled(bundle):
-    params = as_pairs({"bundle": bundle, "name": "t", "kind": "task"})
-    return TASKRUNS, {"taskRef": {"resolver": "bundles", "params": params}}
-
-
-ADDRESS_CASES = {
-    "storageUri over HTTP": lambda address: model(f"http://{address}/m.onnx"),
-    "storageUri in a registry": lambda address: model(f"oci://{address}/m", "onnx"),
-    "module over HTTP": lambda address: (POLICIES, {"module": f"http://{address}/x", "rules": []}),
-    "module in a registry": lambda address: (POLICIES, {"module": f"{address}/x", "rules": []}),
-    "bundle": lambda address: bundled(f"{address}/b"),
-    "step image": lambda address: (
-        TASKRUNS,
-        {"taskSpec": {"steps": [{"image": f"{address}/i", "args": ["a"], "onError": "continue"}]}},
-    ),
-    "jwksUri": lambda address: (ISSUERS, {"jwtRules": [{"issuer": "a", "jwksUri": f"http://{address}/keys"}]}),
-    "issuer": lambda address: (ISSUERS, {"jwtRules": [{"issuer": f"http://{address}"}]}),
-}
-FILE_CASES = {
-    "storageUri as a URL": lambda path: model(path.as_uri()),
-    "storageUri as a path": lambda path: model(str(path), "triton"),
-    "module": lambda path: (POLICIES, {"module": path.as_uri(), "rules": []}),
-}
 
 
 @dataclass
@@ -93,17 +59,6 @@ async def mock():
 async def cluster():
     async with Cluster(ClusterOptions((), scheduler=False, listen=True)) as started:
         yield started
-
-
-def system_of(cluster, resource):
-    if resource is MODELS:
-        return serving(kubeconfig=str(cluster.kubeconfig))
-    if resource is POLICIES:
-        return running({"policies": PolicyServer(cluster.client(), PoliciesConfig())})
-    if resource is TASKRUNS:
-        return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig())})
-    silent = dict.fromkeys(("grpc_address", "secure_grpc_address", "monitoring_address", "https_address"), "")
-    return running({"mesh": Pilot(MeshConfig(**silent), cluster.client())})
 
 
 async def apply(cluster, resource, spec, name="it", namespace="default"):

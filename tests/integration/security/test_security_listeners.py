@@ -1,0 +1,70 @@
+"""Every place in the source that listens has a row here. tests/e2e/test_e2e_host_guard.py tries a cluster's sockets."""
+
+import ast
+from pathlib import Path
+
+import pytest
+
+import sextant
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.store.local import local_engine
+from sextant.store.server import StoreServer
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.server import TCPListener
+
+SOURCE = Path(sextant.__file__).parent
+SERVERS = {"HttpServer", "GrpcServer"}
+OTHER_SERVERS = {"start_server", "create_server", "ThreadingHTTPServer", "HTTPServer", "TCPServer"}
+NOT_GUARDED = {
+    "apiserver/server.py": "authorizes every request",
+    "extension/secure.py": "authorizes every request",
+    "node/kubeletapi/server.py": "authenticates every request",
+    "runtime/streaming/server.py": "each URL is a one-time secret",
+    "testing/http_stub.py": "stands in for any server in a test",
+    "testing/mesh.py": "stands in for a pod in a test",
+    "cli/kubectl/port_forward.py": "carries TCP",
+    "node/net/forwarder.py": "carries TCP",
+    "node/dns/server.py": "speaks DNS",
+    "telemetry/receivers/sockets/streams.py": "takes lines over TCP",
+}
+
+
+def is_unguarded(call):
+    name = getattr(call.func, "id", None) or getattr(call.func, "attr", None)
+    opts_out = any(keyword.arg == "guard" and ast.unparse(keyword.value) == "None" for keyword in call.keywords)
+    return opts_out if name in SERVERS else name in OTHER_SERVERS
+
+
+def test_every_listener_has_the_guard_or_a_reason():
+    texts = {path: path.read_text() for path in SOURCE.rglob("*.py")}
+    found = {
+        str(path.relative_to(SOURCE))
+        for path, text in texts.items()
+        if any(f"{name}(" in text for name in SERVERS | OTHER_SERVERS)
+        if any(isinstance(node, ast.Call) and is_unguarded(node) for node in ast.walk(ast.parse(text)))
+    }
+    assert found == set(NOT_GUARDED)
+
+
+@pytest.mark.parametrize(
+    ("settings", "host", "origin", "status"),
+    [
+        ({}, "evil.example", "", 403),
+        ({}, "", "http://evil.example", 403),
+        ({}, "", "http://localhost:3000", 200),
+        ({"origins": ("*",)}, "", "http://evil.example", 200),
+        ({"advertised": ("http://etcd.example:2379",)}, "etcd.example:2379", "", 200),
+    ],
+)
+async def test_the_store_serves_other_sites_only_where_a_flag_says_so(tmp_path, settings, host, origin, status):
+    server = StoreServer(local_engine(tmp_path / "store", SystemClock()), [TCPListener()], **settings)
+    async with running({"store": server}):
+        client = HttpClient(f"http://127.0.0.1:{server.addresses[0][1]}", host=host)
+        try:
+            headers = [("origin", origin)] if origin else []
+            assert (
+                await client.request("POST", "/v3/kv/put", headers=headers, body=b'{"key":"YQ=="}')
+            ).status == status
+        finally:
+            await client.close()
