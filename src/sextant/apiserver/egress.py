@@ -51,12 +51,20 @@ async def _records(server: ApiServer) -> dict[str, str]:
     for group, plural in _KINDS:
         registered = server.registry.any_version(group, plural)
         for obj in (await registered.store.list())["items"] if registered else ():
-            status, metadata = obj.get("status") or {}, obj["metadata"]
-            entries = sorted(set(map(egress.entry_for, _locations([obj.get("spec"), status]))) - {""})
-            if entries and not status.get("completionTime"):
+            if entries := _entries(obj.get("spec"), obj.get("status") or {}):
+                metadata = obj["metadata"]
                 exemption = egress.Exemption(f"{plural} {meta.key_of(obj)}", metadata.get("generation", 0), entries)
                 records[metadata["uid"]] = msgspec.json.encode(exemption).decode()
     return records
+
+
+def _entries(spec: object, status: JSONObject) -> list[str]:
+    """Return the allow-list entries for an object: none for a finished run, and of files only those it has loaded."""
+    if status.get("completionTime"):
+        return []
+    loaded = set(map(egress.entry_for, _locations(spec if status.get("policyStatus") == "active" else status)))
+    named = set(map(egress.entry_for, _locations([spec, status]))) - {""}
+    return sorted(entry for entry in named if entry in loaded or not entry.startswith("/"))
 
 
 def _locations(value: object) -> Iterator[str]:

@@ -74,17 +74,23 @@ def _registry_entry(hosting: str) -> str:
 
 async def _read_exemptions(client: RestClient, objects: Sequence[JSONMapping]) -> AllowList:
     """The API server sets uid and generation, so neither a new nor an edited object matches a record."""
-    records = await _read(client, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME)
-    entries: list[str] = []
-    for metadata in (metadata for metadata in objects if metadata.get("uid") in records):
+    records = await _read_records(client)
+    return AllowList.of(
+        entry
+        for metadata in objects
+        if (record := records.get(metadata.get("uid", ""))) and record.generation == metadata.get("generation")
+        for entry in record.allow
+    )
+
+
+async def _read_records(client: RestClient) -> dict[str, Exemption]:
+    records = {}
+    for uid, text in (await _read(client, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME)).items():
         try:
-            exemption = msgspec.json.decode(records[metadata["uid"]], type=Exemption)
+            records[uid] = msgspec.json.decode(text, type=Exemption)
         except msgspec.DecodeError as error:
-            _warn_once(f"ConfigMap {EXEMPTIONS_NAME}: the record {metadata['uid']} is invalid: {error}")
-            continue
-        if exemption.generation == metadata.get("generation"):
-            entries += exemption.allow
-    return AllowList.of(entries)
+            _warn_once(f"ConfigMap {EXEMPTIONS_NAME}: the record {uid} is invalid: {error}")
+    return records
 
 
 async def _read(client: RestClient, namespace: str, name: str) -> dict[str, str]:

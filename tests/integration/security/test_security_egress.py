@@ -14,13 +14,14 @@ from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.apiserver.egress import RECORDED_KEY, publish_local_registry, record_exemptions
 from sextant.client.resources import CONFIGMAPS, EVENTS
+from sextant.cluster.confinement.objects import model_paths
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support.egress import allow
-from tests.support.onnxmodels import put, times
+from tests.support.onnxmodels import factor_of, put, times
 from tests.support.tenant_objects import ADDRESS_CASES, FILE_CASES, ISSUERS, MODELS, model, system_of
 from tests.support.waits import becomes, until
 
@@ -114,21 +115,26 @@ async def test_the_clusters_registry_is_allowed_but_not_where_it_redirects(clust
 async def test_an_object_from_before_the_policy_works_with_a_warning_until_it_is_edited(cluster, mock, tmp_path):
     client, server = cluster.client(), cluster.api.server
     uris = {"url": f"http://{mock.address}/m.onnx", "file": put(tmp_path / "m.onnx", times(2)).as_uri()}
+    await allow(client, mock.address, tmp_path)
     async with system_of(cluster, MODELS):
+        await apply(cluster, *model("file:///never/loaded"), "idle")
         for name, uri in uris.items():
             await apply(cluster, *model(uri), name)
+            await shows(cluster, MODELS, "Loaded", name)
+    await allow(client)
     await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in a store of an earlier release
     await record_exemptions(server)
+    assert await model_paths(client) == [tmp_path / "m.onnx"]
     await apply(cluster, *model(uris["url"]), "new")
 
     async def warned():
         events = (await client.list(EVENTS, "default"))["items"]
-        return {event["involvedObject"]["name"] for event in events if event["reason"] == "EgressExempted"}
+        return {event["regarding"]["name"] for event in events if event["reason"] == "EgressExempted"}
 
-    async with system_of(cluster, MODELS):
-        for name in uris:
-            await shows(cluster, MODELS, "Loaded", name)
+    async with system_of(cluster, MODELS) as inference:
         await becomes(warned, set(uris))
+        for name in uris:
+            await becomes(lambda name=name: factor_of(inference, name), 2)
         await shows(cluster, MODELS, DENIED, "new")
         await apply(cluster, *model(f"http://{mock.address}/other"), "url")
         await shows(cluster, MODELS, DENIED, "url")
