@@ -466,6 +466,7 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 
 RENAMED: dict[str, str] = {
     "sextant.apimachinery.cel.library.standard:shortest": "sextant.foundation.go.floats:format_sample",
+    "sextant.apimachinery.field:quote": "sextant.foundation.go.quoting:quote",
     "sextant.foundation.crc32c:checksums": "sextant.metrics.tsdb.prometheus.decoding:checksums",
     "sextant.metrics.promql.syntax.text:MAX_DURATION": "sextant.prometheus.model.durations:MAX_DURATION",
     "sextant.metrics.promql.syntax.text:format_duration": "sextant.prometheus.model.durations:format_duration",

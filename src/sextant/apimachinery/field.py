@@ -8,6 +8,7 @@ from typing import Any
 import orjson
 
 from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.quoting import quote
 
 NOT_FOUND = "FieldValueNotFound"
 REQUIRED = "FieldValueRequired"
@@ -104,28 +105,6 @@ class FieldError:
 
     def __str__(self) -> str:
         return f"{self.field}: {self.body}"
-
-
-def quote(text: str) -> str:
-    """Go's ``%q``: double quotes, with escapes only for quotes, backslashes and what is not printable."""
-    if text.isprintable() and '"' not in text and "\\" not in text:
-        return f'"{text}"'
-    return '"' + "".join(_escape(char) for char in text) + '"'
-
-
-_ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\a": "\\a", "\b": "\\b"}
-_ESCAPES |= {"\f": "\\f", "\v": "\\v"}
-
-
-def _escape(char: str) -> str:
-    if char in _ESCAPES:
-        return _ESCAPES[char]
-    if char.isprintable():
-        return char
-    code = ord(char)
-    if code < 0x80:
-        return f"\\x{code:02x}"
-    return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
 def format_value(value: Any) -> str:

@@ -14,8 +14,8 @@ from typing import Any
 
 import orjson
 
-from sextant.apimachinery.field import quote
 from sextant.apimachinery.meta import DEEPEST
+from sextant.foundation.go.quoting import quote
 
 FieldSet = dict[str, Any]
 SELF = "."

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from sextant.apimachinery import field
 from sextant.apimachinery.validation import label_value, qualified_name
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 _TOKEN = re.compile(r"\s*(==|!=|[=!(),<>]|[^\s=!(),<>]+)")
@@ -107,7 +108,7 @@ def selector_from_label_selector(obj: JSONObject | None) -> Selector:
     for expression in obj.get("matchExpressions") or []:
         operator = expression.get("operator", "")
         if operator not in _FROM_OBJECT:
-            raise SelectorError(f"{field.quote(operator)} is not a valid label selector operator")
+            raise SelectorError(f"{quote(operator)} is not a valid label selector operator")
         found.append(_requirement(expression.get("key", ""), _FROM_OBJECT[operator], expression.get("values") or []))
     return Selector(tuple(sorted(found, key=_key_of)))
 

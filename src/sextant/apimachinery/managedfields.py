@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 import orjson
 
 from sextant.apimachinery import fieldset, meta, status, typed
-from sextant.apimachinery.field import quote
 from sextant.apimachinery.fieldset import FieldSet, FieldSetError
 from sextant.apimachinery.meta import clone
 from sextant.apimachinery.schema import Schema
 from sextant.apimachinery.typed import TypedError
 from sextant.apimachinery.validation import TOTAL_ANNOTATION_BYTES
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 MAXIMUM_UPDATE_MANAGERS = 10

@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 
-from sextant.apimachinery.field import FieldError, aggregate, quote
+from sextant.apimachinery.field import FieldError, aggregate
 from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.gvk import parse_api_version
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 NameFunction = Callable[[str], list[str]]
@@ -320,7 +321,7 @@ def validate_object_meta_update(new: JSONObject, old: JSONObject, path: Path) ->
     if old.get("deletionTimestamp"):
         added = sorted(set(new.get("finalizers") or []) - set(old.get("finalizers") or []))
         if added:
-            listed = ", ".join(field.quote(name) for name in added)
+            listed = ", ".join(quote(name) for name in added)
             rule = "no new finalizers can be added if the object is being deleted"
             text = f"{rule}, found new finalizers []string{{{listed}}}"
             errors.append(field.forbidden(path.child("finalizers"), text))

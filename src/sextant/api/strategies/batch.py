@@ -13,6 +13,7 @@ from sextant.api.strategies.workloads import MISMATCH
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector
 from sextant.foundation.go.durations import parse_seconds
+from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
@@ -213,7 +214,7 @@ def _cron_problem(piece: str, low: int, high: int, names: list[str]) -> str:
         return ""
     ends = [str(names.index(end) + low) if end in names else end for end in span.split("-")]
     if len(ends) > 2 or not all(end.isdigit() for end in ends):
-        return f"failed to parse int from {span}: strconv.Atoi: parsing {field.quote(span)}: invalid syntax"
+        return f"failed to parse int from {span}: strconv.Atoi: parsing {quote(span)}: invalid syntax"
     numbers = [int(end) for end in ends]
     if numbers[0] < low:
         return f"beginning of range ({numbers[0]}) below minimum ({low}): {piece}"

@@ -9,6 +9,7 @@ from sextant.api.strategies.generic import METADATA, SPEC, Strategy
 from sextant.api.strategies.trust import PodCertificateStrategy, TrustBundleStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
+from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
@@ -92,7 +93,7 @@ class APIServiceStrategy(Strategy):
         group, version = spec.get("group") or "", spec.get("version") or ""
         errors: list[FieldError] = []
         if name != f"{version}.{group}":
-            text = f'must be `spec.version+"."+spec.group`: {field.quote(f"{version}.{group}")}'
+            text = f'must be `spec.version+"."+spec.group`: {quote(f"{version}.{group}")}'
             errors.append(field.invalid(METADATA.child("name"), name, text))
         errors += [] if version else [field.required(SPEC.child("version"), "")]
         for key, high in (("groupPriorityMinimum", 20000), ("versionPriority", 1000)):

@@ -8,8 +8,9 @@ from sextant.api.strategies import checks
 from sextant.api.strategies.autoscaling import check_autoscaling
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
 from sextant.apimachinery import field, meta
-from sextant.apimachinery.field import Path, quote
+from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, invalid_each, path_segment
+from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError

@@ -22,6 +22,7 @@ from sextant.apimachinery.validation import (
     validate_object_meta,
     validate_object_meta_update,
 )
+from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
@@ -50,7 +51,7 @@ def check_signer(name: str, path: Path) -> list[FieldError]:
     for part, whole, rule in ((domain, domain, dns1123_label), (rest, rest, dns1123_subdomain)):
         label = next((label for label in part.split(".") if rule(label)), None)
         if label is not None:
-            problems = [f"validating label {field.quote(label)}: {problem}" for problem in rule(label)]
+            problems = [f"validating label {quote(label)}: {problem}" for problem in rule(label)]
             errors += invalid_each(path, whole, problems)
     if "." not in domain:
         text = "should be a domain with at least two segments separated by dots"

@@ -11,9 +11,10 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from sextant.apimachinery import meta
-from sextant.apimachinery.field import format_float, quote
+from sextant.apimachinery.field import format_float
 from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema.navigation import SchemaNode
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 

@@ -10,14 +10,13 @@ from urllib.parse import urlsplit
 
 from sextant.apimachinery import meta, validation
 from sextant.apimachinery.schema.regex import Regex
+from sextant.foundation.go.durations import parse_nanoseconds
 
 _UUID = "(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}"
 _HEX, _VARIANT = "[0-9a-f]", "[89ab]"
 _HOSTNAME = re.compile(
     r"(?:[a-zA-Z0-9](?:[-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?)(?:\.[a-zA-Z0-9](?:[-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?)*\.?"
 )
-_DURATION_PART = r"(?:\d+(?:\.\d*)?|\.\d+)"
-_DURATION = re.compile(rf"[+-]?(?:0|(?:{_DURATION_PART}(?:ns|us|µs|μs|ms|s|m|h))+)", re.ASCII)
 _SCALA_DURATION = re.compile(
     r"\d+ ?(?:ns|nanos?|nanoseconds?|us|micros?|microseconds?|µs|ms|millis?|milliseconds?|s|secs?|seconds?|m|mins?|"
     r"minutes?|"
@@ -26,6 +25,14 @@ _SCALA_DURATION = re.compile(
 )
 _EMAIL = re.compile(r"(?:[^<>\"]*<)?[^\s@<>()\[\],;:\"]+@[^\s@<>()\[\],;:\"]+>?")
 _RGB = re.compile(r"rgb\(\s*\d{1,3}\s*,\s*\d{1,3}\s*,\s*\d{1,3}\s*\)", re.ASCII)
+
+
+def _is_duration(text: str) -> bool:
+    try:
+        parse_nanoseconds(text)
+    except ValueError:
+        return bool(_SCALA_DURATION.fullmatch(text))
+    return True
 
 
 def _matches(pattern: str) -> Callable[[str], bool]:
@@ -86,7 +93,7 @@ FORMATS: dict[str, Callable[[str], bool]] = {
     "creditcard": _luhn,
     "date": _parses(lambda text: dt.datetime.strptime(text, "%Y-%m-%d")),  # noqa: DTZ007 - a date has no zone
     "datetime": _parses(meta.parse_rfc3339),
-    "duration": lambda text: bool(_DURATION.fullmatch(text) or _SCALA_DURATION.fullmatch(text)),
+    "duration": _is_duration,
     "email": lambda text: bool(_EMAIL.fullmatch(text)),
     "hexcolor": _matches("#?(?:[0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
     "hostname": lambda text: len(text) <= 255 and bool(_HOSTNAME.fullmatch(text)),

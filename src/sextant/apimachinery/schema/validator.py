@@ -15,6 +15,7 @@ from sextant.apimachinery.schema.formats import compile_pattern, string_format
 from sextant.apimachinery.schema.navigation import SchemaNode
 from sextant.apimachinery.schema.regex import PatternError, SearchLimitError
 from sextant.apimachinery.schema.uniqueness import list_map_problems, list_set_problems
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 Build = Callable[[str], FieldError]
@@ -83,7 +84,7 @@ def _invalid(value: Any, text: str) -> list[Problem]:
 
 
 def type_problem(expected: str, got: str) -> list[Problem]:
-    text = f"must be of type {expected}: {field.quote(got)}"
+    text = f"must be of type {expected}: {quote(got)}"
     return _problem(lambda path: field.type_invalid(path or "<nil>", got, f"{path} in body {text}"))
 
 
@@ -376,7 +377,7 @@ def _junctors(schema: SchemaNode) -> list[Rule]:
 
 def _composite(text: str) -> list[Problem]:
     """Build an error of a junctor; upstream gives it no field, only the path in quotes."""
-    return _problem(lambda path: FieldError(field.INVALID, "<nil>", "", f"{field.quote(path)} {text}"))
+    return _problem(lambda path: FieldError(field.INVALID, "<nil>", "", f"{quote(path)} {text}"))
 
 
 def _closest(parts: list[SchemaNode], failures: list[list[Problem]]) -> list[Problem]:

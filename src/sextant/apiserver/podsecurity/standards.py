@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterator
 
-from sextant.apimachinery.field import quote
 from sextant.apiserver.podsecurity.pod import Pod, Violation, at, named, plural, quoted, using, who
+from sextant.foundation.go.quoting import quote
 
 Violations = Iterator[Violation]
 LEVELS = ("privileged", "baseline", "restricted")

@@ -5,13 +5,13 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import field, status
-from sextant.apimachinery.field import quote
 from sextant.apimachinery.gvk import GroupKind, format_api_version, parse_api_version
 from sextant.apimachinery.protobuf import MEDIA_TYPE, ProtobufError, decode_envelope
 from sextant.apimachinery.schema import DecodeError, NestingError, Schema
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
 from sextant.foundation import jsonio, yamlio
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import BodyTooLargeError
 

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 
-from sextant.apimachinery.field import quote
 from sextant.apimachinery.meta import owner_references
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
@@ -17,6 +16,7 @@ from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Graph, Node, P
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 

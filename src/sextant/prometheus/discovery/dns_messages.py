@@ -43,6 +43,8 @@ def make_query(name: str, type_: str) -> "Message":
     """
     import dns.message  # noqa: PLC0415
 
+    if not name.strip("."):
+        raise MessageError(f"invalid domain name {name!r}")
     try:
         return dns.message.make_query(
             name.strip(".") + ".", dns.rdatatype.RdataType(TYPES[type_]), use_edns=0, payload=LARGEST_DATAGRAM
