@@ -59,7 +59,7 @@ _UNARY: Final = 6
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """What a parser accepts beyond the stable language."""
+    """Parser options: the experimental and user-defined extensions to accept."""
 
     experimental_functions: bool = False
     fill_modifiers: bool = False
