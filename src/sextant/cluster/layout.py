@@ -43,6 +43,10 @@ class Layout:
         return self.root / "node"
 
     @property
+    def build_cache(self) -> Path:
+        return self.root / "build-cache"
+
+    @property
     def run(self) -> Path:
         """Pid, lock and socket files, and the settings of the last ``up``."""
         return self.root / "run"

@@ -1,17 +1,20 @@
 """An image on this machine, in a content store: read from an archive or a registry, written to either."""
 
 import asyncio
+import gzip
 import hashlib
 import io
 import posixpath
 import shutil
 import tarfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 import msgspec
+import zstandard
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.content import ContentStore
@@ -25,6 +28,7 @@ from sextant.images.oci.manifest import (
     OCI_LAYER,
     OCI_MANIFEST,
     Descriptor,
+    ImageConfig,
     Index,
     Manifest,
     parse_config,
@@ -32,7 +36,7 @@ from sextant.images.oci.manifest import (
     write_index,
     write_manifest,
 )
-from sextant.images.oci.platform import Platform, select
+from sextant.images.oci.platform import Platform, host_platform, select
 from sextant.images.remote.repository import Repository
 
 _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
@@ -54,6 +58,11 @@ class LocalImage:
             else replace(self, top=select(found.manifests, platform)).manifest(platform)
         )
 
+    def config(self) -> ImageConfig:
+        """Return the configuration of the image for this machine's platform."""
+        manifest = self.manifest(host_platform())
+        return parse_config(self.content.read(manifest.config.digest), len(manifest.layers))
+
     def parts(self) -> list[Descriptor]:
         """Return each blob and manifest once, after those that it names."""
         return list(_walk(self.top, self.content, lambda _: None, set()))
@@ -69,8 +78,8 @@ class LocalImage:
                 with self.content.path(part.digest).open("rb") as file:
                     await repository.put_blob(part, file)
 
-    def save(self, target: Path, name: str) -> None:
-        """Write an OCI layout archive."""
+    def save(self, target: Path, name: str, omit: Container[str] = ()) -> None:
+        """Write an OCI layout archive, without the blobs in ``omit``, which its reader has already."""
         index = write_index([replace(self.top, annotations=dict.fromkeys(_NAMES, name))])
         with tarfile.open(target, "w") as archive:
 
@@ -82,8 +91,9 @@ class LocalImage:
             for path, data in {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": index}.items():
                 add(path, len(data), io.BytesIO(data))
             for part in self.parts():
-                with self.content.path(part.digest).open("rb") as file:
-                    add(_blob_path(part), part.size, file)
+                if part.digest not in omit:
+                    with self.content.path(part.digest).open("rb") as file:
+                        add(_blob_path(part), part.size, file)
 
 
 async def pull_image(repository: Repository, content: ContentStore, platform: Platform) -> LocalImage:
@@ -123,6 +133,19 @@ def load_image(source: Path, content: ContentStore) -> LocalImage:
         raise ImageError(f"{source}: not a whole tar archive") from problem
     except (ImageError, FileNotFoundError) as problem:
         raise ImageError(f"{source}: {problem}") from problem
+
+
+@contextmanager
+def open_layer(blob: Path) -> Iterator[tarfile.TarFile]:
+    """Open a layer, plain or compressed by gzip or zstd, for one pass over its members."""
+    with blob.open("rb") as file:
+        plain: Any = file
+        if file.peek(4).startswith(zstandard.FRAME_HEADER):
+            plain = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+        elif file.peek(2).startswith(b"\x1f\x8b"):
+            plain = gzip.GzipFile(fileobj=file)
+        with tarfile.open(fileobj=plain, mode="r|") as archive:
+            yield archive
 
 
 def store_file(content: ContentStore, file: IO[bytes], media_type: str) -> Descriptor:

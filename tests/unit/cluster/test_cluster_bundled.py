@@ -9,6 +9,7 @@ from sextant.client import resources as r
 from sextant.cluster.bundled.collector import sync_collector_service
 from sextant.cluster.bundled.component import BundledConfig, BundledObjects
 from sextant.cluster.bundled.objects import find
+from sextant.cluster.bundled.registry import sync_registry_hosting
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -128,3 +129,11 @@ async def test_an_ingress_that_is_not_served_says_why(client):
 async def test_an_ingress_of_an_unknown_class_says_so(client):
     async with with_ingress(client, has_mesh=True, ingressClassName="nginx") as events:
         await becomes(events, ["there is no IngressClass 'nginx'; the bundled gateway serves the class 'istio'"])
+
+
+async def test_the_registry_is_announced_only_while_it_runs(client):
+    await sync_registry_hosting(client, "localhost:5000")
+    announced = await client.get(r.CONFIGMAPS, "local-registry-hosting", "kube-public")
+    assert announced["data"] == {"localRegistryHosting.v1": 'host: "localhost:5000"\n'}
+    await sync_registry_hosting(client, "")
+    assert await find(client, r.CONFIGMAPS, "local-registry-hosting", "kube-public") is None

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import sys
 import tarfile
 from pathlib import Path
 
@@ -10,8 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.images.building.python import pip_command
 from sextant.images.content import ContentStore
-from sextant.images.errors import ImageError, InvalidArgumentError
+from sextant.images.errors import ImageError, InvalidArgumentError, UnavailableError
 from sextant.images.local import load_image
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.platform import host_platform
@@ -118,3 +120,43 @@ def test_damaged_lists_are_read_or_refused(name, at, new):
     data = LOCKS[name].encode()
     with contextlib.suppress(ImageError):
         assert all(one.purl.isascii() for one in find_packages({name: data[:at] + new + data[at + 2 :]}))
+
+
+@pytest.mark.slow
+async def test_a_project_on_a_host_base_has_todays_sources_a_script_that_starts_and_authorities(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("PIP_NO_BUILD_ISOLATION", "0")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    project = """
+        build-system = {requires = [], build-backend = "setuptools.build_meta"}
+        project = {name = "pkg", version = "1", scripts = {pkg = "pkg:main"}}
+        tool.sextant.image = {base = "../base.tar"}
+    """
+    write({"p/pyproject.toml": project, "p/pkg/__init__.py": "", "p/pkg/gone.py": "", "ca.pem": "authorities"})
+    write({"image.yaml": "host: {python: []}", "p/build/lib/pkg/stale.py": ""})
+    await sextant("image", "build", "-t", "base", "-o", "base.tar")
+    process, members = opened("base.tar")
+    assert "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt" in process["Env"]
+    assert members["etc/ssl/certs/ca-certificates.crt"].size == len("authorities")
+    await sextant("image", "build", "p", "-t", "pkg", "-o", "pkg.tar")
+    assert [name for name in opened("pkg.tar")[1] if name.endswith(".py")] == [
+        "opt/python/pkg/__init__.py",
+        "opt/python/pkg/gone.py",
+    ]
+    assert sorted(path.name for path in Path("p").rglob("*.py")) == ["__init__.py", "gone.py", "stale.py"]
+    image = load_image(Path("pkg.tar"), ContentStore(Path("opened")))
+    with tarfile.open(image.content.path(image.manifest(host_platform()).layers[-1].digest)) as layer:
+        assert layer.extractfile("opt/python/bin/pkg").readline() == b"#!/usr/local/bin/python3\n"
+
+
+def test_an_environment_without_pip_borrows_one_or_names_the_remedy(tmp_path, monkeypatch):
+    monkeypatch.setattr("importlib.util.find_spec", lambda _name: None)
+    monkeypatch.setattr("sysconfig.get_path", lambda _name: str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(UnavailableError, match="uv pip install --python"):
+        pip_command()
+    (tmp_path / "pip3").touch(0o755)
+    assert pip_command()[:3] == [str(tmp_path / "pip3"), "--python", sys.executable]
+    write({tmp_path / "ensurepip/_bundled/pip-25.0-py3-none-any.whl": ""})
+    assert pip_command()[2].endswith(".whl/pip")

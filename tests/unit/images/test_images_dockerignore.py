@@ -107,7 +107,7 @@ def test_ignored_files_of_a_project_are_left_out_with_a_warning(tmp_path, monkey
     with zipfile.ZipFile(work / "wheel" / "app.whl", "w") as wheel:
         for name in members:
             wheel.writestr(name, "x")
-    monkeypatch.setattr(python, "_pip", lambda *_arguments: None)
+    monkeypatch.setattr(python, "_pip", lambda *_arguments, **_options: None)
     tree = python.project_tree(".", context, "3.11", "python", work)
     assert [path for path, entry in tree.items() if entry.content] == ["/opt/python/app/__init__.py"]
     assert "app/.env of the project is left out" in caplog.text

@@ -13,7 +13,6 @@ import click
 from sextant.cli.commands.supply.build import build, push, sbom
 from sextant.cli.commands.supply.signing import attest, generate_key_pair, policy_crd, sign, verify
 from sextant.cli.tables import format_table
-from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.foundation import exit_codes
 
@@ -28,6 +27,7 @@ def image() -> None:
       docker save hello:1 | sextant image load -
       sextant image pull registry.example/app:1.0
       sextant image ls
+      sextant image build --load -t app:1.0 .
       sextant image build --push -t localhost:5000/app:1.0
       sextant image verify --key cosign.pub localhost:5000/app:1.0
     """
@@ -75,13 +75,43 @@ def remove(name: str, data_dir: Path) -> int:
     return exit_codes.OK
 
 
+@image.command()
+@click.option(
+    "-a", "--all", "is_all", is_flag=True, help="Remove tagged images too; loaded ones cannot be pulled again."
+)
+@data_dir_option
+def prune(is_all: bool, data_dir: Path) -> int:
+    """Delete the build cache, and the untagged images that no container uses."""
+    import asyncio
+
+    from sextant.cluster.images import NodeImageStore, open_build_cache
+    from sextant.images.building.dockerfile_builders import clear_cache
+    from sextant.images.remote.access import Access
+
+    layout = Layout(data_dir.absolute())
+
+    async def work() -> None:
+        if layout.build_cache.exists():
+            cache = open_build_cache(layout, Access(), lambda line: click.echo(line, err=True))
+            async with cache.locked():
+                await clear_cache(cache)
+            click.echo("deleted the build cache")
+        for name in await NodeImageStore(layout).prune(lambda tags: is_all or not tags):
+            click.echo(f"removed {name}")
+
+    asyncio.run(work())
+    return exit_codes.OK
+
+
 @contextmanager
 def _named(archive: Path, layout: Layout) -> Iterator[Path]:
     """The archive as a file that the node can read: what comes by standard input is kept for as long as that takes."""
     if str(archive) != "-":
         yield archive
         return
-    _require_node(layout)
+    from sextant.cluster.images import NodeImageStore
+
+    NodeImageStore(layout).require_node()
     with tempfile.NamedTemporaryFile(dir=layout.run, prefix="image-", suffix=".tar") as file:
         shutil.copyfileobj(sys.stdin.buffer, file)
         file.flush()
@@ -99,34 +129,9 @@ def _megabytes(size: int) -> str:
     return f"{size / 1e6:.1f}MB"
 
 
-def _require_node(layout: Layout) -> None:
-    if not layout.cri_socket.exists():
-        status, up = to_type("status", layout=layout), to_type("up", layout=layout)
-        raise click.ClickException(
-            f"no node runs in {layout.root}, and images belong to a node: see '{status}', or start it with '{up}'"
-        )
-
-
 def _call(data_dir: Path, method: str, body: dict[str, Any]) -> dict[str, Any]:
-    from sextant.cluster.serve import run_loop
-    from sextant.node.cri import IMAGES, PULL_SECONDS, CRIClient, CRIError
-    from sextant.wire.http.client import HttpClient
+    import asyncio
 
-    layout = Layout(data_dir.absolute())
-    _require_node(layout)
-    found: dict[str, Any] = {}
+    from sextant.cluster.images import NodeImageStore
 
-    async def call() -> int:
-        transport = HttpClient(f"unix://{layout.cri_socket}")
-        try:
-            found.update(await CRIClient(transport).call(IMAGES, method, body, seconds=PULL_SECONDS))
-        finally:
-            await transport.close()
-        return exit_codes.OK
-
-    try:
-        run_loop(call())
-    except CRIError as error:
-        hint = "the node does not answer, see 'sextant status': " if error.code == "UNAVAILABLE" else ""
-        raise click.ClickException(f"{hint}{error}") from error
-    return found
+    return asyncio.run(NodeImageStore(Layout(data_dir.absolute())).call(method, body))

@@ -43,7 +43,7 @@ _SETTINGS = (
 _VOLUMES = "node/volumes"
 KEPT = ("pki", "store", _VOLUMES, "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """What cannot be made anew, besides the systems' own configurations."""
-KNOWN = ("runtime", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
+KNOWN = ("runtime", "build-cache", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
 _ORIGIN = "comment"
 """The archive's header that names the data directory it was made of; every tar passes over this one."""
 

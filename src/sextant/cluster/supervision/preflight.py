@@ -20,6 +20,8 @@ from sextant.foundation.programs import find_program
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
 EXAMPLE_PROGRAMS = {"busybox": "busybox-static"}
 """What the examples' images are built from."""
+BUILD_PROGRAMS = {"buildah": "buildah"}
+"""What builds Dockerfiles."""
 LEAST_FREE_BYTES = 64 << 20
 _API_FILES = {
     "admission.yaml": "admission.config:read_admission_settings",
@@ -29,9 +31,12 @@ _API_FILES = {
 }
 
 
-def install_programs() -> None:
-    """Install what a node and the examples need with apt-get, and say so; elsewhere do nothing."""
-    wanted = NODE_PROGRAMS | EXAMPLE_PROGRAMS
+def install_programs(wanted: dict[str, str] | None = None) -> None:
+    """As root, install the missing programs with apt-get, and say so; elsewhere do nothing.
+
+    ``wanted`` maps programs to their packages. By default they are those of a node, of builds and of the examples.
+    """
+    wanted = wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS
     missing = [package for program, package in wanted.items() if not find_program(program)]
     if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
         return

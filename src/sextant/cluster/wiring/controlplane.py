@@ -3,6 +3,7 @@
 In two stages: the API server is ready before the controllers and the scheduler (and what they import) are even loaded.
 """
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +54,11 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
     from sextant.cluster.bundled.component import BundledConfig
 
     running = {system.name for system in chosen(settings)}
-    return {"bundled-objects": BundledConfig(settings.gateway if "telemetry" in running else "", "mesh" in running)}
+    collector = settings.gateway if "telemetry" in running else ""
+    registry = (
+        "localhost:5000" if "registry" in running and os.geteuid() == 0 else ""
+    )  # a rootless node cannot reach it
+    return {"bundled-objects": BundledConfig(collector, "mesh" in running, registry)}
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:

@@ -2,8 +2,10 @@
 
 import asyncio
 import io
+import logging
+import posixpath
 import tempfile
-from dataclasses import replace
+from collections.abc import Mapping
 from pathlib import Path
 
 import orjson
@@ -16,14 +18,13 @@ from sextant.images.building.python import PACKAGES, project_tree
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.local import LocalImage, load_image, pull_image, store_file
+from sextant.images.local import LocalImage, load_image, open_layer, pull_image, store_file
 from sextant.images.oci.manifest import (
-    DOCKER_LAYER,
     OCI_CONFIG,
-    OCI_LAYER,
     OCI_MANIFEST,
     Descriptor,
     load_object,
+    oci_layer,
     parse_config,
     write_manifest,
 )
@@ -32,24 +33,41 @@ from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import Access
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_OCI_TYPES = {DOCKER_LAYER: OCI_LAYER, f"{DOCKER_LAYER}.gzip": f"{OCI_LAYER}+gzip"}
 _EPOCH = "1970-01-01T00:00:00Z"
 
+logger = logging.getLogger("sextant.images")
 
-async def build_image(recipe: Recipe, directory: Path, content: ContentStore, access: Access) -> LocalImage:
-    """Build for this machine's platform; the recipe's paths start from ``directory``."""
+
+async def build_image(
+    recipe: Recipe, directory: Path, content: ContentStore, access: Access, base: LocalImage | None = None
+) -> LocalImage:
+    """Build for this machine's platform; the recipe's paths start from ``directory``.
+
+    ``base`` is the recipe's base image, where the caller has it in ``content`` already.
+    """
     draft = _Draft(content)
     if recipe.base != SCRATCH and recipe.host:
         raise InvalidArgumentError(
             f"host brings this machine's C library, which would break {recipe.base}: give base or host"
         )
-    if recipe.base.startswith(("./", "../", "/")):
+    if base:
+        draft.start_from(base)
+    elif recipe.base_is_archive:
         draft.start_from(await asyncio.to_thread(load_image, directory / recipe.base, content))
     elif recipe.base != SCRATCH:
         async with access.open(parse_reference(recipe.base)) as repository:
             draft.start_from(await pull_image(repository, content, host_platform()))
         draft.annotations["org.opencontainers.image.base.name"] = str(repository.reference)
     return await asyncio.to_thread(draft.finish, recipe, directory)
+
+
+def extend_image(base: LocalImage, layers: Mapping[str, Tree], settings: Recipe) -> LocalImage:
+    """Return ``base`` with more layers, named for its history, and with the command and environment of ``settings``."""
+    draft = _Draft(base.content)
+    draft.start_from(base)
+    for name, tree in layers.items():
+        draft.add(tree, name)
+    return draft.finish(settings, Path())
 
 
 class _Draft:
@@ -75,9 +93,7 @@ class _Draft:
         self._config, self._process = load_object(data, "image config"), checked.process
         self._config["history"] = self._config.get("history") or [{} for _ in manifest.layers]
         self._env |= dict(variable.partition("=")[::2] for variable in self._process.get("Env") or ())
-        self._layers = [
-            replace(layer, media_type=_OCI_TYPES.get(layer.media_type, layer.media_type)) for layer in manifest.layers
-        ]
+        self._layers = list(map(oci_layer, manifest.layers))
         self.annotations["org.opencontainers.image.base.digest"] = base.top.digest
 
     def finish(self, recipe: Recipe, directory: Path) -> LocalImage:
@@ -86,7 +102,7 @@ class _Draft:
             host = FromHost(host.programs, host.python or ()) if host else FromHost(python=())
         if host:
             tree, env = host_layer(host)
-            self._add(tree, "host")
+            self.add(tree, "host")
             self._env |= env
         self._env |= {name: str(value) for name, value in recipe.env.items()}
         if recipe.project:
@@ -99,7 +115,7 @@ class _Draft:
             trees = (
                 tree_of(directory / copy.source, copy.to, copy.exclude, copy.owner, ignore) for copy in recipe.files
             )
-            self._add({path: entry for tree in trees for path, entry in tree.items()}, "files")
+            self.add({path: entry for tree in trees for path, entry in tree.items()}, "files")
         if not self._layers:
             raise InvalidArgumentError("the image would be empty: give base, host, project or files")
         document = self._config | {"created": _EPOCH, "config": self._described(recipe)}
@@ -110,12 +126,25 @@ class _Draft:
     def _add_project(self, recipe: Recipe, directory: Path) -> None:
         if not (version := self._env.get("PYTHON_VERSION")):
             raise InvalidArgumentError(f"{recipe.base} does not say which Python it has: set PYTHON_VERSION under env")
-        interpreter = "/usr/local/bin/python3" if recipe.base == SCRATCH else "/usr/bin/env python3"
+        interpreter = "/usr/local/bin/python3" if recipe.base == SCRATCH else self._find_python(recipe.base)
         with tempfile.TemporaryDirectory() as work:
             tree = project_tree(recipe.project, directory, version, interpreter, Path(work))
-            self._add(tree | shared_libraries(tree) if recipe.base == SCRATCH else tree, "project")
+            self.add(tree | shared_libraries(tree) if recipe.base == SCRATCH else tree, "project")
 
-    def _add(self, tree: Tree, what: str) -> None:
+    def _find_python(self, base: str) -> str:
+        """Return the interpreter that the base has on its ``PATH``: scripts name it, as a base may lack ``env``."""
+        directories = self._env["PATH"].split(":")
+        candidates = [posixpath.join(directory, name) for name in ("python3", "python") for directory in directories]
+        present = set()
+        for layer in self._layers:
+            with open_layer(self._content.path(layer.digest)) as archive:
+                present |= {posixpath.normpath(f"/{member.name.lstrip('/')}") for member in archive}
+        if found := next((candidate for candidate in candidates if candidate in present), None):
+            return found
+        logger.warning("%s has no python3 on its PATH: the project's scripts will not start", base)
+        return "/usr/bin/env python3"
+
+    def add(self, tree: Tree, what: str) -> None:
         layer, diff_id = store_layer(tree, self._content)
         self._layers.append(layer)
         self._config["rootfs"]["diff_ids"].append(diff_id)

@@ -4,6 +4,7 @@ import os
 import platform
 import re
 import shutil
+import ssl
 import subprocess
 import sys
 import sysconfig
@@ -16,6 +17,7 @@ from sextant.images.errors import InvalidArgumentError
 
 _LIBRARIES = "/usr/lib"
 _PYTHON = "/usr/local/bin/python3"
+_CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 _NOT_OF_STDLIB = (
     "site-packages",
     "dist-packages",
@@ -55,7 +57,15 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
         tree |= installed_tree(wanted.python, _PYTHON)
         tree |= bytecode_of(tree)
         env["PYTHON_VERSION"] = platform.python_version()
+        if bundle := _ca_bundle():
+            tree[_CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), _CA_BUNDLE
     return with_parents(tree | shared_libraries(tree)), env
+
+
+def _ca_bundle() -> Path | None:
+    """Return the certificate authorities that this Python trusts, else those of Debian's or Red Hat's systems."""
+    places = (ssl.get_default_verify_paths().cafile, _CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt")
+    return next((Path(place) for place in places if place and Path(place).is_file()), None)
 
 
 def shared_libraries(tree: Tree) -> Tree:

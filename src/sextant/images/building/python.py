@@ -2,9 +2,12 @@
 
 import importlib.util
 import logging
+import os
+import shutil
 import struct
 import subprocess
 import sys
+import sysconfig
 import zipfile
 from collections.abc import Iterable
 from importlib import metadata
@@ -14,7 +17,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
-from sextant.images.errors import InternalError, InvalidArgumentError
+from sextant.images.errors import InternalError, InvalidArgumentError, UnavailableError
 
 PACKAGES = "/opt/python"
 """On ``PYTHONPATH``, and its ``bin`` on ``PATH``."""
@@ -28,16 +31,25 @@ logger = logging.getLogger("sextant.images")
 def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
     """Install ``project`` (a path with optional extras, as pip takes it) and its dependencies for Python ``version``."""
     path, bracket, extras = project.partition("[")
-    _pip("wheel", "--no-deps", "--wheel-dir", str(work / "wheel"), str((directory / path).absolute()))
+    # By default setuptools builds in the project's build/, and ships from there what was deleted from the sources.
+    (work / "setuptools.cfg").write_text(f"[build]\nbuild_base={work}/build\n[egg_info]\negg_base={work}\n")
+    source, outside = str((directory / path).absolute()), {"DIST_EXTRA_CONFIG": str(work / "setuptools.cfg")}
+    _pip("wheel", "--no-deps", "--wheel-dir", str(work / "wheel"), source, env=outside)
     (wheel,) = (work / "wheel").iterdir()
     is_own = version.split(".")[:2] == [str(number) for number in sys.version_info[:2]]
     foreign = [] if is_own else ["--python-version", version, "--only-binary=:all:"]
     _pip("install", "--no-compile", "--target", str(work / "site"), *foreign, f"{wheel}{bracket}{extras}")
-    tree = tree_of(work / "site", PACKAGES, [f"*.dist-info/{name}" for name in _OF_THIS_MACHINE])
+    tree = site_tree(work / "site", interpreter)
     for name in _ignored_members(wheel, directory / path, DockerIgnore.load(directory)):
         logger.warning("%s of the project is left out of the image: .dockerignore excludes it", name)
         tree.pop(f"{PACKAGES}/{name}", None)
-    return tree | _scripts(metadata.distributions(path=[str(work / "site")]), interpreter)
+    return tree
+
+
+def site_tree(site: Path, interpreter: str) -> Tree:
+    """Return what ``pip install --target`` wrote, with console scripts that start ``interpreter``."""
+    tree = tree_of(site, PACKAGES, [f"*.dist-info/{name}" for name in _OF_THIS_MACHINE])
+    return tree | _scripts(metadata.distributions(path=[str(site)]), interpreter)
 
 
 def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[str]:
@@ -47,9 +59,24 @@ def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[s
     return [name for name, source in sources if source.is_file() and ignore.excludes(source)]
 
 
-def _pip(*arguments: str) -> None:
-    command = [sys.executable, "-P", "-m", "pip", "--disable-pip-version-check", "--quiet", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - no shell
+def pip_command() -> list[str]:
+    """Return a pip that installs for this interpreter; the environments of uv and pipx have none of their own."""
+    bundled = sorted(Path(sysconfig.get_path("stdlib"), "ensurepip/_bundled").glob("pip-*.whl"))
+    if importlib.util.find_spec("pip"):
+        pip = [sys.executable, "-P", "-m", "pip"]
+    elif bundled:
+        pip = [sys.executable, "-P", f"{bundled[-1]}/pip"]
+    elif program := shutil.which("pip3") or shutil.which("pip"):
+        pip = [program, "--python", sys.executable]
+    else:
+        remedy = f"run 'uv pip install --python {sys.executable} pip' or 'apt-get install python3-pip'"
+        raise UnavailableError(f"Python packages are installed by pip, and there is none: {remedy}")
+    return [*pip, "--disable-pip-version-check"]
+
+
+def _pip(*arguments: str, env: dict[str, str] | None = None) -> None:
+    command, env = [*pip_command(), "--quiet", *arguments], os.environ | (env or {})
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=env)  # noqa: S603 - no shell
     if done.returncode:
         raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import msgspec
 
 from sextant.foundation import yamlio
+from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
 
@@ -43,13 +44,40 @@ class Recipe(msgspec.Struct, forbid_unknown_fields=True):
     user: str | int | None = None
     workdir: _Absolute | None = None
 
+    @property
+    def base_is_archive(self) -> bool:
+        return self.base.startswith(("./", "../", "/"))
+
+
+def dockerfile_of(place: Path) -> Path | None:
+    """Return the Dockerfile that a file or a directory stands for; None for a recipe, which comes first in a directory."""
+    if place.is_dir():
+        return None if has_recipe(place) else find_dockerfile(place)
+    is_named_so = any(word in place.name.lower() for word in ("dockerfile", "containerfile"))
+    return place if is_named_so and place.suffix not in (".yaml", ".yml", ".json", ".toml") else None
+
+
+def has_recipe(directory: Path) -> bool:
+    """Whether the directory has an ``image.yaml``, or a ``pyproject.toml`` with the table ``tool.sextant.image``."""
+    if (directory / "image.yaml").exists():
+        return True
+    return "image" in read_toml(directory / "pyproject.toml").get("tool", {}).get("sextant", {})
+
+
+def read_toml(file: Path) -> dict[str, Any]:
+    """Return the file's tables, none if it does not exist."""
+    try:
+        return tomllib.loads(as_utf8(file.read_bytes()).decode()) if file.exists() else {}
+    except (tomllib.TOMLDecodeError, UnicodeError) as problem:
+        raise InvalidArgumentError(f"{file}: {problem}") from problem
+
 
 def load_recipe(place: Path) -> tuple[Recipe, Path]:
     """Return the recipe in a file or a directory, and the directory that its paths start from."""
     candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
     file = next((candidate for candidate in candidates if candidate.exists()), None)
     if file is None:
-        raise InvalidArgumentError(f"{place} has neither image.yaml nor pyproject.toml")
+        raise InvalidArgumentError(f"{place} has no Dockerfile, image.yaml or pyproject.toml")
     try:
         text = as_utf8(file.read_bytes()).decode()
         document = _of_project(tomllib.loads(text)) if file.suffix == ".toml" else yamlio.load(text)

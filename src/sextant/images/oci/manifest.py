@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import orjson
@@ -72,6 +72,16 @@ class Manifest:
     media_type: str
     config: Descriptor
     layers: tuple[Descriptor, ...]
+
+    def as_oci(self) -> bytes:
+        """Encode the same blobs as an OCI manifest, translating Docker's media types."""
+        return write_manifest(replace(self.config, media_type=OCI_CONFIG), map(oci_layer, self.layers))
+
+
+def oci_layer(layer: Descriptor) -> Descriptor:
+    """Return the layer under OCI's name for its media type."""
+    oci_types = {DOCKER_LAYER: OCI_LAYER, f"{DOCKER_LAYER}.gzip": f"{OCI_LAYER}+gzip"}
+    return replace(layer, media_type=oci_types.get(layer.media_type, layer.media_type))
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import orjson
 
+from sextant.images.content import ContentStore
+from sextant.images.local import LocalImage
 from sextant.images.oci.manifest import Descriptor, Manifest, parse_manifest
-from sextant.images.oci.reference import is_path, parse_reference
+from sextant.images.oci.reference import Reference, is_path, parse_reference
 from sextant.images.registry.errors import ProtocolError
 
 PREFIX = "node/"
@@ -60,6 +62,17 @@ class NodeImages:
             if found == name:
                 manifests |= {digest: digest, tag or digest: digest}
         return NodeRepository(name, self._root / "content/blobs/sha256", manifests)
+
+    def find(self, reference: Reference) -> LocalImage | None:
+        """Return the image with this tag or digest, in the node's own content store."""
+        for file in self._root.glob("images/*.json"):
+            with contextlib.suppress(FileNotFoundError):  # removed meanwhile
+                image = orjson.loads(file.read_bytes())
+                if str(reference) in (*image["tags"], *image["digests"]):
+                    content = ContentStore(self._root / "content")
+                    data = content.path(image["manifest"]).read_bytes()
+                    return LocalImage(content, Descriptor.of(parse_manifest(data).media_type, data))
+        return None
 
     def _references(self) -> Iterator[tuple[str, str, str]]:
         """Repository, tag if any, and the manifest's digest."""

@@ -6,12 +6,11 @@ import posixpath
 import tarfile
 import zlib
 from pathlib import Path, PurePosixPath
-from typing import Any
 
 import zstandard
 
 from sextant.images.errors import ImageError
-from sextant.images.local import LocalImage
+from sextant.images.local import LocalImage, open_layer
 from sextant.images.oci.platform import host_platform
 from sextant.images.sbom.packages import Package, find_packages, tells_of_packages
 
@@ -47,26 +46,14 @@ def scan_image(image: LocalImage) -> list[Package]:
 def _read_layer(blob: Path, room: int) -> tuple[dict[str, bytes], set[str]]:
     """Return the files that a layer adds, and the paths at and below which it hides those of earlier layers."""
     added, hidden = {}, set()
-    with blob.open("rb") as file:
-        plain: Any = file
-        if file.peek(4).startswith(zstandard.FRAME_HEADER):
-            plain = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
-        elif file.peek(2).startswith(b"\x1f\x8b"):
-            plain = gzip.GzipFile(fileobj=file)
-        with tarfile.open(fileobj=plain, mode="r|") as archive:
-            for member in archive:
-                path = posixpath.normpath(member.name).lstrip("/")
-                parent, name = posixpath.split(path)
-                if not member.isdir():
-                    hidden.add(
-                        (parent or ".") if name == _OPAQUE else posixpath.join(parent, name.removeprefix(_WHITEOUT))
-                    )
-                if (
-                    member.isfile()
-                    and tells_of_packages(path, declared=False)
-                    and (data := archive.extractfile(member))
-                ):
-                    if (room := room - member.size) < 0:
-                        raise ImageError(f"the image's package lists have more than {MAX_BYTES} bytes")
-                    added[path] = data.read()
+    with open_layer(blob) as archive:
+        for member in archive:
+            path = posixpath.normpath(member.name).lstrip("/")
+            parent, name = posixpath.split(path)
+            if not member.isdir():
+                hidden.add((parent or ".") if name == _OPAQUE else posixpath.join(parent, name.removeprefix(_WHITEOUT)))
+            if member.isfile() and tells_of_packages(path, declared=False) and (data := archive.extractfile(member)):
+                if (room := room - member.size) < 0:
+                    raise ImageError(f"the image's package lists have more than {MAX_BYTES} bytes")
+                added[path] = data.read()
     return added, hidden

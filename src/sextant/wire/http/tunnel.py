@@ -46,7 +46,7 @@ class Tunnel(asyncio.Protocol):
         except asyncio.LimitOverrunError as error:
             raise ConnectionRefusedError(f"the proxy's answer is longer than {_LARGEST_REPLY} bytes") from error
         if status.split(b" ")[1:2] != [b"200"]:
-            raise ConnectionRefusedError(f"the proxy answered {status[:80]!r}")
+            raise ConnectionRefusedError(f"the proxy answered {status[:80].decode('latin-1')!r}")
 
     async def open_by_socks(self, origin: Origin, user: str, password: str) -> None:
         """Names are resolved by the proxy."""

@@ -1,44 +1,91 @@
 """``sextant image build``, ``push`` and ``sbom``."""
 
 import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from sextant.cli.commands.supply.registries import NEW_FILE, scratch_content, with_access
+from sextant.cli.commands.supply.registries import FILE, NEW_FILE, build_arg_option, scratch_content, with_access
+from sextant.cluster.layout import Layout, data_dir_option
 
 if TYPE_CHECKING:
+    from sextant.images.local import LocalImage
     from sextant.images.remote.access import Access
 
 
 @click.command()
-@click.argument("recipe", type=click.Path(path_type=Path, exists=True), default=".")
+@click.argument("recipe", metavar="[PATH]", type=click.Path(path_type=Path, exists=True), default=".")
 @click.option("-t", "--tag", required=True, metavar="NAME", help="The image's name.")
+@click.option("-f", "--file", type=FILE, help="The Dockerfile; PATH is its build context.")
+@build_arg_option
+@click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
 @click.option("--base", metavar="NAME", help="Start from this image, whatever the recipe says.")
+@click.option("--load", "is_loaded", is_flag=True, help="Load the image into this machine's node.")
 @click.option("--push", "is_pushed", is_flag=True, help="Push the image to its registry.")
 @click.option("-o", "--output", type=NEW_FILE, help="Write an OCI archive, for 'sextant image load'.")
+@data_dir_option
 @with_access
 async def build(
-    recipe: Path, tag: str, base: str | None, is_pushed: bool, output: Path | None, access: "Access"
+    tag: str, is_loaded: bool, is_pushed: bool, output: Path | None, data_dir: Path, access: "Access", **source: Any
 ) -> None:
-    """Build an image from an image.yaml or a pyproject.toml, without a daemon; prints NAME@DIGEST."""
-    from sextant.images.building.builder import build_image
-    from sextant.images.building.recipe import load_recipe
+    """Build an image from a Dockerfile, an image.yaml or a pyproject.toml; prints NAME@DIGEST.
+
+    PATH is one of these files or a folder. In a folder, a recipe (image.yaml, or [tool.sextant.image] in
+    pyproject.toml) comes before a Dockerfile, and that before a plain pyproject.toml.
+    """
+    from sextant.cluster.images import NodeImageStore
     from sextant.images.oci.reference import parse_reference
 
-    if not (is_pushed or output):
-        raise click.UsageError("say where the image goes: --push, --output FILE, or both")
-    name, (wanted, directory) = parse_reference(tag), load_recipe(recipe)
-    wanted.base = base or wanted.base
-    with scratch_content() as content:
-        built = await build_image(wanted, directory, content, access)
+    if not (is_loaded or is_pushed or output):
+        raise click.UsageError("say where the image goes: --load, --push or --output FILE")
+    name, layout = parse_reference(tag), Layout(data_dir)
+    if is_loaded:
+        NodeImageStore(layout).require_node()
+    async with _built(layout, access, **source) as built:
         if output:
             built.save(output, str(name))
+        if is_loaded:
+            await NodeImageStore(layout).load(built, str(name))
         if is_pushed:
             async with access.open(name) as repository:
                 await built.push(repository)
     click.echo(name.with_digest(built.top.digest))
+
+
+@asynccontextmanager
+async def _built(
+    layout: Layout,
+    access: "Access",
+    recipe: Path,
+    file: Path | None,
+    build_args: dict[str, str],
+    target: str,
+    base: str | None,
+) -> AsyncIterator["LocalImage"]:
+    """Yield the image that the options describe, whose blobs last until the block ends."""
+    from sextant.cluster.images import open_build_cache
+    from sextant.images.building.builder import build_image
+    from sextant.images.building.dockerfile import Dockerfile
+    from sextant.images.building.dockerfile_builders import build_dockerfile
+    from sextant.images.building.recipe import dockerfile_of, load_recipe
+
+    if dockerfile := file or dockerfile_of(recipe):
+        if base:
+            raise click.UsageError(f"--base is for recipes, and {dockerfile} is a Dockerfile: use --build-arg")
+        parsed = Dockerfile(dockerfile, build_args, target)
+        cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
+        async with cache.locked():
+            yield await build_dockerfile(parsed, recipe if recipe.is_dir() else recipe.parent, cache)
+        return
+    if build_args or target:
+        raise click.UsageError("--build-arg and --target are for Dockerfiles: name one with --file")
+    wanted, directory = load_recipe(recipe)
+    wanted.base = base or wanted.base
+    with scratch_content() as content:
+        yield await build_image(wanted, directory, content, access)
 
 
 @click.command()

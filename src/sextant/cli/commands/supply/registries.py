@@ -1,6 +1,7 @@
 """What the commands that talk to a registry share."""
 
 import functools
+import os
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -16,6 +17,24 @@ if TYPE_CHECKING:
 
 FILE = click.Path(path_type=Path, exists=True, dir_okay=False)
 NEW_FILE = click.Path(path_type=Path, dir_okay=False, writable=True)
+
+
+def _build_args(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, str]:
+    """As in ``docker build``, a name alone takes its value from the environment, and is left out if that has none."""
+    pairs = (word.partition("=") for word in words)
+    return {
+        name: value if equals else os.environ[name] for name, equals, value in pairs if equals or name in os.environ
+    }
+
+
+build_arg_option = click.option(
+    "--build-arg",
+    "build_args",
+    multiple=True,
+    callback=_build_args,
+    metavar="NAME=VALUE",
+    help="Set an ARG of the Dockerfile; repeatable.",
+)
 
 
 def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:

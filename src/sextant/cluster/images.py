@@ -1,0 +1,80 @@
+"""The images of this machine's node, through its runtime's socket, and the cluster's build cache."""
+
+import asyncio
+import tempfile
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.steps import Progress
+from sextant.images.content import ContentStore
+from sextant.images.local import LocalImage
+from sextant.images.remote.access import Access
+from sextant.node.cri import IMAGES, PULL_SECONDS, RUNTIME, CRIClient, CRIError
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError
+
+
+class NoNodeError(SextantError):
+    """The local node does not run, or does not answer."""
+
+
+class NodeImageStore:
+    """The image store of the node below one data directory."""
+
+    def __init__(self, layout: Layout) -> None:
+        self._layout = layout
+
+    def require_node(self) -> None:
+        if not self._layout.cri_socket.exists():
+            status, up = to_type("status", layout=self._layout), to_type("up", layout=self._layout)
+            raise NoNodeError(
+                f"no node runs in {self._layout.root}, and images belong to a node: "
+                f"see '{status}', or start it with '{up}'"
+            )
+
+    async def call(self, method: str, body: JSONObject, service: str = IMAGES) -> JSONObject:
+        """Make one CRI call. The node is blamed only if it gave no answer, not for a registry that it cannot reach."""
+        self.require_node()
+        transport = HttpClient(f"unix://{self._layout.cri_socket}")
+        try:
+            return await CRIClient(transport).call(service, method, body, seconds=PULL_SECONDS)
+        except CRIError as error:
+            if isinstance(error.__cause__, TransportError):
+                status = to_type("status", layout=self._layout)
+                raise NoNodeError(f"the node does not answer, see '{status}': {error}") from error
+            raise
+        finally:
+            await transport.close()
+
+    async def load(self, image: LocalImage, name: str) -> None:
+        """Import the image under ``name``, sending only the blobs that the node lacks."""
+        self.require_node()
+        present = set(ContentStore(self._layout.runtime / "content").digests())
+        with tempfile.NamedTemporaryFile(dir=self._layout.run, prefix="image-", suffix=".tar") as archive:
+            await asyncio.to_thread(image.save, Path(archive.name), name, present)
+            await self.call("ImportImage", {"path": archive.name})
+
+    async def prune(self, is_unwanted: Callable[[list[str]], bool]) -> list[str]:
+        """Remove the unpinned images that no container uses and whose tags are unwanted; return their names."""
+        containers = (await self.call("ListContainers", {}, RUNTIME)).get("containers") or ()
+        used = {container.get(field) for container in containers for field in ("imageRef", "imageId")}
+        removed: list[str] = []
+        for image in (await self.call("ListImages", {})).get("images") or ():
+            tags = image.get("repoTags") or []
+            is_used = not used.isdisjoint([image["id"], *(image.get("repoDigests") or ())])
+            if not is_used and not image.get("pinned") and is_unwanted(tags):
+                await self.call("RemoveImage", {"image": {"image": image["id"]}})
+                removed += tags or [image["id"]]
+        return removed
+
+
+def open_build_cache(layout: Layout, access: Access, progress: Progress) -> BuildCache:
+    """Return the cluster's build cache, which takes base images from its node and through its mirrors."""
+    access = replace(access, hosts_directories=[layout.root / "certs.d", *access.hosts_directories])
+    return BuildCache(layout.build_cache, layout.runtime, access, progress)

@@ -1,0 +1,328 @@
+"""Reading a Dockerfile: its stages, the images that it needs, and where it copies the context's files.
+
+This module does not execute instructions; ``dockerfile_builders`` hands that to buildah, Podman or Docker.
+Upstream counterpart: BuildKit's ``frontend/dockerfile/parser``.
+"""
+
+import fnmatch
+import json
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from sextant.images.errors import InvalidArgumentError
+from sextant.images.oci.documents import as_utf8
+from sextant.images.oci.platform import host_platform
+
+FILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
+_KEYWORDS = frozenset(
+    "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER "  # noqa: SIM905
+    "VOLUME WORKDIR".split()
+)
+_DIRECTIVE = re.compile(r"#\s*(syntax|escape|check)\s*=\s*(\S.*?)\s*", re.IGNORECASE)
+_FLAG = re.compile(r"(--\S+)\s*")
+_WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
+_HEREDOC = re.compile(r"""\d*<<(-?)(["']?)([^<\s"']+)\2""")
+_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?([-+])([^{}]*))?\})")
+_FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
+_SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Instruction:
+    """One instruction with its continuation lines joined. ``heredocs`` holds each here-document and its terminator."""
+
+    line: int
+    keyword: str
+    flags: tuple[str, ...]
+    arguments: str
+    heredocs: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def sources(self) -> list[str]:
+        """The stages or images that ``COPY --from`` and ``RUN --mount`` name."""
+        return [match[1] for flag in self.flags if (match := _SOURCE_FLAG.search(flag))]
+
+    def __str__(self) -> str:
+        bodies = "".join(f"\n{body}{terminator}" for body, terminator in self.heredocs)
+        return " ".join([self.keyword, *self.flags, self.arguments]) + bodies
+
+
+@dataclass(slots=True, eq=False)
+class Stage:
+    """A ``FROM`` and the instructions after it. Variables in ``base`` are expanded."""
+
+    name: str
+    base: str
+    flags: tuple[str, ...] = ()
+    instructions: list[Instruction] = field(default_factory=list)
+
+
+class Dockerfile:
+    """A parsed Dockerfile, for one target stage and one set of build arguments."""
+
+    def __init__(self, path: Path, build_args: Mapping[str, str] | None = None, target: str = "") -> None:
+        self.path, self.build_args, self.target = path, dict(build_args or {}), target
+        lines = as_utf8(path.read_bytes()).decode(errors="surrogateescape").replace("\r\n", "\n").split("\n")
+        self._escape = _escape_character(lines)
+        self._globals = _platform_arguments()
+        self._preamble: list[Instruction] = []
+        self.stages: list[Stage] = []
+        for instruction in _instructions(lines, self._escape, path):
+            self._add(instruction)
+        if not self.stages:
+            raise InvalidArgumentError(f"{path} has no FROM instruction")
+        named = {stage.name: stage for stage in self.stages if stage.name}
+        if target and target.lower() not in named:
+            raise InvalidArgumentError(f"{path} has no stage {target!r} (valid values: {', '.join(named) or 'none'})")
+        self._final = named[target.lower()] if target else self.stages[-1]
+
+    def _add(self, instruction: Instruction) -> None:
+        place = f"{self.path}:{instruction.line}"
+        if instruction.keyword == "FROM":
+            match = _FROM.fullmatch(instruction.arguments)
+            if not match or not (base := expand(match[1], self._globals).strip("\"'")):
+                raise InvalidArgumentError(f"{place}: expected FROM IMAGE [AS NAME], with a value for each variable")
+            self.stages.append(Stage((match[2] or "").lower(), base, instruction.flags))
+        elif self.stages:
+            self.stages[-1].instructions.append(instruction)
+        elif instruction.keyword == "ARG":
+            self._preamble.append(instruction)
+            self._globals |= self._assignments(instruction, self._globals)
+        else:
+            raise InvalidArgumentError(f"{place}: only ARG may come before the first FROM")
+
+    def _assignments(self, instruction: Instruction, variables: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables that an ``ARG`` or ``ENV`` sets."""
+        words = [word.partition("=") for word in _WORD.findall(instruction.arguments)]
+        if instruction.keyword == "ENV" and words and not words[0][1]:  # the legacy form: ENV NAME VALUE
+            words = [(words[0][0], "=", instruction.arguments.removeprefix(words[0][0]).strip())]
+        values = {
+            name: expand(value.strip("\"'"), variables) if equals else self._globals.get(name, "")
+            for name, equals, value in words
+        }
+        overrides = self.build_args if instruction.keyword == "ARG" else {}
+        return {name: overrides.get(name, value) for name, value in values.items()}
+
+    def _stage(self, reference: str, user: Stage) -> Stage | None:
+        """Return the stage before ``user`` with this name or index."""
+        earlier = enumerate(self.stages[: self.stages.index(user)])
+        return next((stage for index, stage in earlier if reference.lower() in (stage.name, str(index))), None)
+
+    def _references(self, stage: Stage) -> list[str]:
+        sources = (source for instruction in stage.instructions for source in instruction.sources)
+        return [stage.base, *(expand(source, self._globals) for source in sources)]
+
+    def _needed_stages(self) -> list[Stage]:
+        needed = [self._final]
+        for stage in needed:
+            used = dict.fromkeys(self._stage(reference, stage) for reference in self._references(stage))
+            needed.extend(other for other in used if other and other not in needed)
+        return needed
+
+    def _ancestry(self, stage: Stage) -> list[Stage]:
+        """Return the stages whose layers ``stage`` has, from the first to itself."""
+        parent = self._stage(stage.base, stage)
+        return [*self._ancestry(parent), stage] if parent else [stage]
+
+    def images(self) -> list[str]:
+        """Return the images that the target needs, as the Dockerfile spells them."""
+        references = ((name, stage) for stage in self._needed_stages() for name in self._references(stage))
+        return sorted({name for name, stage in references if name != "scratch" and not self._stage(name, stage)})
+
+    def for_buildah(self, image_ids: Mapping[str, str]) -> str:
+        """Return an equivalent Dockerfile that names images by id and avoids syntax that older buildah rejects.
+
+        Stages that the target does not need are emptied, ``--link`` is dropped, and a ``RUN`` with here-documents
+        becomes the call of the shell that BuildKit makes of it.
+        """
+        lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
+        for stage in self.stages[: self.stages.index(self._final) + 1]:
+            base = stage.base if self._stage(stage.base, stage) else image_ids.get(stage.base, "scratch")
+            base = base.lower() if stage in needed else "scratch"
+            lines.append(" ".join(["FROM", *stage.flags, base, *(["AS", stage.name] if stage.name else [])]))
+            shell = ["/bin/sh", "-c"]
+            for ancestor in self._ancestry(stage) if stage in needed else ():
+                for instruction in ancestor.instructions:
+                    if instruction.keyword == "SHELL":
+                        shell = _json_form(instruction.arguments) or shell
+                    if ancestor is stage:
+                        flags = tuple(self._flags_for_buildah(instruction, stage, image_ids))
+                        lines.append(str(_without_heredocs(replace(instruction, flags=flags), shell)))
+        return "\n".join(lines) + "\n"
+
+    def _flags_for_buildah(self, instruction: Instruction, stage: Stage, image_ids: Mapping[str, str]) -> Iterator[str]:
+        for flag in instruction.flags:
+            if match := _SOURCE_FLAG.search(flag):
+                source = expand(match[1], self._globals)
+                source = source.lower() if self._stage(source, stage) else image_ids.get(source, source)
+                yield flag[: match.start(1)] + source + flag[match.end(1) :]
+            elif flag.partition("=")[0] != "--link":
+                yield flag
+
+    def destinations(self, name: str, image_workdir: str) -> list[str] | None:
+        """Return the paths in the image of the context's file ``name``; none if no instruction reads it.
+
+        The result is None where replacing those files may differ from a rebuild: a later ``RUN`` or another stage can
+        read the file, a later ``COPY`` replaces it, or its path depends on the base image.
+        """
+        ancestry = self._ancestry(self._final)
+        instructions = [instruction for stage in ancestry for instruction in stage.instructions]
+        for stage in self._needed_stages():
+            is_copied_from = any(
+                self._stage(reference, user) is stage
+                for user in self._needed_stages()
+                for reference in self._references(user)[user in ancestry :]
+            )
+            feeding = (step for ancestor in self._ancestry(stage) for step in ancestor.instructions)
+            if is_copied_from and any(_copied_to(step, name, {}, "/") != [] for step in feeding):
+                return None
+        sets_workdir = any(instruction.keyword == "WORKDIR" for instruction in instructions)
+        workdir = "$unknown" if sets_workdir else image_workdir or "/"
+        variables: dict[str, str] = {}
+        paths: list[str] = []
+        for instruction in instructions:
+            if instruction.keyword in ("ARG", "ENV"):
+                variables |= self._assignments(instruction, variables)
+            elif instruction.keyword == "WORKDIR":
+                workdir = posixpath.join(workdir, expand(instruction.arguments.strip("\"'"), variables, keep=True))
+            elif (copied := _copied_to(instruction, name, variables, workdir)) is None or (
+                paths and not copied and _may_change(instruction, paths)
+            ):
+                return None
+            else:
+                paths += copied
+        return None if any("$" in path for path in paths) else paths
+
+
+def find_dockerfile(directory: Path) -> Path | None:
+    return next((directory / name for name in FILE_NAMES if (directory / name).is_file()), None)
+
+
+def expand(text: str, variables: Mapping[str, str], *, keep: bool = False) -> str:
+    """Replace ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and ``${NAME:+other}``; ``keep`` leaves unknown names."""
+
+    def value(match: re.Match[str]) -> str:
+        name = match[1] or match[2]
+        if keep and name not in variables:
+            return match[0]
+        current, word = variables.get(name, ""), expand(match[4] or "", variables, keep=keep)
+        return (word if current else "") if match[3] == "+" else current or word
+
+    return _VARIABLE.sub(value, text)
+
+
+def _platform_arguments() -> dict[str, str]:
+    host = host_platform()
+    parts = {"PLATFORM": f"{host.os}/{host.architecture}", "OS": host.os, "ARCH": host.architecture}
+    return {side + name: value for side in ("BUILD", "TARGET") for name, value in parts.items()}
+
+
+def _escape_character(lines: list[str]) -> str:
+    for line in lines:
+        if not (directive := _DIRECTIVE.fullmatch(line.strip())):
+            break
+        if directive[1].lower() == "escape" and directive[2] == "`":
+            return "`"
+    return "\\"
+
+
+def _instructions(lines: list[str], escape: str, path: Path) -> Iterator[Instruction]:
+    numbered, text, start = enumerate([*lines, None], 1), "", 0
+    for number, line in numbered:
+        if line is not None:
+            if not line.strip() or line.lstrip().startswith("#"):
+                continue
+            start = start if text else number
+            if line.rstrip(" \t").endswith(escape):
+                text += line.rstrip(" \t")[:-1]
+                continue
+        words, text = (text + (line or "")).split(None, 1), ""
+        if not words:
+            continue
+        keyword, arguments, flags = words[0].upper(), "".join(words[1:]).strip(), []
+        if keyword not in _KEYWORDS:
+            raise InvalidArgumentError(f"{path}:{start}: unknown instruction {words[0][:40]!r}")
+        while flag := _FLAG.match(arguments):
+            flags.append(flag[1])
+            arguments = arguments[flag.end() :]
+        has_heredocs = keyword in ("RUN", "COPY", "ADD") and not _json_form(arguments)
+        markers = filter(None, map(_HEREDOC.fullmatch, _WORD.findall(arguments))) if has_heredocs else ()
+        heredocs = tuple(_read_heredoc(marker, numbered, f"{path}:{start}") for marker in markers)
+        yield Instruction(start, keyword, tuple(flags), arguments, heredocs)
+
+
+def _read_heredoc(marker: re.Match[str], numbered: Iterator[tuple[int, str | None]], place: str) -> tuple[str, str]:
+    body = ""
+    for _, line in numbered:
+        if line is not None:
+            if (text := line.lstrip("\t") if marker[1] else line) == marker[3]:
+                return body, text
+            body += f"{text}\n"
+    raise InvalidArgumentError(f"{place}: the here-document {marker[3]} does not end")
+
+
+def _without_heredocs(instruction: Instruction, shell: list[str]) -> Instruction:
+    if instruction.keyword != "RUN" or not instruction.heredocs:
+        return instruction
+    script = str(replace(instruction, flags=())).removeprefix("RUN ")
+    if _HEREDOC.fullmatch(instruction.arguments):
+        script = instruction.heredocs[0][0]
+        if script.startswith("#!"):  # a program of its own, read from a descriptor so that it needs no file
+            interpreter = script[2:].partition("\n")[0]
+            script = f"printf %s {shlex.quote(script)} | {interpreter} /dev/fd/3 3<&0 </dev/null"
+    return replace(instruction, arguments=json.dumps([*shell, script]), heredocs=())
+
+
+def _json_form(arguments: str) -> list[str]:
+    """Return the words of ``["a", "b"]``, none for the shell form."""
+    try:
+        words = json.loads(arguments) if arguments.startswith("[") else []
+    except (ValueError, RecursionError):
+        return []
+    return words if all(isinstance(word, str) for word in words) else []
+
+
+def _copied_to(instruction: Instruction, name: str, variables: Mapping[str, str], workdir: str) -> list[str] | None:
+    """Return where one instruction puts the context's file ``name``; None if it may use the file in another way."""
+    if instruction.keyword == "RUN":
+        mounts = [flag for flag in instruction.flags if flag.startswith("--mount=") and not _SOURCE_FLAG.search(flag)]
+        binds = [mount for mount in mounts if "type=bind" in mount or "type=" not in mount]
+        bound = [match[1] if (match := re.search(r"[=,](?:source|src)=([^,]+)", bind)) else "." for bind in binds]
+        return None if any("$" in source or _below(source, name) is not None for source in bound) else []
+    if instruction.keyword not in ("COPY", "ADD") or instruction.sources:
+        return []
+    words = _json_form(instruction.arguments) or [word.strip("\"'") for word in _WORD.findall(instruction.arguments)]
+    *sources, target = [expand(word, variables, keep=True) for word in words] or [""]
+    if any("$" in source for source in sources) or any(flag.startswith("--parents") for flag in instruction.flags):
+        return None
+    is_directory = target.endswith("/") or posixpath.basename(target) == "."
+    paths = []
+    for rest in (rest for source in sources if (rest := _below(source, name)) is not None):
+        is_plain = all(flag.startswith(("--chown", "--link")) for flag in instruction.flags)
+        may_be_unpacked = instruction.keyword == "ADD" and not rest
+        if not is_plain or may_be_unpacked:
+            return None
+        is_workdir = posixpath.normpath(posixpath.join(workdir, target)) == posixpath.normpath(workdir)
+        leaf = rest or (posixpath.basename(name) if is_directory or is_workdir else "")
+        paths.append(posixpath.normpath(posixpath.join(workdir, target, leaf)))
+    return paths
+
+
+def _below(source: str, name: str) -> str | None:
+    """Return the path of ``name`` below the pattern ``source``: empty for the file itself, None if it is outside."""
+    patterns, parts = [part for part in source.split("/") if part not in ("", ".")], name.split("/")
+    patterns = [pattern.replace("[^", "[!") for pattern in patterns]
+    if len(patterns) > len(parts) or not all(map(fnmatch.fnmatchcase, parts, patterns)):
+        return None
+    return "/".join(parts[len(patterns) :])
+
+
+def _may_change(instruction: Instruction, paths: list[str]) -> bool:
+    """Whether an instruction can read the files at ``paths``, or names one of them as its destination."""
+    if instruction.keyword in ("COPY", "ADD"):
+        return any(instruction.arguments.rstrip('"]').endswith(posixpath.basename(path)) for path in paths)
+    return instruction.keyword == "RUN"

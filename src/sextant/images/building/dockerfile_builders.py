@@ -1,0 +1,192 @@
+"""Building a Dockerfile with an existing builder: buildah, else Podman, else Docker.
+
+buildah keeps its layers inside the build cache and is handed every base image, so it needs no configuration of its
+own. Podman and Docker use their usual storage and registry settings, and are handed only the images that the node has.
+"""
+
+import asyncio
+import os
+import shutil
+import tempfile
+import uuid
+from pathlib import Path
+
+from sextant.foundation.programs import find_program, run_program
+from sextant.images.building.cache import BuildCache, link_or_copy
+from sextant.images.building.dockerfile import Dockerfile
+from sextant.images.building.steps import BuildError, run_step
+from sextant.images.errors import CodedError, InvalidArgumentError, UnavailableError
+from sextant.images.local import LocalImage, load_image
+from sextant.images.oci.manifest import (
+    OCI_MANIFEST,
+    Descriptor,
+    Index,
+    Manifest,
+    parse_config,
+    parse_manifest,
+    write_index,
+)
+from sextant.images.oci.platform import host_platform
+from sextant.images.oci.reference import parse_reference
+
+BUILDERS = ("buildah", "podman", "docker")
+BUILDER_VARIABLE = "SEXTANT_BUILDER"
+
+
+async def find_builder() -> str:
+    """Return the builder that ``$SEXTANT_BUILDER`` names, else the first that works here; empty if there is none."""
+    chosen = os.environ.get(BUILDER_VARIABLE, "")
+    if chosen and chosen not in BUILDERS:
+        raise InvalidArgumentError(
+            f"{BUILDER_VARIABLE}={chosen} names no builder (valid values: {', '.join(BUILDERS)})"
+        )
+    if chosen:
+        return chosen if find_program(chosen) else ""
+    for name in filter(find_program, BUILDERS):
+        if name != "docker" or (await run_program(find_program(name), "version")).code == 0:  # a client needs an engine
+            return name
+    return ""
+
+
+async def build_dockerfile(dockerfile: Dockerfile, context: Path, cache: BuildCache) -> LocalImage:
+    """Build for this machine's platform into the cache, which the caller has locked."""
+    builder = await find_builder()
+    if not builder:
+        raise UnavailableError(
+            f"{dockerfile.path} needs {os.environ.get(BUILDER_VARIABLE) or 'buildah, Podman or a running Docker'}: "
+            "install one, as with 'apt-get install buildah' or 'sextant up --install'"
+        )
+    context = await asyncio.to_thread(context.resolve)
+    with tempfile.TemporaryDirectory(dir=cache.root, prefix="work-") as work:
+        if builder == "buildah":
+            return await _Buildah(cache).build(dockerfile, context, Path(work))
+        return await _build_with_engine(find_program(builder), dockerfile, context, cache, Path(work))
+
+
+async def clear_cache(cache: BuildCache) -> None:
+    """Delete the cache, which the caller has locked."""
+    if (cache.root / "buildah").exists() and os.geteuid() != 0:  # its files belong to the user's subordinate ids
+        await run_step("deleting buildah's layers", [find_program("buildah"), "unshare", "rm", "-rf", str(cache.root)])
+    else:
+        await asyncio.to_thread(shutil.rmtree, cache.root)
+
+
+def _build_arguments(dockerfile: Dockerfile) -> list[str]:
+    return [f"--build-arg={name}={value}" for name, value in dockerfile.build_args.items()]
+
+
+class _Buildah:
+    def __init__(self, cache: BuildCache) -> None:
+        self._cache = cache
+        home = cache.root / "buildah"
+        (home / "tmp").mkdir(parents=True, exist_ok=True)
+        self._command = [find_program("buildah"), f"--root={home}/storage", f"--runroot={home}/run"]
+        self._env = {"TMPDIR": str(home / "tmp")}  # RUN --mount=type=cache lives there
+
+    async def _run(self, *arguments: str) -> list[str]:
+        return await run_step(f"buildah {arguments[0]}", [*self._command, *arguments], env=self._env)
+
+    async def build(self, dockerfile: Dockerfile, context: Path, work: Path) -> LocalImage:
+        image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
+        (work / "Dockerfile").write_text(dockerfile.for_buildah(image_ids), errors="surrogateescape")
+        ignore_files = [Path(f"{dockerfile.path.absolute()}.dockerignore"), context / ".dockerignore"]
+        # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
+        options = ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never"]
+        options += [f"--ignorefile={file}" for file in ignore_files if file.exists()][:1]
+        options += [f"--file={work}/Dockerfile", f"--iidfile={work}/id", *_build_arguments(dockerfile)]
+
+        def show(line: str) -> None:
+            for name, image_id in image_ids.items():
+                line = line.replace(image_id, name)
+            self._cache.progress(line)
+
+        try:
+            command = [*self._command, "build", *options, str(context)]
+            await run_step(f"building {dockerfile.path}", command, show, env=self._env)
+        except (BuildError, asyncio.CancelledError):
+            await self._run("rm", "--all")  # the working container, with its mount
+            raise
+        return await self._export((work / "id").read_text().strip(), work / "export")
+
+    async def _import(self, name: str, dockerfile: Dockerfile, work: Path) -> str:
+        """Put a base image into buildah's storage unless it is there, and return its id."""
+        try:
+            image = await self._cache.base_image(name)
+        except CodedError as error:
+            remedy = "where no registry can be reached, load it with 'sextant image load'"
+            raise BuildError(f"{dockerfile.path} needs the image {name}: {error}; {remedy}") from error
+        self._cache.remember_layers(image)
+        manifest = image.manifest(host_platform())
+        if (await run_program(*self._command, "inspect", "--type=image", _hex(manifest.config), env=self._env)).code:
+            self._cache.progress(f"unpacking {name}")
+            layout = work / f"base-{_hex(manifest.config)}"  # buildah names the image after this directory
+            blobs = _create_layout(layout)
+            for blob in (manifest.config, *manifest.layers):
+                link_or_copy(image.content.path(blob.digest), blobs / _hex(blob))
+            data = manifest.as_oci()
+            top = Descriptor.of(OCI_MANIFEST, data)
+            (blobs / _hex(top)).write_bytes(data)
+            (layout / "index.json").write_bytes(write_index([top]))
+            await run_step(
+                "buildah pull", [*self._command, "pull", f"oci:{layout.name}"], directory=work, env=self._env
+            )
+        return _hex(manifest.config)
+
+    async def _export(self, image_id: str, layout: Path) -> LocalImage:
+        """Move the image into the cache, compressing only the layers that are new.
+
+        buildah skips a layer if the destination has a blob named by its diff id, so an empty file stands in for each
+        known layer, and the manifest is written anew with the real blobs.
+        """
+        blobs, known, content = _create_layout(layout), dict(self._cache.layers()), self._cache.content
+        for diff_id in known:
+            (blobs / diff_id.removeprefix("sha256:")).touch()
+        command = [*self._command, "push", "--quiet", "--format=oci", image_id, "oci:."]
+        await run_step("buildah push", command, directory=layout, env=self._env)
+        index = parse_manifest((layout / "index.json").read_bytes())
+        assert isinstance(index, Index)
+        manifest = parse_manifest((blobs / _hex(index.manifests[0])).read_bytes())
+        assert isinstance(manifest, Manifest)
+        config = (blobs / _hex(manifest.config)).read_bytes()
+        content.put(config)
+        layers = []
+        for diff_id, layer in zip(parse_config(config, len(manifest.layers)).diff_ids, manifest.layers, strict=True):
+            if diff_id not in known:
+                link_or_copy(blobs / _hex(layer), content.path(layer.digest))
+            layers.append(known.get(diff_id, layer))
+        data = Manifest(OCI_MANIFEST, manifest.config, tuple(layers)).as_oci()
+        content.put(data)
+        image = LocalImage(content, Descriptor.of(OCI_MANIFEST, data))
+        self._cache.remember_layers(image)
+        return image
+
+
+def _create_layout(directory: Path) -> Path:
+    """Start an OCI layout and return the directory of its blobs."""
+    blobs = directory / "blobs/sha256"
+    blobs.mkdir(parents=True)
+    (directory / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
+    return blobs
+
+
+def _hex(blob: Descriptor) -> str:
+    return blob.digest.removeprefix("sha256:")
+
+
+async def _build_with_engine(
+    program: str, dockerfile: Dockerfile, context: Path, cache: BuildCache, work: Path
+) -> LocalImage:
+    name, archive = Path(program).name, work / "image.tar"
+    for base in dockerfile.images():
+        if (image := cache.node_image(base)) and (await run_program(program, "image", "inspect", base)).code:
+            cache.progress(f"loading {base} into {name}")
+            await asyncio.to_thread(image.save, archive, str(parse_reference(base)))
+            await run_step(f"{name} load", [program, "load", f"--input={archive}"])
+            archive.unlink()
+    # One tag for each context: the next build moves it, and the engine keeps the layers as its cache.
+    tag = f"localhost/sextant-build:{uuid.uuid5(uuid.NAMESPACE_URL, str(context)).hex}"
+    options = [f"--file={dockerfile.path.absolute()}", f"--tag={tag}", "--force-rm", *_build_arguments(dockerfile)]
+    options += [f"--target={dockerfile.target}"] if dockerfile.target else []
+    await run_step(f"building {dockerfile.path}", [program, "build", *options, str(context)], cache.progress)
+    await run_step(f"{name} save", [program, "save", f"--output={archive}", tag])
+    return await asyncio.to_thread(load_image, archive, cache.content)

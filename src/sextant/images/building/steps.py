@@ -1,0 +1,73 @@
+"""Running a build tool: its output is shown as it comes, and a cancelled build ends the tool with all its children."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from sextant.images.errors import InternalError
+
+Progress = Callable[[str], None]
+"""Receives one line for the person who waits."""
+
+_KEPT_LINES = 20
+_STOP_SECONDS = 5.0
+
+
+class BuildError(InternalError):
+    """A build tool failed; the text ends with the last line that it printed."""
+
+
+async def run_step(
+    title: str,
+    command: Sequence[str],
+    progress: Progress | None = None,
+    *,
+    directory: Path | None = None,
+    env: Mapping[str, str] | None = None,
+) -> list[str]:
+    """Run ``command`` to its end and return its last lines. Each line also goes to ``progress``.
+
+    Raises:
+        BuildError: it ended with another code than 0; ``title`` begins the message.
+
+    """
+    process = await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+        cwd=directory,
+        env={**os.environ, **(env or {})},
+        start_new_session=True,
+    )
+    assert process.stdout is not None
+    last: deque[str] = deque(maxlen=_KEPT_LINES)
+    try:
+        rest = b""
+        while piece := await process.stdout.read(1 << 16) or (b"\n" if rest else b""):
+            *lines, rest = (rest + piece).replace(b"\r", b"\n").split(b"\n")
+            for line in filter(None, (line.decode(errors="replace").rstrip() for line in lines)):
+                last.append(line)
+                if progress:
+                    progress(line)
+        await process.wait()
+    finally:
+        if process.returncode is None:
+            await _stop(process)
+    if process.returncode:
+        raise BuildError(f"{title} failed: {last[-1] if last else f'exit code {process.returncode}'}")
+    return list(last)
+
+
+async def _stop(process: asyncio.subprocess.Process) -> None:
+    """Ask first: a builder must end its containers, which are in sessions of their own."""
+    with contextlib.suppress(ProcessLookupError, TimeoutError):
+        os.killpg(process.pid, signal.SIGTERM)
+        await asyncio.wait_for(process.communicate(), _STOP_SECONDS)
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    await process.wait()
