@@ -16,6 +16,10 @@ from sextant.cli.options import global_options
 from sextant.foundation import exit_codes
 
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
+    "Develop": {
+        "init": ("dev:init", "Write a small Python service with its manifests."),
+        "dev": ("dev:dev", "Build a folder, run it in the cluster, and follow its changes."),
+    },
     "Cluster": {
         "up": ("up:up", "Start the cluster on this machine."),
         "down": ("down:down", "Stop the cluster and every container it started."),
@@ -107,6 +111,7 @@ def cli(**_options: Any) -> None:
 
     \b
     Examples:
+      sextant dev                    run this folder in the cluster, and follow its changes
       sextant up --detach            start the cluster and leave it running
       sextant get pods -A -o wide    list every pod with its node and address
       sextant apply -f app.yaml      create or change what the file says

@@ -1,0 +1,184 @@
+"""``sextant init`` and ``sextant dev``: from a source folder to running pods."""
+
+import re
+import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from sextant.cli.commands.supply.registries import build_arg_option
+from sextant.cli.options import Connection, connection_options
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.foundation import exit_codes
+
+if TYPE_CHECKING:
+    from sextant.dev.pipeline import DevOptions
+    from sextant.dev.target import Target
+
+
+@click.command()
+@click.argument("directory", type=click.Path(path_type=Path, file_okay=False))
+def init(directory: Path) -> int:
+    """Write a small Python service with its manifests; it needs no internet.
+
+    \b
+    Examples:
+      sextant init shop && sextant dev shop
+    """
+    from sextant.dev.scaffold import create_project
+
+    for file in create_project(directory):
+        click.echo(f"created {file}")
+    click.echo(f"run it with: {to_type('dev', str(directory))}", err=True)
+    return exit_codes.OK
+
+
+def _ports(_context: click.Context, option: click.Parameter, text: str | None) -> tuple[int | None, int | None]:
+    match = re.fullmatch(r"([0-9]{1,5})?(?::([0-9]{1,5}))?", text or "")
+    if not match or not all(0 < int(number) < 65536 for number in match.groups() if number):
+        raise click.BadParameter(f"{text!r} is not LOCAL, LOCAL:CONTAINER or :CONTAINER, each 1 to 65535", param=option)
+    if match[1] and int(match[1]) < 1024:
+        raise click.BadParameter(f"the local port must be 1024 or more, as in {int(match[1]) + 8000}", param=option)
+    return int(match[1]) if match[1] else None, int(match[2]) if match[2] else None
+
+
+@click.command()
+@click.argument("directory", type=click.Path(path_type=Path, exists=True, file_okay=False), default=".")
+@click.option("--once", is_flag=True, help="Exit when the application is ready; its URL is the last line printed.")
+@click.option("--delete", is_flag=True, help="Delete the application from the cluster, except its volumes.")
+@click.option("--name", help="The name of the project and of its image.  [default: the folder's]")
+@click.option(
+    "-f",
+    "--filename",
+    "manifests",
+    multiple=True,
+    type=click.Path(path_type=Path, exists=True),
+    help="Deploy this file, folder, kustomization or chart in place of those that are found; repeatable.",
+)
+@click.option("-p", "--port", callback=_ports, metavar="LOCAL[:CONTAINER]", help="The ports of the main service.")
+@build_arg_option
+@click.option("--target", "stage", default="", metavar="STAGE", help="Build this stage of each Dockerfile.")
+@click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="How long a rollout may take.")
+@click.option("--no-sync", is_flag=True, help="Rebuild the image for every change.")
+@click.option(
+    "--no-install", is_flag=True, help="Do not install runc, nftables or buildah with apt-get, as root would."
+)
+@click.option("--local", is_flag=True, help="Use this machine's cluster, whatever the kubeconfig's context is.")
+@click.option("--allow-context", metavar="NAME", help="Deploy to this context although it is another cluster's.")
+@click.option("--registry", default="", metavar="HOST/PATH", help="Push the images here; another cluster needs that.")
+@data_dir_option
+@connection_options
+def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: Connection, **flags: Any) -> int:
+    """Build a folder, run it in the cluster, and keep it up to date as its files change.
+
+    The folder needs a Dockerfile, a pyproject.toml or a requirements.txt, or subfolders that have one. Its manifests,
+    kustomization or Helm chart are deployed; without any, a Deployment and a Service are generated. The cluster is
+    started if it does not run. The options -n, --context and --kubeconfig work as for 'get'.
+
+    \b
+    Examples:
+      sextant dev                     run this folder, follow its logs and watch its files
+      curl $(sextant dev --once shop)
+      sextant dev --target builder --port 8080:5000
+      sextant dev --delete shop
+    """
+    import asyncio
+
+    from sextant.dev.errors import DevError
+    from sextant.dev.pipeline import read_project
+
+    if once and delete:
+        raise click.UsageError("--once and --delete exclude each other")
+    options, layout = _options(directory, once=once, **flags), Layout(data_dir)
+    try:
+        if not delete:  # a folder with nothing to run starts no cluster
+            asyncio.run(read_project(options, connection.namespace or "default"))
+        target = _target(layout, connection, options, **flags)
+        asyncio.run(_run(options, target, once=once, delete=delete))
+    except DevError as error:
+        raise click.ClickException(str(error)) from error
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        remove = to_type("dev", "--delete", str(directory), layout=layout)
+        click.echo(f"\ninterrupted; what was deployed before keeps running, until: {remove}", err=True)
+        return exit_codes.INTERRUPTED
+    return exit_codes.OK
+
+
+def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
+    from sextant.cli.durations import parse_duration
+    from sextant.dev.building import BuildOptions
+    from sextant.dev.pipeline import DevOptions
+    from sextant.dev.project import resource_name
+
+    try:
+        seconds = parse_duration(flags["timeout"])
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--timeout") from error
+    return DevOptions(
+        directory=directory.resolve(),
+        name=resource_name(flags["name"] or directory.resolve().name),
+        manifests=[path.absolute() for path in flags["manifests"]],
+        build=BuildOptions(flags["build_args"], flags["stage"]),
+        local_port=flags["port"][0],
+        container_port=flags["port"][1],
+        timeout_seconds=seconds,
+        may_sync=not (once or flags["no_sync"]),
+        may_install=not flags["no_install"],
+    )
+
+
+def _target(layout: Layout, connection: Connection, options: "DevOptions", **flags: Any) -> "Target":
+    """Choose the cluster, refusing another than the local one unless it is allowed by name, and start the local one."""
+    from sextant.cli.kubectl.session import kubeconfig_paths
+    from sextant.client.kubeconfig import default_paths, load
+    from sextant.dev.target import Target, foreign_context, start_cluster
+
+    if connection.server or connection.user or connection.groups or connection.request_timeout:
+        raise click.UsageError("dev takes its server and user from a context: use --context or --kubeconfig")
+    paths = [] if flags["local"] else kubeconfig_paths(connection) if connection.kubeconfig else default_paths()
+    context = "" if flags["local"] else connection.context
+    if foreign := foreign_context(layout, paths, context):
+        name, config = foreign
+        if flags["allow_context"] != name or not flags["registry"]:
+            raise click.ClickException(
+                f"the context {name!r} at {config.server} is not this machine's Sextant cluster: add --local to use "
+                f"that, or --allow-context {shlex.quote(name)} --registry HOST/PATH to deploy there"
+            )
+        return Target(layout, config, connection.namespace or config.namespace, False, flags["registry"])
+    start_cluster(layout, may_install=options.may_install)
+    config, chosen = load([layout.kubeconfig]).client_config(), load(paths)
+    namespace = chosen.client_config(context).namespace if context or chosen.current_context else config.namespace
+    return Target(layout, config, connection.namespace or namespace, True, flags["registry"])
+
+
+async def _run(options: "DevOptions", target: "Target", *, once: bool, delete: bool) -> None:
+    import asyncio
+    import signal
+
+    from sextant.client.endpoint import connect
+    from sextant.cluster.images import open_build_cache
+    from sextant.dev.loop import WatchLoop, announce
+    from sextant.dev.pipeline import Pipeline
+    from sextant.images.remote.access import Access, user_credentials
+
+    task = asyncio.current_task()
+    assert task is not None
+    for number in (signal.SIGTERM, signal.SIGHUP):  # end as after Ctrl-C: builders run in sessions of their own
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    cache = open_build_cache(target.layout, Access(user_credentials()), lambda line: click.echo(line, err=True))
+    client = connect(target.config, user_agent="sextant-dev")
+    pipeline = Pipeline(options, target, client, cache)
+    try:
+        if delete:
+            for name in await pipeline.clean_up(None):
+                click.echo(f"kept {name}, as it holds data", err=True)
+        elif once:
+            release = await pipeline.run()
+            await pipeline.clean_up(release)
+            announce(pipeline, release, click.echo)
+        else:
+            await WatchLoop(pipeline, click.echo).run()
+    finally:
+        await client.close()

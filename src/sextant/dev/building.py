@@ -1,0 +1,168 @@
+"""Building a source folder's image, and knowing which of its files can be replaced without a rebuild."""
+
+import asyncio
+import json
+import os
+import platform
+import re
+import ssl
+import sys
+import tempfile
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sextant import __version__
+from sextant.dev.project import BuildKind, Source
+from sextant.dev.python_project import PORT, PythonProject
+from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.builder import build_image, extend_image
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile import FILE_NAMES, Dockerfile, find_dockerfile
+from sextant.images.building.dockerfile_builders import build_dockerfile
+from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.building.host import shared_libraries
+from sextant.images.building.layers import Entry, Tree
+from sextant.images.building.python import PACKAGES, bytecode_of, pip_command, site_tree
+from sextant.images.building.recipe import SCRATCH, FromHost, Recipe, load_recipe
+from sextant.images.building.steps import run_step
+from sextant.images.local import LocalImage
+
+_APP = "/app"
+_NOBODY = 65534
+_HOST_PYTHON = "/usr/local/bin/python3"
+_BUILD_FILES = (*FILE_NAMES, ".dockerignore", "Dockerfile.dockerignore", "image.yaml")
+_PYTHON_BUILD_FILES = ("pyproject.toml", "requirements.txt", "uv.lock", "poetry.lock", "Procfile")
+
+Destinations = Callable[[str], list[str] | None]
+"""Maps a file of the folder to its paths in the image; to None if changing it needs a rebuild."""
+
+
+@dataclass(frozen=True, slots=True)
+class BuildOptions:
+    """The flags that apply to Dockerfiles."""
+
+    build_args: Mapping[str, str] = field(default_factory=dict)
+    target: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Artifact:
+    """A built image. ``process`` has its ``Entrypoint``, ``Cmd``, ``Env`` and ``ExposedPorts``."""
+
+    source: Source
+    image: LocalImage
+    process: JSONObject
+    snapshot: Snapshot
+    """The folder's files just before the build."""
+    destinations: Destinations
+
+    @property
+    def ports(self) -> list[int]:
+        """The TCP ports that the image exposes."""
+        exposed = (port.removesuffix("/tcp") for port in self.process.get("ExposedPorts") or ())
+        return [int(port) for port in exposed if port.isdigit()]
+
+    @property
+    def python(self) -> str:
+        """The image's Python interpreter, if its environment or its command shows that it has one."""
+        program = [*(self.process.get("Entrypoint") or ()), *(self.process.get("Cmd") or ()), ""][0]
+        if re.fullmatch(r"(.*/)?python(3[.\d]*)?", program):
+            return str(program)
+        return "python3" if any(line.startswith("PYTHON_VERSION=3") for line in self.process.get("Env") or ()) else ""
+
+
+def source_snapshot(source: Source) -> Snapshot:
+    """Return the files that a build of the source can read."""
+    names = (*_BUILD_FILES, *(() if source.kind is BuildKind.DOCKERFILE else _PYTHON_BUILD_FILES))
+    own_rules = source.directory / "Dockerfile.dockerignore"
+    ignore = None if own_rules.exists() else DockerIgnore.load(source.directory)
+    return {**take_snapshot(source.directory, ignore), **snapshot_of_files([source.directory / name for name in names])}
+
+
+async def build_artifact(source: Source, options: BuildOptions, cache: BuildCache) -> Artifact:
+    """Build the source's image into the cache, which the caller has locked."""
+    snapshot = await asyncio.to_thread(source_snapshot, source)
+    if source.kind is BuildKind.PYTHON:
+        image, destinations = await _build_python(PythonProject(source.directory), snapshot, cache)
+    elif source.kind is BuildKind.DOCKERFILE:
+        image, destinations = await _build_dockerfile(source.directory, options, cache)
+    else:
+        recipe, directory = load_recipe(source.directory)
+        base = None if recipe.base == SCRATCH or recipe.base_is_archive else await cache.base_image(recipe.base)
+        image, destinations = await build_image(recipe, directory, cache.content, cache.access, base), lambda _: None
+    return Artifact(source, image, image.config().process, snapshot, destinations)
+
+
+async def _build_dockerfile(context: Path, options: BuildOptions, cache: BuildCache) -> tuple[LocalImage, Destinations]:
+    dockerfile = Dockerfile(find_dockerfile(context) or context / FILE_NAMES[0], options.build_args, options.target)
+    image = await build_dockerfile(dockerfile, context, cache)
+    workdir = image.config().process.get("WorkingDir") or "/"
+    return image, lambda name: None if name in _BUILD_FILES else dockerfile.destinations(name, workdir)
+
+
+async def _build_python(project: PythonProject, files: Snapshot, cache: BuildCache) -> tuple[LocalImage, Destinations]:
+    """Build three layers: this machine's Python, the dependencies, and the sources. The first two are cached."""
+    project.require_python()
+    base = await _with_dependencies(await _host_python(cache), project, cache)
+    search_path = [_APP, *([f"{_APP}/src"] if (project.directory / "src").is_dir() else []), PACKAGES]
+    env: dict[str, str | int] = {"PORT": PORT, "PYTHONUNBUFFERED": 1, "PYTHONPATH": ":".join(search_path)}
+    env["PATH"] = f"{PACKAGES}/bin:/usr/local/bin"
+    settings = Recipe(command=project.command(), env=env, user=_NOBODY, workdir=_APP)
+    settings.ports = (PORT,) if any(word.endswith(str(PORT)) for word in project.command()) else ()
+    image = await asyncio.to_thread(lambda: extend_image(base, {"sources": _source_tree(project, files)}, settings))
+    inputs = {*_BUILD_FILES, *_PYTHON_BUILD_FILES, *project.requirement_files()}
+    return image, lambda name: None if name in inputs else [f"{_APP}/{name}"]
+
+
+def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
+    """Return the sources, writable by the container's user so that they can be synced."""
+    tree, ignore = {_APP: Entry(owner=_NOBODY)}, DockerIgnore.load(project.directory)
+    for file in (file for file in files if not ignore.excludes(file)):
+        relative = file.relative_to(project.directory)
+        tree |= {f"{_APP}/{parent}": Entry(owner=_NOBODY) for parent in relative.parents[:-1]}
+        tree[f"{_APP}/{relative}"] = Entry(link=str(file.readlink())) if file.is_symlink() else Entry.of(file, _NOBODY)
+    if project.name:  # for importlib.metadata.version()
+        text = f"Metadata-Version: 2.1\nName: {project.name}\nVersion: {project.version}\n"
+        distribution = re.sub(r"[^A-Za-z0-9]+", "_", project.name).lower()
+        tree[f"{PACKAGES}/{distribution}.dist-info/METADATA"] = Entry(text.encode(), 0o644)
+    return tree
+
+
+async def _host_python(cache: BuildCache) -> LocalImage:
+    inputs = [
+        Path(path) for path in (sys.executable, ssl.get_default_verify_paths().cafile, "/etc/ld.so.cache") if path
+    ]
+    key = f"python {__version__} {sys.version} {sorted(snapshot_of_files(inputs).values())}"
+    if image := cache.image(key):
+        return image
+    cache.progress(f"packing this machine's Python {platform.python_version()} as the base image")
+    image = await build_image(Recipe(host=FromHost(python=())), Path(), cache.content, cache.access)
+    return cache.remember_image(key, image)
+
+
+async def _with_dependencies(base: LocalImage, project: PythonProject, cache: BuildCache) -> LocalImage:
+    texts = project.requirement_files()
+    if not any(text.strip() for text in texts.values()):
+        return base
+    key = f"dependencies {base.top.digest} {json.dumps(texts)}"
+    if not project.installs_local_paths() and (image := cache.image(key)):
+        return image
+    with tempfile.TemporaryDirectory(dir=cache.root, prefix="work-") as name:
+        work, arguments = Path(name), ["--requirement=requirements.txt"]
+        if "requirements" in texts:
+            await asyncio.to_thread(lambda: [(work / file).write_text(text) for file, text in texts.items()])
+            arguments = [f"--requirement={work}/requirements", f"--constraint={work}/constraints"]
+        command = [*pip_command(), "install", f"--target={work}/site", "--no-input", "--progress-bar=off", *arguments]
+        # pip compares with the packages of Sextant's own environment, which are not in the image.
+        env = {"TMPDIR": name, "PIP_NO_WARN_CONFLICTS": "1", "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
+        title = f"installing the dependencies of {os.path.relpath(project.directory)}"  # noqa: ASYNC240 - no I/O
+        await run_step(title, command, cache.progress, directory=project.directory, env=env)
+        return cache.remember_image(key, await asyncio.to_thread(_add_site, base, work / "site"))
+
+
+def _add_site(base: LocalImage, site: Path) -> LocalImage:
+    site.mkdir(exist_ok=True)  # pip makes none for a file of comments
+    tree = site_tree(site, _HOST_PYTHON)
+    return extend_image(base, {"dependencies": tree | bytecode_of(tree) | shared_libraries(tree)}, Recipe())

@@ -1,0 +1,156 @@
+"""Applying a project's objects so that a failed deployment can be undone, and deleting those that it no longer has."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.resources import NAMESPACES, PODS, ResourceType
+from sextant.client.response_status import is_already_exists, is_not_found
+from sextant.client.rest import DeleteOptions, RestClient, Selection
+from sextant.dev.errors import DevError
+from sextant.dev.workloads import PROJECT_LABEL, REVISION_ANNOTATION, describe, pod_template
+from sextant.foundation.jsonio import JSONObject
+
+FIELD_MANAGER = "sextant-dev"
+_FIRST = ("Namespace", "CustomResourceDefinition")
+_HOLDS_DATA = (*_FIRST, "PersistentVolumeClaim", "PersistentVolume")
+_RUNS_ONCE = ("Job", "Pod")
+_BACKGROUND = DeleteOptions(propagation="Background")
+_POLL_SECONDS, _POLLS = 0.1, 600
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """An object as the server stored it, and what was there before."""
+
+    resource: ResourceType
+    obj: JSONObject
+    before: JSONObject | None
+
+    @property
+    def name(self) -> str:
+        return str(self.obj["metadata"]["name"])
+
+    @property
+    def namespace(self) -> str:
+        return str(self.obj["metadata"].get("namespace", ""))
+
+
+class Deployer:
+    """Applies and deletes the objects of one project. They carry its label, and ``sextant-dev`` manages their fields."""
+
+    def __init__(self, client: RestClient, project: str, namespace: str) -> None:
+        self._client, self._discovery = client, Discovery(client)
+        self._namespace = namespace
+        self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
+
+    async def apply(self, objects: Sequence[JSONObject], applied: list[Applied]) -> None:
+        """Apply the objects, workloads last. Each is appended to ``applied`` at once, for ``roll_back``."""
+        if await self._get(NAMESPACES, self._namespace, "") is None:
+            await self._create_namespace()
+        has_definitions = any(obj["kind"] == "CustomResourceDefinition" for obj in objects)
+        for obj in sorted(objects, key=lambda obj: (obj["kind"] not in _FIRST, pod_template(obj) is not None)):
+            try:
+                applied.append(await self._apply(await self._resource_of(obj, may_appear=has_definitions), obj))
+            except (StatusError, UnknownResourceError) as error:
+                raise DevError(f"{describe(obj)} was refused: {error}") from error
+
+    async def _create_namespace(self) -> None:
+        try:
+            await self._client.create(NAMESPACES, {"metadata": {"name": self._namespace}})
+        except StatusError as error:
+            if not is_already_exists(error):
+                raise
+
+    async def _resource_of(self, obj: JSONObject, *, may_appear: bool) -> ResourceType:
+        for _ in range(_POLLS // 6 if may_appear else 0):
+            with contextlib.suppress(UnknownResourceError):  # its definition is not established yet
+                return (await self._discovery.resource_of(obj)).type
+            await self._client.clock.sleep(_POLL_SECONDS)
+        return (await self._discovery.resource_of(obj)).type
+
+    async def _apply(self, resource: ResourceType, obj: JSONObject) -> Applied:
+        if not resource.namespaced:
+            obj["metadata"].pop("namespace", None)
+        name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+        before = await self._get(resource, name, namespace)
+        if before and resource.kind in _RUNS_ONCE and revision_of(before) != revision_of(obj):
+            await self._delete(resource, name, namespace)  # its pod template is immutable
+            for _ in range(_POLLS):
+                if not (before := await self._get(resource, name, namespace)):
+                    break
+                await self._client.clock.sleep(_POLL_SECONDS)
+        return Applied(
+            resource, await self._client.apply(resource, obj, field_manager=FIELD_MANAGER, force=True), before
+        )
+
+    async def roll_back(self, applied: Sequence[Applied]) -> None:
+        """Restore what was changed and delete what was created."""
+        for change in reversed(applied):
+            if change.before is None:
+                await self._delete(change.resource, change.name, change.namespace)
+            elif change.before["metadata"]["resourceVersion"] != change.obj["metadata"]["resourceVersion"]:
+                await self._restore(change, change.before)
+
+    async def _restore(self, change: Applied, before: JSONObject) -> None:
+        current = await self._get(change.resource, change.name, change.namespace)
+        if current is None:
+            return
+        metadata = {key: value for key, value in before["metadata"].items() if key != "resourceVersion"}
+        if change.resource.group not in ("", "apps"):  # not every kind takes an unconditional update
+            metadata["resourceVersion"] = current["metadata"]["resourceVersion"]
+        await self._client.update(change.resource, {**before, "metadata": metadata})
+        if change.resource.kind == "StatefulSet" and revision_of(before) != revision_of(change.obj):
+            # Its controller would wait for the broken pod to become ready before replacing it.
+            for pod in (await self._client.list(PODS, change.namespace, selection=self._selection))["items"]:
+                if revision_of({**pod, "kind": "Pod"}) == revision_of(change.obj):
+                    await self._delete(PODS, pod["metadata"]["name"], change.namespace)
+
+    async def prune(self, keep: Sequence[Applied]) -> tuple[list[str], list[str]]:
+        """Delete the project's other objects in its namespace. Return their names, and those kept as they hold data."""
+        resources = [
+            resource.type
+            for resource in (await self._discovery.mapper()).preferred()
+            if resource.type.namespaced and {"list", "delete"} <= resource.verbs and resource.type.kind != "Event"
+        ]
+        uids = {change.obj["metadata"]["uid"] for change in keep}
+        selection = Selection(labels=self._selection.labels, metadata_only=True)
+        lists = await asyncio.gather(
+            *(self._client.list(resource, self._namespace, selection=selection) for resource in resources)
+        )
+        deleted, kept = [], []
+        for resource, listed in zip(resources, lists, strict=True):
+            for metadata in (item["metadata"] for item in listed["items"] or ()):
+                managers = {entry.get("manager") for entry in metadata.get("managedFields") or ()}
+                if FIELD_MANAGER not in managers or metadata["uid"] in uids or metadata.get("ownerReferences"):
+                    continue
+                if resource.kind in _HOLDS_DATA:
+                    kept.append(f"{resource.kind.lower()}/{metadata['name']}")
+                else:
+                    await self._delete(resource, metadata["name"], self._namespace)
+                    deleted.append(f"{resource.kind.lower()}/{metadata['name']}")
+        return deleted, kept
+
+    async def _get(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
+        try:
+            return await self._client.get(resource, name, namespace)
+        except StatusError as error:
+            if is_not_found(error):
+                return None
+            raise
+
+    async def _delete(self, resource: ResourceType, name: str, namespace: str) -> None:
+        try:
+            await self._client.delete(resource, name, namespace, options=_BACKGROUND)
+        except StatusError as error:
+            if not is_not_found(error):
+                raise
+
+
+def revision_of(obj: JSONObject) -> str:
+    """Return the revision of a pod, or of a workload's pod template."""
+    annotations = ((pod_template(obj) or {}).get("metadata") or {}).get("annotations") or {}
+    return str(annotations.get(REVISION_ANNOTATION, ""))

@@ -1,0 +1,95 @@
+"""Reading a rollout from the status of a workload and its pods: whether it is done, and what holds it up. No I/O."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from sextant.foundation.jsonio import JSONObject
+
+AWAITED_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "Job", "Pod")
+_FATAL_REASONS = frozenset(
+    {
+        "CreateContainerConfigError",
+        "CreateContainerError",
+        "ErrImageNeverPull",
+        "ErrImagePull",
+        "ImagePullBackOff",
+        "InvalidImageName",
+        "RunContainerError",
+    }
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """Why a workload is not ready. ``exits`` counts the container's crashes; ``is_fatal`` means waiting will not help."""
+
+    text: str
+    pod: JSONObject | None = None
+    container: str = ""
+    exits: int = 0
+    is_fatal: bool = False
+
+
+def is_rolled_out(obj: JSONObject) -> bool:
+    """Whether ``kubectl rollout status`` would return; for a Job whether it is complete, for a Pod whether it is ready."""
+    spec, status = obj["spec"], obj.get("status") or {}
+    if obj["kind"] == "Job":
+        return bool(spec.get("suspend") or _condition(obj, "Complete", "True"))
+    if obj["kind"] == "Pod":
+        return status.get("phase") == "Succeeded" or bool(_condition(obj, "Ready", "True"))
+    if status.get("observedGeneration", 0) < obj["metadata"].get("generation", 0):
+        return False
+    strategy = spec.get("updateStrategy") or {}
+    is_manual = strategy.get("type") == "OnDelete" or (strategy.get("rollingUpdate") or {}).get("partition")
+    if obj["kind"] == "DaemonSet":
+        wanted, counts = status.get("desiredNumberScheduled", 0), ["numberAvailable", "updatedNumberScheduled"]
+    else:
+        wanted, counts = spec.get("replicas", 1), ["availableReplicas", "replicas", "updatedReplicas"]
+    return all(status.get(count, 0) == wanted for count in (counts[:-1] if is_manual else counts))
+
+
+def find_problem(obj: JSONObject, pods: Sequence[JSONObject]) -> Problem:
+    """Return the gravest problem of a workload that is not rolled out. ``pods`` are those of its newest revision."""
+    problems = [problem for pod in pods for problem in _pod_problems(pod)]
+    if obj["kind"] == "Job":  # its own backoffLimit says how often it may crash
+        failed = _condition(obj, "Failed", "True")
+        problems = [replace(problem, exits=0, is_fatal=problem.is_fatal or bool(failed)) for problem in problems]
+        problems += [Problem(failed.get("message", "the Job has failed"), is_fatal=True)] if failed else []
+    if refused := _condition(obj, "ReplicaFailure", "True"):
+        problems.append(Problem(refused.get("message", "its pods are refused")))
+    return max(problems, key=lambda problem: (problem.is_fatal, problem.exits), default=Problem("starting"))
+
+
+def _pod_problems(pod: JSONObject) -> list[Problem]:
+    if unscheduled := _condition(pod, "PodScheduled", "False"):
+        return [Problem(f"not scheduled: {unscheduled.get('message', '')}", pod)]
+    status, problems = pod.get("status") or {}, []
+    for kind in ("initContainerStatuses", "containerStatuses"):
+        may_finish = kind == "initContainerStatuses" or pod["spec"].get("restartPolicy", "Always") != "Always"
+        problems += [_container_problem(pod, container, may_finish=may_finish) for container in status.get(kind) or ()]
+    if status.get("phase") == "Failed":
+        problems.append(Problem(status.get("message") or "the pod has failed", pod))
+    is_final = status.get("phase") == "Failed" and not pod["metadata"].get("ownerReferences")
+    return [replace(problem, is_fatal=True) if is_final else problem for problem in problems if problem]
+
+
+def _container_problem(pod: JSONObject, status: JSONObject, *, may_finish: bool) -> Problem | None:
+    name, state = status["name"], status.get("state") or {}
+    waiting, previous = state.get("waiting") or {}, (status.get("lastState") or {}).get("terminated")
+    if waiting.get("reason") in _FATAL_REASONS:
+        return Problem(f"container {name}: {waiting['reason']}: {waiting.get('message', '')}", pod, name, is_fatal=True)
+    ended = state.get("terminated") or (None if status.get("ready") and "running" in state else previous)
+    if ended and (ended.get("exitCode") or not may_finish):
+        cause = {"OOMKilled": "ran out of memory", "StartError": f"could not start: {ended.get('message', '')}"}
+        text = cause.get(ended.get("reason", ""), f"exited with code {ended.get('exitCode', 0)}")
+        if "running" in state:  # it has crashed before, and may yet succeed
+            return Problem(f"container {name} was restarted after it {text}", pod, name)
+        return Problem(f"container {name} {text}", pod, name, exits=status.get("restartCount", 0) + 1)
+    if "running" in state and not status.get("ready"):
+        return Problem(f"container {name} runs but is not ready", pod, name)
+    return None
+
+
+def _condition(obj: JSONObject, kind: str, status: str) -> JSONObject | None:
+    conditions = (obj.get("status") or {}).get("conditions") or ()
+    return next((item for item in conditions if item["type"] == kind and item["status"] == status), None)

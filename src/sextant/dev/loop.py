@@ -1,0 +1,177 @@
+"""The watch loop: follow the logs, sync what can be synced, and run the pipeline again for everything else."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+
+from sextant.apimachinery.status import StatusError
+from sextant.dev import reloader
+from sextant.dev.building import source_snapshot
+from sextant.dev.errors import DevError
+from sextant.dev.logs import LogFollower, list_pods, running_containers
+from sextant.dev.manifests import find_manifests, input_files
+from sextant.dev.pipeline import Pipeline, Release
+from sextant.dev.project import find_sources
+from sextant.dev.sync import plan_sync, send_files
+from sextant.dev.watching import Snapshot, changed_files, snapshot_of_files, take_snapshot
+from sextant.dev.workloads import SYNC_ANNOTATION
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
+
+_POLL_SECONDS = 0.1
+_SETTLE_SECONDS = 0.03
+_IDLE_FACTOR = 10
+"""A large tree is polled less often, so that polling takes a tenth of a processor at most."""
+_POD_POLL_SECONDS = 0.5
+_FORESEEN = (SextantError, OSError, StatusError, TransportError)
+
+
+def announce(pipeline: Pipeline, release: Release, output: Callable[[str], None]) -> None:
+    """Print the project's URLs. The main one is the last line of the output."""
+    for endpoint in release.endpoints:
+        pipeline.progress(f"{endpoint.name} is ready at {endpoint.url}")
+    if release.endpoints:
+        output(release.endpoints[0].url)
+    else:
+        pipeline.progress(f"{pipeline.options.name} is ready; it has no port at localhost")
+
+
+class WatchLoop:
+    """Keeps the deployed project equal to its folder until it is cancelled. A failure is reported and waited out."""
+
+    def __init__(self, pipeline: Pipeline, output: Callable[[str], None]) -> None:
+        self._pipeline, self._output = pipeline, output
+        self._clock, self._progress = pipeline.client.clock, pipeline.progress
+        self._release: Release | None = None
+        self._manifests: Snapshot = {}
+        self._seen: Snapshot = {}
+        # By source: the files that were edited since its build. A new container needs all of them.
+        self._edited: defaultdict[str, set[Path]] = defaultdict(set)
+        self._files: dict[str, JSONObject] = {}
+        self._synced_containers: set[str] = set()
+        self._sync_lock = asyncio.Lock()
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow_pods(LogFollower(self._pipeline.client, group, self._output)))
+            self._seen = await asyncio.to_thread(self._scan)
+            while True:
+                try:
+                    await self._update()
+                except _FORESEEN as error:
+                    self._progress(f"error: {error if isinstance(error, DevError) else one_sentence(error)}")
+                    self._progress("waiting for a change" + ("; the last good version runs" if self._release else ""))
+                await self._wait_for_change()
+
+    def _scan(self) -> Snapshot:
+        """Return every file whose change can matter."""
+        options = self._pipeline.options
+        try:
+            sources = find_sources(options.directory, options.name)
+            files = {path: state for source in sources for path, state in source_snapshot(source).items()}
+            files |= self._scan_manifests()
+        except _FORESEEN:  # a file that guides the search is broken; the update will report it
+            sources = []
+        return files if sources else {**take_snapshot(options.directory), **snapshot_of_files(list(options.manifests))}
+
+    def _scan_manifests(self) -> Snapshot:
+        options = self._pipeline.options
+        folders = [source.directory for source in find_sources(options.directory, options.name)]
+        places = list(options.manifests) or find_manifests([options.directory, *folders])
+        return {path: state for place in places for path, state in input_files(place, options.directory).items()}
+
+    async def _wait_for_change(self) -> None:
+        """Return when the files differ from the last time and have stopped changing."""
+        pause, previous = 0.0, self._seen
+        while True:
+            await self._clock.sleep(pause)
+            began = self._clock.monotonic()
+            current = await asyncio.to_thread(self._scan)
+            if current != self._seen and current == previous:
+                self._seen = current
+                return
+            idle = max(_POLL_SECONDS, _IDLE_FACTOR * (self._clock.monotonic() - began))
+            pause, previous = idle if current == self._seen else _SETTLE_SECONDS, current
+
+    async def _update(self) -> None:
+        release, stale = self._release, set()
+        manifests = await asyncio.to_thread(self._scan_manifests)
+        for name, artifact in release.artifacts.items() if release else ():
+            snapshot = await asyncio.to_thread(source_snapshot, artifact.source)
+            changed = changed_files(artifact.snapshot, snapshot) - manifests.keys()
+            self._edited[name] |= changed
+            files = await asyncio.to_thread(plan_sync, artifact, self._edited[name])
+            if files is None or (files and files != self._files.get(name) and not await self._sync(name, files)):
+                stale.add(name)
+        if release is None or stale or manifests != self._manifests:
+            await self._redeploy(stale)
+            self._manifests = manifests
+
+    async def _redeploy(self, stale: set[str]) -> None:
+        last = self._release
+        release = self._release = await self._pipeline.run(last, stale)
+        for name in release.artifacts:
+            if not last or last.build_ids.get(name) != release.build_ids[name]:
+                self._edited.pop(name, None)
+                self._files.pop(name, None)
+        announce(self._pipeline, release, self._output)
+        await self._pipeline.clean_up(release)
+        if last is None:
+            self._progress("watching for changes; Ctrl-C ends that and leaves the application running")
+
+    async def _sync(self, name: str, files: JSONObject) -> bool:
+        """Send the files to the source's containers. Return False if only a rebuild can deliver them."""
+        assert self._release is not None
+        async with self._sync_lock:
+            containers = self._containers(name, await self._pods())
+            replies = [
+                await send_files(self._pipeline.client, pod, status["name"], files) for pod, status in containers
+            ]
+            verdicts = dict(replies)
+            if reloader.INVALID in verdicts:
+                raise DevError(f"{name} was not restarted:\n{verdicts[reloader.INVALID].rstrip()}")
+            if reloader.FAILED in verdicts:
+                self._progress(f"cannot sync {name}, so it is rebuilt: {verdicts[reloader.FAILED]}")
+            if reloader.FAILED in verdicts or not verdicts:
+                return False
+            self._files[name] = files
+            self._synced_containers |= {status["containerID"] for _, status in containers}
+        if reloader.RESTARTED in verdicts:
+            self._progress(f"synced and restarted {name}")
+        return True
+
+    async def _pods(self) -> list[JSONObject]:
+        namespaces = (
+            {change.namespace for change in self._release.applied if change.namespace} if self._release else set()
+        )
+        return await list_pods(self._pipeline.client, self._pipeline.options.name, namespaces)
+
+    def _containers(self, name: str, pods: list[JSONObject]) -> list[tuple[JSONObject, JSONObject]]:
+        """Return the running containers whose reloader takes the source's files, each with its pod."""
+        token = self._release.sync_tokens.get(name, "") if self._release else ""
+        return [
+            (pod, status)
+            for pod in pods
+            for status in running_containers(pod)
+            if (pod["metadata"].get("annotations") or {}).get(SYNC_ANNOTATION + status["name"]) == token
+        ]
+
+    async def _follow_pods(self, follower: LogFollower) -> None:
+        """Follow new containers' logs, and send them the edits that their image lacks."""
+        last_failure = ""
+        while True:
+            try:
+                async with self._sync_lock:
+                    follower.follow(pods := await self._pods())
+                    for name, files in list(self._files.items()):
+                        for pod, status in self._containers(name, pods):
+                            if status["containerID"] not in self._synced_containers:
+                                await send_files(self._pipeline.client, pod, status["name"], files)
+                                self._synced_containers.add(status["containerID"])
+                last_failure = ""
+            except _FORESEEN as error:
+                if last_failure != (last_failure := one_sentence(error)):
+                    self._progress(f"warning: cannot follow the pods: {last_failure}")
+            await self._clock.sleep(_POD_POLL_SECONDS)

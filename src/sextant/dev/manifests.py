@@ -1,0 +1,114 @@
+"""Finding and rendering a project's manifests: a Helm chart, a kustomization, or plain files."""
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from sextant.cluster.manifests import SUFFIXES, Manifest, parse_manifests
+from sextant.dev.errors import DevError
+from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
+from sextant.foundation.programs import find_program, run_program
+from sextant.images.oci.documents import as_utf8
+
+_FOLDERS = ("k8s", "kubernetes", "kube", "manifests", "deploy", "deployment", "helm", "chart", "charts", "kustomize")
+_OVERLAYS = ("local", "dev", "development")
+_KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+_API_VERSION = re.compile(rb"""^[ \t]{0,4}"?apiVersion"?\s*:\s*["']?([^\s"',]+)""", re.MULTILINE)
+# Files of other tools that have the shape of a manifest.
+_OTHER_TOOLS = (
+    b"skaffold/",
+    b"kind.x-k8s.io/",
+    b"k3d.io/",
+    b"backstage.io/",
+    b"ctlptl.dev/",
+    b"kustomize.config.k8s.io/",
+)
+
+
+def find_manifests(folders: Sequence[Path]) -> list[Path]:
+    """Return the charts, kustomizations and manifest files in these folders and their usual subfolders."""
+    found: list[Path] = []
+    for folder in folders:
+        if _is_rendered(folder):
+            found.append(folder)
+            continue
+        found += [file for file in sorted(folder.iterdir()) if _is_manifest(file)]
+        for name in _FOLDERS:
+            found += _below(folder / name)
+    return list(dict.fromkeys(found))
+
+
+def _below(folder: Path) -> Iterator[Path]:
+    if not folder.is_dir():
+        return
+    overlays = (parent / name for parent in (folder / "overlays", folder) for name in _OVERLAYS)
+    if chosen := next(filter(_is_rendered, (*overlays, folder, folder / "base")), None):
+        yield chosen
+        return
+    for path in sorted(folder.iterdir()):
+        if _is_manifest(path):
+            yield path
+        elif not path.name.startswith(".") and not path.is_symlink():
+            yield from _below(path)
+
+
+def _is_rendered(folder: Path) -> bool:
+    return any((folder / name).is_file() for name in ("Chart.yaml", *_KUSTOMIZATIONS))
+
+
+def _is_manifest(file: Path) -> bool:
+    if file.suffix not in SUFFIXES or file.name.startswith(".") or not file.is_file():
+        return False
+    text = as_utf8(file.read_bytes())
+    version = _API_VERSION.search(text)
+    is_kubeconfig = b"current-context" in text
+    return bool(version and b"kind" in text and not version[1].startswith(_OTHER_TOOLS) and not is_kubeconfig)
+
+
+def input_files(place: Path, root: Path) -> Snapshot:
+    """Return the files that rendering ``place`` may read. An overlay's bases are beside it, in the same top folder."""
+    if place.is_file():
+        return snapshot_of_files([place])
+    if place == root or (place / "Dockerfile").exists():  # the sources are here too
+        return {path: state for path, state in take_snapshot(place).items() if path.suffix in (".yaml", ".yml", ".tpl")}
+    return take_snapshot(
+        next((folder for folder in place.parents if folder.name in _FOLDERS and root in folder.parents), place)
+    )
+
+
+async def render_manifests(places: Sequence[Path], release: str, namespace: str) -> list[Manifest]:
+    """Return the objects of files, folders, kustomizations and charts. A chart is rendered as the release ``release``."""
+    manifests: list[Manifest] = []
+    for place in places:
+        if (place / "Chart.yaml").is_file():
+            manifests += await _render_chart(place, release, namespace)
+        elif _is_rendered(place):
+            command = ["kustomize", "build"] if find_program("kustomize") else ["kubectl", "kustomize"]
+            manifests += await _render(place, [*command, str(place)])
+        elif place.is_dir():
+            manifests += await render_manifests(list(_below(place)), release, namespace)
+        else:
+            manifests += parse_manifests(str(place), place.read_bytes())
+    return manifests
+
+
+async def _render_chart(chart: Path, release: str, namespace: str) -> list[Manifest]:
+    values = [f"--values={file}" for name in _OVERLAYS if (file := chart / f"values-{name}.yaml").is_file()][:1]
+    options = [f"--namespace={namespace}", "--include-crds", "--skip-tests", *values]
+    manifests = await _render(chart, ["helm", "template", release, str(chart), *options])
+    return [manifest for manifest in manifests if _is_installed(manifest)]
+
+
+def _is_installed(manifest: Manifest) -> bool:
+    """Whether ``helm install`` would create the object; hooks for deletion and rollback must not run."""
+    hooks = (manifest.obj["metadata"].get("annotations") or {}).get("helm.sh/hook")
+    return hooks is None or "-install" in hooks
+
+
+async def _render(place: Path, command: list[str]) -> list[Manifest]:
+    if not (program := find_program(command[0])):
+        raise DevError(f"{place} is rendered by {command[0]}, which is not installed: install it, or use --filename")
+    outcome = await run_program(program, *command[1:])
+    if outcome.code:
+        raise DevError(f"{' '.join(command[:2])} failed for {place}:\n{outcome.err.decode(errors='replace').strip()}")
+    return list(parse_manifests(str(place), outcome.out))

@@ -1,0 +1,241 @@
+"""One pass from sources to a ready application: detect, build, deliver, apply, wait. A failed pass is undone."""
+
+import asyncio
+import copy
+import uuid
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sextant.client.resources import DEPLOYMENTS, SERVICES
+from sextant.client.rest import RestClient, Selection
+from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.supervision import preflight
+from sextant.cluster.systems import reserved_ports
+from sextant.dev import workloads
+from sextant.dev.building import Artifact, BuildOptions, build_artifact
+from sextant.dev.deploying import Applied, Deployer
+from sextant.dev.errors import DevError
+from sextant.dev.manifests import find_manifests, render_manifests
+from sextant.dev.ports import Endpoint, LocalPorts, expose, is_forwarded, listening_sockets, reachable_ports
+from sextant.dev.project import BuildKind, Source, explain_no_sources, find_sources, select_sources
+from sextant.dev.python_project import PythonProject
+from sextant.dev.rollout import Rollout
+from sextant.dev.sync import reloader_config_map
+from sextant.dev.target import Target
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile_builders import find_builder
+
+_FRONT_ENDS = ("web", "frontend", "app", "ui", "gateway", "proxy")
+_POLL_SECONDS = 0.1
+_PORT_DISCOVERY_SECONDS = 10.0
+_FORWARDING_SECONDS = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class DevOptions:
+    """What ``sextant dev`` was asked for."""
+
+    directory: Path
+    name: str
+    manifests: Sequence[Path] = ()
+    build: BuildOptions = field(default_factory=BuildOptions)
+    local_port: int | None = None
+    container_port: int | None = None
+    timeout_seconds: float = 180.0
+    may_sync: bool = True
+    may_install: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """What a folder holds at one moment: the sources to build, the main one first, and the objects of its manifests."""
+
+    sources: list[Source]
+    manifest_places: list[Path]
+    objects: list[JSONObject]
+
+
+@dataclass(slots=True)
+class Release:
+    """A deployed version of the project. ``sync_tokens`` has the sources whose containers run the reloader."""
+
+    project: Project
+    artifacts: dict[str, Artifact]
+    build_ids: dict[str, str]
+    sync_tokens: dict[str, str] = field(default_factory=dict)
+    endpoints: list[Endpoint] = field(default_factory=list)
+    applied: list[Applied] = field(default_factory=list)
+
+
+async def read_project(options: DevOptions, namespace: str) -> Project:
+    root = options.directory
+    candidates = await asyncio.to_thread(find_sources, root, options.name)
+    is_monorepo = not candidates or candidates[0].directory != root
+    folders = [root, *(source.directory for source in candidates if is_monorepo)]
+    places = list(options.manifests) or await asyncio.to_thread(find_manifests, folders)
+    objects = [manifest.obj for manifest in await render_manifests(places, options.name, namespace)]
+    named = {workloads.image_name(container) for obj in objects for container in workloads.containers_of(obj)}
+    sources = select_sources(candidates, root, named)
+    if not sources and (not objects or PythonProject.is_at(root)):
+        raise DevError(explain_no_sources(root))
+    sources.sort(key=lambda source: (source.directory != root, source.name not in _FRONT_ENDS))
+    return Project(sources, places, objects)
+
+
+class Pipeline:
+    """Builds and deploys one project to one cluster."""
+
+    def __init__(self, options: DevOptions, target: Target, client: RestClient, cache: BuildCache) -> None:
+        self.options, self.target, self.client = options, target, client
+        self.progress = cache.progress
+        self._cache = cache
+        self._deployer = Deployer(client, options.name, target.namespace)
+
+    async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
+        """Deploy the project as it is now, reusing the images of ``last`` except those of the ``stale`` sources."""
+        release = Release(await read_project(self.options, self.target.namespace), {}, {})
+        try:
+            for source in release.project.sources:
+                previous = last.artifacts.get(source.name) if last and source.name not in stale else None
+                if last and previous and previous.source == source:
+                    release.artifacts[source.name], release.build_ids[source.name] = (
+                        previous,
+                        last.build_ids[source.name],
+                    )
+                else:
+                    release.artifacts[source.name] = await self._build(source)
+                    release.build_ids[source.name] = uuid.uuid4().hex[:8]
+            await self._deploy(release)
+        except (Exception, asyncio.CancelledError):
+            await self._deployer.roll_back(release.applied)
+            if any(change.before and workloads.pod_template(change.obj) for change in release.applied):
+                self.progress("rolled back to the previous version")
+            raise
+        return release
+
+    async def clean_up(self, release: Release | None) -> list[str]:
+        """Delete the objects and images of earlier releases; with None, of all. Return the volumes that are kept."""
+        deleted, kept = await self._deployer.prune(release.applied if release else ())
+        for name in deleted:
+            self.progress(f"deleted {name}")
+        if release:
+            applied = (obj for change in release.applied for obj in (change.obj, change.before) if obj)
+            images = [container["image"] for obj in applied for container in workloads.containers_of(obj)]
+            await self.target.remove_unused_images(list(release.artifacts), keep=images)
+        return kept
+
+    async def _build(self, source: Source) -> Artifact:
+        if source.kind is BuildKind.DOCKERFILE and self.options.may_install and not await find_builder():
+            await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
+        self.progress(f"building {source.name} from {source.kind.value}")
+        async with self._cache.locked():
+            artifact = await build_artifact(source, self.options.build, self._cache)
+            name = self.target.image_name(source.name, artifact.image)
+            await self.target.deliver(artifact.image, name, self._cache.access)
+        return artifact
+
+    async def _deploy(self, release: Release) -> None:
+        """Apply and wait. A generated workload whose port is unknown is started first, to see where it listens."""
+        generated = [name for name in release.artifacts if not workloads.users_of(name, release.project.objects)]
+        ports = await self._known_ports(release, generated)
+        rollout = await self._roll_out(release, ports)
+        if self.target.is_local and (discovered := await self._discover_ports(release, ports, rollout)):
+            await self._roll_out(release, {**ports, **discovered})
+        deadline = self.client.clock.monotonic() + _FORWARDING_SECONDS
+        for endpoint in release.endpoints:
+            while not await is_forwarded(endpoint.port, self.client.clock):
+                if self.client.clock.monotonic() > deadline:
+                    raise DevError(
+                        f"the pods are ready, but {endpoint.url} does not reach {endpoint.name}: "
+                        "check that it listens on 0.0.0.0 at its Service's targetPort"
+                    )
+                await self.client.clock.sleep(_POLL_SECONDS)
+
+    async def _known_ports(self, release: Release, generated: list[str]) -> dict[str, int | None]:
+        """Return each generated workload's port: from the flag, the image, or the Service of an earlier run."""
+        selection = Selection(labels=f"{workloads.PROJECT_LABEL}={self.options.name}")
+        services = (await self.client.list(SERVICES, self.target.namespace, selection=selection))["items"]
+        earlier = {obj["metadata"]["name"]: [port["port"] for port in obj["spec"].get("ports", ())] for obj in services}
+        ports = {name: next(iter(release.artifacts[name].ports or earlier.get(name, [])), None) for name in generated}
+        if self.options.container_port:
+            if (main := next(iter(release.artifacts), "")) not in generated:
+                raise DevError("the manifests name the container's port: give --port the local port alone")
+            ports[main] = self.options.container_port
+        return ports
+
+    async def _discover_ports(self, release: Release, ports: dict[str, int | None], rollout: Rollout) -> dict[str, int]:
+        unknown = [name for name, port in ports.items() if port is None]
+        is_new = {change.name for change in release.applied if change.resource == DEPLOYMENTS and not change.before}
+        deadline = self.client.clock.monotonic() + (_PORT_DISCOVERY_SECONDS if is_new & set(unknown) else 0)
+        discovered = {}
+        for name in unknown:
+            deployment = await self.client.get(DEPLOYMENTS, name, self.target.namespace)
+            while True:
+                uids = [pod["metadata"]["uid"] for pod in await rollout.pods_of(deployment)]
+                sockets = await asyncio.to_thread(listening_sockets, uids[0]) if uids else []
+                if sockets or self.client.clock.monotonic() > deadline:
+                    break
+                await self.client.clock.sleep(5 * _POLL_SECONDS)
+            if reachable := reachable_ports(sockets):
+                self.progress(f"{name} listens on port {reachable[0]}")
+                discovered[name] = reachable[0]
+            elif sockets:
+                self.progress(
+                    f"warning: {name} listens on {sockets[0][0]} alone and gets no Service: listen on 0.0.0.0"
+                )
+            else:
+                self.progress(f"{name} listens on no port and gets no Service; EXPOSE or --port names one")
+        if unknown:
+            await rollout.wait(self.options.timeout_seconds)  # it may have crashed meanwhile
+        return discovered
+
+    async def _roll_out(self, release: Release, ports: dict[str, int | None]) -> Rollout:
+        objects = copy.deepcopy(release.project.objects)
+        own = {(obj["kind"], obj["metadata"]["name"]) for obj in objects}
+        for name, port in ports.items():
+            objects += [obj for obj in workloads.generate_workload(name, port) if (obj["kind"], name) not in own]
+        for obj in objects:
+            obj["metadata"]["namespace"] = obj["metadata"].get("namespace") or self.target.namespace
+        servers = self._use_artifacts(release, objects)
+        if self.target.is_local:
+            reserved = reserved_ports(load_settings(self.target.layout) or ClusterSettings())
+            local_ports = LocalPorts((await self.client.list(SERVICES))["items"], self.options.name, reserved)
+            release.endpoints = expose(objects, servers, local_ports, self.options.local_port)
+        workloads.mark_objects(objects, self.options.name)
+        names = [workloads.describe(obj) for obj in objects if workloads.pod_template(obj)]
+        self.progress(f"deploying {', '.join(names) or 'the manifests'}")
+        first = len(release.applied)
+        await self._deployer.apply(objects, release.applied)
+        rollout = Rollout(self.client, self.options.name, release.applied[first:], self.progress)
+        await rollout.wait(self.options.timeout_seconds)
+        return rollout
+
+    def _use_artifacts(self, release: Release, objects: list[JSONObject]) -> dict[str, JSONObject]:
+        """Put the images into the workloads, and return each source's first long-running workload."""
+        servers: dict[str, JSONObject] = {}
+        reloader, namespaces = f"{self.options.name}-reloader", set()
+        users = {name: workloads.users_of(name, objects) for name in release.artifacts}
+        for name, artifact in release.artifacts.items():
+            image = self.target.image_name(name, artifact.image)
+            for obj, container in users[name]:
+                workloads.use_image(obj, container, image, self.target.pinned_node)
+            running = [(obj, container) for obj, container in users[name] if workloads.keeps_running(obj, container)]
+            if not running:
+                continue
+            servers[name] = running[0][0]
+            is_reloadable = all(workloads.can_reload(container) for _, container in running)
+            if (
+                self.options.may_sync
+                and artifact.python
+                and artifact.source.kind is not BuildKind.RECIPE
+                and is_reloadable
+            ):
+                # A new build gets new pods even if its image is the same, as the old ones hold synced files.
+                token = release.sync_tokens[name] = f"{name} {release.build_ids[name]}"
+                for obj, container in running:
+                    workloads.add_reloader(obj, container, artifact.process, artifact.python, reloader, token)
+                    namespaces.add(obj["metadata"]["namespace"])
+        objects += [reloader_config_map(reloader, namespace) for namespace in sorted(namespaces)]
+        return servers

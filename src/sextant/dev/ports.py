@@ -1,0 +1,198 @@
+"""Ports: the LoadBalancer Services that make a project reachable at localhost, and what a local pod listens on."""
+
+import asyncio
+import contextlib
+import ipaddress
+import sys
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.cluster.settings import LOOPBACK
+from sextant.cluster.supervision.ports import PortInUseError, require_free
+from sextant.dev.errors import DevError
+from sextant.dev.workloads import PROJECT_LABEL, describe, pod_template, service
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.net.localports import FIRST_UNPRIVILEGED_PORT, PORTS_ANNOTATION, local_ports
+
+_FALLBACK_PORTS = range(8080, 8280)
+_LISTEN = "0A"
+_SILENCE_SECONDS = 0.15
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """A port of 127.0.0.1 that the node forwards to a LoadBalancer Service."""
+
+    name: str
+    port: int
+
+    @property
+    def url(self) -> str:
+        return f"http://localhost:{self.port}"
+
+
+class LocalPorts:
+    """Gives out ports of 127.0.0.1, avoiding those of other programs and of the cluster's other LoadBalancers."""
+
+    def __init__(self, live_services: Sequence[JSONObject], project: str, reserved: Collection[int] = ()) -> None:
+        self._holders: dict[int, JSONObject] = {}
+        for obj in live_services:
+            with contextlib.suppress(ValueError):  # the node publishes nothing for a malformed annotation
+                self._holders |= dict.fromkeys(local_ports(obj).values(), obj)
+        self._project, self._reserved = project, reserved
+        self._given: set[int] = set()
+
+    def claim(self, port: int, wanted_by: JSONObject) -> int:
+        """Reserve a port for a Service.
+
+        Raises:
+            PortInUseError: another program or Service has it.
+
+        """
+        if port in self._reserved:
+            raise PortInUseError(
+                f"port {port} is reserved for the cluster's own systems: choose another port with --port"
+            )
+        holder = self._holders.get(port)
+        is_own = holder and (_key(holder) == _key(wanted_by) or self._is_replaced(holder, wanted_by))
+        if port in self._given or (holder and not is_own):
+            owner = "/".join(_key(holder)) if holder else "of this project"
+            raise PortInUseError(f"port {port} belongs to the Service {owner}: choose another port with --port")
+        if not holder:
+            require_free(LOOPBACK, port, "--port")
+        self._given.add(port)
+        return port
+
+    def _is_replaced(self, holder: JSONObject, wanted_by: JSONObject) -> bool:
+        labels = holder["metadata"].get("labels") or {}
+        return labels.get(PROJECT_LABEL) == self._project and _key(holder)[0] == _key(wanted_by)[0]
+
+    def choose(self, preferred: int, wanted_by: JSONObject) -> int:
+        """Reserve the port that the Service has already, else the preferred one, else the first free one from 8080."""
+        current = [port for port, holder in self._holders.items() if _key(holder) == _key(wanted_by)]
+        for port in (*current, *([preferred] if preferred >= FIRST_UNPRIVILEGED_PORT else []), *_FALLBACK_PORTS):
+            if port in current or port not in self._holders:
+                with contextlib.suppress(PortInUseError):
+                    return self.claim(port, wanted_by)
+        raise DevError(f"no port from {_FALLBACK_PORTS[0]} to {_FALLBACK_PORTS[-1]} is free: choose one with --port")
+
+
+def expose(
+    objects: list[JSONObject], workloads: dict[str, JSONObject], ports: LocalPorts, main_port: int | None
+) -> list[Endpoint]:
+    """Return the project's endpoints, the main one first, and add to ``objects`` the Services that they need.
+
+    ``workloads`` are those of the built images, by source, the main one first. The manifests' own LoadBalancers keep
+    their ports. Every other workload with a port gets the Service ``NAME-localhost``.
+    """
+    balancers, endpoints = [], []
+    for obj in filter(_is_load_balancer, objects):
+        for port in _published_ports(obj):
+            try:
+                endpoints.append(Endpoint(obj["metadata"]["name"], ports.claim(port, obj)))
+                balancers.append(obj)
+            except PortInUseError as error:
+                if not main_port:
+                    raise DevError(f"{describe(obj)}: {error}, or with the annotation {PORTS_ANNOTATION}") from error
+    endpoints.sort(key=lambda endpoint: endpoint.port != main_port)
+    if endpoints and endpoints[0].port == main_port:
+        main_port = None
+    for name, workload in workloads.items():
+        target = _target(workload, objects)
+        if target and (main_port or not any(_selects(balancer, workload) for balancer in balancers)):
+            added = service(f"{name}-localhost", target[0], 0, target[2])
+            added["metadata"]["namespace"] = workload["metadata"]["namespace"]
+            added["spec"] |= {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}
+            port = ports.claim(main_port, added) if main_port else ports.choose(target[1], added)
+            added["spec"]["ports"][0]["port"] = port
+            objects.append(added)
+            endpoints.insert(0 if main_port else len(endpoints), Endpoint(name, port))
+            main_port = None
+    return endpoints
+
+
+def _published_ports(obj: JSONObject) -> list[int]:
+    try:
+        return list(local_ports(obj).values())
+    except (ValueError, KeyError, TypeError) as error:
+        raise DevError(f"{describe(obj)}: its ports cannot be read: {error}") from error
+
+
+def _target(workload: JSONObject, objects: Sequence[JSONObject]) -> tuple[JSONObject, int, int | str] | None:
+    """Return a selector of the workload's pods, the port to prefer at localhost, and the pods' port."""
+    template = pod_template(workload) or {}
+    declared = [port for container in template["spec"]["containers"] for port in container.get("ports") or ()]
+    numbers = [port["containerPort"] for port in declared if _is_tcp(port, "containerPort")]
+    for obj in (obj for obj in objects if obj["kind"] == "Service" and _selects(obj, workload)):
+        for port in (port for port in obj["spec"].get("ports") or () if _is_tcp(port, "port")):
+            target = port.get("targetPort", port["port"])
+            candidates = [port["port"], *([target] if isinstance(target, int) else numbers)]
+            preferred = next((number for number in candidates if number >= FIRST_UNPRIVILEGED_PORT), 0)
+            return obj["spec"]["selector"], preferred, target
+    selector = (workload["spec"].get("selector") or {}).get("matchLabels")
+    return (selector, numbers[0], numbers[0]) if numbers and selector else None
+
+
+def _selects(obj: JSONObject, workload: JSONObject) -> bool:
+    labels = ((pod_template(workload) or {}).get("metadata") or {}).get("labels") or {}
+    selector = (obj.get("spec") or {}).get("selector")
+    return bool(selector and _key(obj)[0] == _key(workload)[0] and selector.items() <= labels.items())
+
+
+def _is_load_balancer(obj: JSONObject) -> bool:
+    return obj["kind"] == "Service" and (obj.get("spec") or {}).get("type") == "LoadBalancer"
+
+
+def _is_tcp(port: JSONObject, field: str) -> bool:
+    return port.get("protocol", "TCP") == "TCP" and isinstance(port.get(field), int) and 0 < port[field] < 65536
+
+
+def _key(obj: JSONObject) -> tuple[str, str]:
+    return obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
+
+
+async def is_forwarded(port: int, clock: Clock) -> bool:
+    """Whether a connection to the port is kept open: the node's forwarder closes one that no pod accepts."""
+    try:
+        reader, writer = await asyncio.open_connection(LOOPBACK, port)
+    except OSError:
+        return False
+    try:
+        async with timeout(clock, _SILENCE_SECONDS):
+            return bool(await reader.read(1))
+    except TimeoutError:
+        return True
+    except OSError:
+        return False
+    finally:
+        writer.close()
+
+
+def listening_sockets(pod_uid: str) -> list[tuple[str, int]]:
+    """Return the TCP addresses that a pod of this machine listens on; none if it runs elsewhere.
+
+    A process of the pod is found by its mounts, which come from the pod's directory on the node.
+    """
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended, or is hidden
+            mounts = (line.split() for line in (process / "mountinfo").read_bytes().splitlines())
+            if any(f"/pods/{pod_uid}/".encode() in fields[3] and fields[4].startswith(b"/dev/") for fields in mounts):
+                tables = [table.read_text() for table in process.glob("net/tcp*")]
+                return sorted({address for table in tables for address in parse_listeners(table)})
+    return []
+
+
+def parse_listeners(table: str) -> Iterator[tuple[str, int]]:
+    """Yield the listening sockets of ``/proc/net/tcp`` or ``tcp6``, whose addresses are words in host byte order."""
+    for fields in (line.split() for line in table.splitlines()[1:]):
+        if fields[3] == _LISTEN:
+            address, port = fields[1].split(":")
+            words = (int(address[start : start + 8], 16) for start in range(0, len(address), 8))
+            yield str(ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))), int(port, 16)
+
+
+def reachable_ports(sockets: Sequence[tuple[str, int]]) -> list[int]:
+    """Return the ports that can be reached from outside the pod."""
+    return sorted({port for address, port in sockets if not ipaddress.ip_address(address).is_loopback})

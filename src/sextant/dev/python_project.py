@@ -1,0 +1,216 @@
+"""A Python project without a Dockerfile: the command that starts it, and the packages that it needs."""
+
+import os
+import platform
+import re
+import shlex
+from collections import defaultdict
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+from packaging.specifiers import InvalidSpecifier, SpecifierSet
+from packaging.utils import canonicalize_name
+
+from sextant.dev.errors import DevError
+from sextant.images.building.recipe import read_toml
+from sextant.images.oci.documents import as_utf8
+
+PORT = 8000
+"""The value of ``$PORT``, and the port that Flask, Django and uvicorn are told to use."""
+NO_COMMAND = (
+    "cannot tell how to start this Python project: add an app.py or main.py, one entry in [project.scripts], "
+    "or a Procfile with a line 'web: COMMAND'"
+)
+_ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - inside the pod
+_MAIN_FILES = ("app.py", "main.py", "server.py", "wsgi.py", "asgi.py", "__main__.py")
+_APPLICATION = re.compile(
+    r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:\w+\.)?(Flask|FastAPI|Starlette|Litestar|Quart)\(", re.MULTILINE
+)
+_FLASK_FACTORY = re.compile(r"^def (create_app|make_app)\(.*Flask\(", re.MULTILINE | re.DOTALL)
+_INCLUDE = re.compile(r"^\s*(?:-[rc]|--requirement|--constraint)[\s=]*(\S+)", re.MULTILINE)
+_LOCAL_PATH = re.compile(r"^\s*(?:-e\s*|--editable[\s=]*|\S+\s*@\s*)?(?:\.|/|file:)", re.MULTILINE)
+_PYPI = "https://pypi.org/simple"
+
+
+class PythonProject:
+    """A folder with a ``pyproject.toml`` or a ``requirements.txt``. Its sources run as they are, without a wheel."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        pyproject = read_toml(directory / "pyproject.toml")
+        self._project: dict[str, Any] = pyproject.get("project", {})
+        self._poetry: dict[str, Any] = pyproject.get("tool", {}).get("poetry", {})
+        self._uv: dict[str, Any] = pyproject.get("tool", {}).get("uv", {})
+
+    @staticmethod
+    def is_at(directory: Path) -> bool:
+        return (directory / "pyproject.toml").is_file() or (directory / "requirements.txt").is_file()
+
+    @property
+    def name(self) -> str:
+        return str(self._project.get("name") or self._poetry.get("name") or "")
+
+    @property
+    def version(self) -> str:
+        return str(self._project.get("version") or self._poetry.get("version") or "0")
+
+    def require_python(self) -> None:
+        """Refuse a project that excludes this interpreter, which is the one that its image gets."""
+        wanted, own = str(self._project.get("requires-python", "")), platform.python_version()
+        try:
+            is_allowed = SpecifierSet(wanted).contains(own, prereleases=True)
+        except InvalidSpecifier as error:
+            raise DevError(f"{self.directory}/pyproject.toml: requires-python: {error}") from error
+        if not is_allowed:
+            raise DevError(
+                f"{self.directory} requires Python {wanted}, and without a Dockerfile it gets Sextant's own {own}: "
+                "add a Dockerfile, or install Sextant with a newer Python"
+            )
+
+    def command(self) -> list[str]:
+        """Return the Procfile's ``web`` process, the only script, or what starts the main file; none if all are absent."""
+        if web := re.search(r"^web:\s*(\S.*)", self._text("Procfile"), re.MULTILINE):
+            return self._procfile_command(web[1].strip())
+        scripts = list((self._project.get("scripts") or self._poetry.get("scripts") or {}).values())
+        if len(scripts) == 1 and isinstance(scripts[0], str):
+            module, _, function = scripts[0].partition("[")[0].replace(" ", "").partition(":")
+            return ["python3", "-c", f"import sys, {module}; sys.exit(sys.modules[{module!r}].{function}())"]
+        if (self.directory / "manage.py").is_file():
+            return ["python3", "manage.py", "runserver", "--noreload", f"{_ALL_ADDRESSES}:{PORT}"]
+        package = self.name.replace("-", "_").lower()
+        folders = dict.fromkeys(["", "app", "src", package, f"src/{package}"])
+        names = [Path(folder, name) for folder in folders for name in _MAIN_FILES]
+        return next((self._file_command(name) for name in names if (self.directory / name).is_file()), [])
+
+    def _procfile_command(self, line: str) -> list[str]:
+        text = re.sub(r"\$PORT\b|\$\{PORT(?::-\d+)?\}", str(PORT), line)
+        try:
+            words = shlex.split(text)
+        except ValueError as error:
+            raise DevError(f"{self.directory}/Procfile: {error}") from error
+        if "$" in text or {"&&", "||", "|", ";"} & set(words):
+            raise DevError(f"{self.directory}/Procfile needs a shell, and the image has none: add a Dockerfile")
+        return words
+
+    def _file_command(self, file: Path) -> list[str]:
+        text, module = self._text(str(file)), ".".join(file.with_suffix("").parts).removeprefix("src.")
+        address = ["--host", _ALL_ADDRESSES, "--port", str(PORT)]
+        application = _APPLICATION.search(text)
+        if application and application[2] != "Flask":
+            return ["python3", "-m", "uvicorn", f"{module}:{application[1]}", *address]
+        if application := application or _FLASK_FACTORY.search(text):
+            return ["python3", "-m", "flask", "--app", f"{module}:{application[1]}", "run", *address]
+        return ["python3", "-m", module] if "." in module else ["python3", str(file)]
+
+    def requirement_files(self) -> dict[str, str]:
+        """Return the texts that decide which packages are installed, by file name.
+
+        The names ``requirements`` and ``constraints`` are texts for pip that were derived from ``pyproject.toml`` and
+        its lock file. Without them, the project's own ``requirements.txt`` is installed.
+        """
+        requirements = [*self._project.get("dependencies", ()), *self._poetry_requirements()]
+        has_lock = any((self.directory / name).exists() for name in ("uv.lock", "poetry.lock"))
+        if (self.directory / "requirements.txt").is_file() and not (has_lock and requirements):
+            return self._with_includes("requirements.txt", {})
+        if "dependencies" in self._project.get("dynamic", ()) and not self._poetry:
+            raise self._unsupported("pyproject.toml has dynamic dependencies")
+        if self._uv.get("sources") and not (self.directory / "uv.lock").exists():
+            raise self._unsupported("pyproject.toml has [tool.uv.sources] but there is no uv.lock")
+        return {"requirements": "\n".join(requirements), "constraints": "\n".join(self._pins())} if requirements else {}
+
+    def _with_includes(self, name: str, found: dict[str, str]) -> dict[str, str]:
+        found[name] = text = self._text(name)
+        for included in _INCLUDE.findall(text):
+            if (path := os.path.normpath(Path(name).parent / included)) not in found and "://" not in included:
+                self._with_includes(path, found)
+        return found
+
+    def installs_local_paths(self) -> bool:
+        """Whether a requirement is a folder or a file, whose content can change while the requirement does not."""
+        return any(_LOCAL_PATH.search(text) for text in self.requirement_files().values())
+
+    def _poetry_requirements(self) -> list[str]:
+        """Translate ``[tool.poetry.dependencies]``. Versions come from the lock where there is one."""
+        requirements, is_locked = [], (self.directory / "poetry.lock").exists()
+        for name, entries in ({} if "dependencies" in self._project else self._poetry.get("dependencies", {})).items():
+            for entry in entries if isinstance(entries, list) else [entries]:
+                table = entry if isinstance(entry, dict) else {"version": entry}
+                if name == "python" or table.get("optional"):
+                    continue
+                if not is_locked and (unknown := set(table) - {"version", "extras", "markers"}):
+                    raise self._unsupported(f"the dependency {name} has {min(unknown)!r} but there is no poetry.lock")
+                extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
+                markers = [f"({table['markers']})"] if "markers" in table else []
+                markers += [f"sys_platform == {table['platform']!r}"] if "platform" in table else []
+                version = "" if is_locked else poetry_specifier(table.get("version", "*"))
+                if SpecifierSet(poetry_specifier(table.get("python", "*"))).contains(platform.python_version()):
+                    requirements.append(f"{name}{extras}{version}{'; ' if markers else ''}{' and '.join(markers)}")
+        return requirements
+
+    def _pins(self) -> list[str]:
+        """Return the packages of ``uv.lock`` or ``poetry.lock`` as pip's constraints."""
+        lock = read_toml(self.directory / "uv.lock") or read_toml(self.directory / "poetry.lock")
+        packages, indexes = defaultdict(list), set()
+        for package in lock.get("package", ()):
+            packages[canonicalize_name(package["name"])].append(package)
+        packages.pop(canonicalize_name(self.name), None)
+        pins = []
+        for name, versions in packages.items():
+            for package in versions:
+                source = package.get("source", {})
+                if repository := _git_url(source):
+                    pin = f"{name} @ {repository}"
+                elif not source or "registry" in source or source.get("type") == "legacy":
+                    pin = f"{name}=={package['version']}"
+                    indexes.add((source.get("registry") or source.get("url") or _PYPI).rstrip("/"))
+                else:
+                    raise self._unsupported(f"the lock file takes {name} from a path or a URL")
+                pins.append(pin if len(versions) == 1 else f"{pin} ; {self._fork_marker(package)}")
+        if len(indexes) > 1:  # pip would take any package from any of them
+            raise self._unsupported("the lock file uses several package indexes")
+        return [*(f"--index-url {index}" for index in indexes - {_PYPI}), *pins]
+
+    def _fork_marker(self, package: dict[str, Any]) -> str:
+        """Return the environments in which this one of a package's locked versions applies."""
+        markers = package.get("resolution-markers") or package.get("markers") or []
+        markers = list(markers.values()) if isinstance(markers, dict) else markers
+        if not markers:
+            raise self._unsupported(f"the lock file has several versions of {package['name']} without markers")
+        return markers if isinstance(markers, str) else " or ".join(f"({marker})" for marker in markers)
+
+    def _unsupported(self, what: str) -> DevError:
+        return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
+
+    def _text(self, name: str) -> str:
+        file = self.directory / name
+        return as_utf8(file.read_bytes()).decode(errors="replace") if file.is_file() else ""
+
+
+def _git_url(source: dict[str, str]) -> str:
+    """Return pip's URL for the locked commit of a source that is a Git repository."""
+    if source.get("type") == "git":
+        url, commit, folder = source["url"], source["resolved_reference"], source.get("subdirectory", "")
+    elif "git" in source:
+        parts = urlsplit(source["git"])
+        url, commit = parts._replace(query="", fragment="").geturl(), parts.fragment
+        folder = parse_qs(parts.query).get("subdirectory", [""])[0]
+    else:
+        return ""
+    return f"git+{url}@{commit}" + (f"#subdirectory={folder}" if folder else "")
+
+
+def poetry_specifier(constraint: str) -> str:
+    """Translate one of Poetry's version constraints, such as ``^1.2``, ``~1.2`` or ``1.2.*``, to PEP 440."""
+    if "|" in constraint:
+        raise DevError(f"the version constraint {constraint!r} has alternatives, which pip cannot follow: lock it")
+    specifiers = []
+    for operator, version in re.findall(r"([~^<>=!]*)\s*(\d[\w.*+!-]*)", constraint):
+        if operator in ("^", "~"):
+            numbers = [int(number) for number in re.split(r"[^\d.]", version)[0].strip(".").split(".")]
+            first_nonzero = next((index for index, number in enumerate(numbers) if number), len(numbers) - 1)
+            raised = first_nonzero if operator == "^" else min(1, len(numbers) - 1)
+            specifiers += [f">={version}", "<" + ".".join(map(str, [*numbers[:raised], numbers[raised] + 1]))]
+        else:
+            specifiers.append(("==" if operator in ("", "=") else operator) + version)
+    return ",".join(specifiers)

@@ -1,0 +1,75 @@
+"""File sync: sending changed files to the reloader of a running container, over the pod's ``attach`` subresource."""
+
+import base64
+import re
+import uuid
+from collections.abc import Collection
+from importlib import resources
+from pathlib import Path
+
+import orjson
+
+from sextant.client.resources import PODS
+from sextant.client.rest import RestClient
+from sextant.dev import reloader
+from sextant.dev.building import Artifact
+from sextant.foundation.clock import timeout
+from sextant.foundation.jsonio import JSONObject
+
+MAX_BYTES = 8 << 20
+"""More than this is rebuilt."""
+_STDIN = b"\x00"
+_PIECE_BYTES = 32 << 10
+_REPLY_SECONDS = 30.0
+
+
+def reloader_config_map(name: str, namespace: str) -> JSONObject:
+    source = (resources.files("sextant.dev") / "reloader.py").read_text()
+    metadata = {"name": name, "namespace": namespace}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"reloader.py": source}}
+
+
+def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | None:
+    """Return the reloader's ``files`` for these changes; None if one of them needs a rebuild."""
+    files: JSONObject = {}
+    room = MAX_BYTES
+    for file in sorted(changed):
+        destinations = artifact.destinations(str(file.relative_to(artifact.source.directory)))
+        if destinations is None or file.is_symlink() or file.is_dir() or not str(file).isprintable():
+            return None
+        for destination in destinations:
+            try:
+                status = file.stat()
+                if (room := room - status.st_size) < 0:
+                    return None
+                data = base64.b64encode(file.read_bytes()).decode()
+                files[destination] = {"data": data, "mode": 0o755 if status.st_mode & 0o100 else 0o644}
+            except FileNotFoundError:
+                files[destination] = {"data": None, "mode": 0}
+    return files
+
+
+async def send_files(client: RestClient, pod: JSONObject, container: str, files: JSONObject) -> tuple[str, str]:
+    """Send one request to a container's reloader, and return its verdict with the detail that goes with it."""
+    request_id = uuid.uuid4().hex[:8]
+    # The first line end terminates what a broken connection may have left of an earlier request.
+    request = b"\n" + orjson.dumps({"id": request_id, "files": files}) + b"\n"
+    reply = re.compile(f"{reloader.REPLY_PREFIX}{request_id} (.*)\n".encode())
+    path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "attach")
+    query = [("container", container), ("stdin", "true"), ("stderr", "true")]
+    socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io", "v4.channel.k8s.io"])
+    try:
+        async with timeout(client.clock, _REPLY_SECONDS):
+            for start in range(0, len(request), _PIECE_BYTES):
+                await socket.send(_STDIN + request[start : start + _PIECE_BYTES])
+            output = b""
+            while isinstance(message := await socket.receive(), bytes):
+                output = output[-(1 << 16) :] + message[1:]
+                if match := reply.search(output):
+                    verdict, detail = orjson.loads(match[1])
+                    return verdict, detail
+    except TimeoutError:
+        return reloader.FAILED, f"no answer within {_REPLY_SECONDS:g} s"
+    finally:
+        await socket.close()
+    return reloader.FAILED, "the container has ended"

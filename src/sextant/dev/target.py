@@ -1,0 +1,93 @@
+"""The cluster that a project is deployed to: which one it may be, starting it, and getting images to it."""
+
+import subprocess
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from sextant.client.kubeconfig import ClientConfig, load
+from sextant.cluster.images import NodeImageStore
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
+from sextant.cluster.supervision import preflight
+from sextant.dev.errors import DevError
+from sextant.images.local import LocalImage
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import Access
+from sextant.wire.http.proxies import is_loopback
+
+_LOCAL_REPOSITORY = "sextant.local"
+
+
+def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -> tuple[str, ClientConfig] | None:
+    """Return the chosen context unless it is the cluster in ``layout``, or the kubeconfigs choose none."""
+    merged = load(kubeconfigs)
+    if not (name := context or merged.current_context):
+        return None
+    config = merged.client_config(name)
+    if layout.kubeconfig.exists():
+        own = load([layout.kubeconfig]).client_config()
+        if config.ca_data == own.ca_data and is_loopback(urlsplit(config.server).netloc):
+            return None
+    return name, config
+
+
+def start_cluster(layout: Layout, *, may_install: bool) -> None:
+    """Return when the local cluster is ready and has a node, starting it if it does not run."""
+    is_running = supervisor_pid(layout) is not None
+    if may_install and not is_running:
+        preflight.install_programs(preflight.NODE_PROGRAMS)
+    if not is_running or not layout.cri_socket.exists():
+        command = [sys.executable, "-P", "-m", "sextant", "up", "--detach", "--data-dir", str(layout.root)]
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as up:  # noqa: S603
+            try:
+                up.wait()
+            except KeyboardInterrupt:
+                up.wait()  # it was interrupted too, and stops what it has started
+                raise
+        if up.returncode:
+            raise DevError(f"the cluster did not start: see '{to_type('status', layout=layout)}'")
+    if not (load_settings(layout) or ClusterSettings()).node:
+        raise DevError(
+            f"the cluster in {layout.root} has no node to run containers: '{to_type('doctor')}' says what is missing; "
+            f"then run '{to_type('down', layout=layout)}' and '{to_type('up', '--detach', '--node', layout=layout)}'"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A cluster and a namespace. Images are pushed to ``registry`` if there is one, else loaded into the local node."""
+
+    layout: Layout
+    config: ClientConfig
+    namespace: str
+    is_local: bool = True
+    registry: str = ""
+
+    @property
+    def pinned_node(self) -> str:
+        """The node that pods must run on because it alone has their images; empty if they may run anywhere."""
+        settings = load_settings(self.layout) if self.is_local and not self.registry else None
+        return settings.effective_node_name if settings and settings.advertise_address else ""
+
+    def image_name(self, source: str, image: LocalImage) -> str:
+        repository = self.registry.rstrip("/") or f"{_LOCAL_REPOSITORY}/{self.namespace}"
+        return f"{repository}/{source}:{image.top.digest.removeprefix('sha256:')[:12]}"
+
+    async def deliver(self, image: LocalImage, name: str, access: Access) -> None:
+        if self.registry:
+            async with access.open(parse_reference(name)) as repository:
+                await image.push(repository)
+        else:
+            await NodeImageStore(self.layout).load(image, name)
+
+    async def remove_unused_images(self, sources: Sequence[str], keep: Sequence[str]) -> None:
+        """Remove from the node the earlier builds of these sources that no container uses."""
+        prefixes = tuple(f"{_LOCAL_REPOSITORY}/{self.namespace}/{source}:" for source in sources)
+        if self.is_local:
+            await NodeImageStore(self.layout).prune(
+                lambda tags: bool(tags) and all(tag.startswith(prefixes) and tag not in keep for tag in tags)
+            )

@@ -1,0 +1,60 @@
+"""Snapshots of a folder's files, whose differences tell what was edited.
+
+Files are polled. Unlike inotify, that also sees edits on the shared folders of Lima, WSL 2 and other virtual machines.
+"""
+
+import contextlib
+import fnmatch
+import os
+import re
+import stat
+from collections.abc import Mapping
+from pathlib import Path
+
+from sextant.images.building.dockerignore import DockerIgnore
+
+Snapshot = Mapping[Path, tuple[int, ...]]
+"""For each file, its modification time, size, inode and mode."""
+
+_TOOL_FOLDERS = (".git", ".hg", ".idea", ".vscode", ".tox", ".nox", ".venv", "node_modules", "__pycache__", ".*_cache")
+_EDITOR_FILES = ("*~", ".*.sw?", ".#*", "#*#", "4913", "*___jb_???___", ".DS_Store")
+_UNWATCHED = re.compile("|".join(map(fnmatch.translate, (*_TOOL_FOLDERS, *_EDITOR_FILES))))
+
+
+def take_snapshot(directory: Path, ignore: DockerIgnore | None = None) -> Snapshot:
+    """Return the files below ``directory``, without virtual environments, tools' files and what ``ignore`` excludes."""
+    files, pending = {}, [directory]
+    while pending:
+        # What is deleted meanwhile, or belongs to another user, is not a source file.
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            parent = pending.pop()
+            names = os.listdir(parent)  # noqa: PTH208 - names are matched before paths are made
+            if "pyvenv.cfg" in names and parent != directory:
+                continue
+            for path in (parent / name for name in names if not _UNWATCHED.match(name)):
+                with contextlib.suppress(FileNotFoundError):
+                    status, is_excluded = path.lstat(), bool(ignore and ignore.excludes(path))
+                    if not stat.S_ISDIR(status.st_mode):
+                        if not is_excluded and (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)):
+                            files[path] = _fingerprint(status)
+                    elif not is_excluded or (ignore and ignore.may_include_below(path)):
+                        pending.append(path)
+    return files
+
+
+def snapshot_of_files(paths: list[Path]) -> Snapshot:
+    """Return the snapshot of single files and whole folders, whatever ``.dockerignore`` says of them."""
+    files: dict[Path, tuple[int, ...]] = {}
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError):
+            files |= take_snapshot(path) if path.is_dir() else {path: _fingerprint(path.stat())}
+    return files
+
+
+def changed_files(before: Snapshot, after: Snapshot) -> set[Path]:
+    """Return the files that were added, changed or deleted."""
+    return {path for path in before.keys() | after.keys() if before.get(path) != after.get(path)}
+
+
+def _fingerprint(status: os.stat_result) -> tuple[int, ...]:
+    return status.st_mtime_ns, status.st_size, status.st_ino, status.st_mode

@@ -1,0 +1,154 @@
+"""Adapting manifests to the images that were built, and generating those that a project lacks. No I/O."""
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import orjson
+
+from sextant.addons.instrumentation.admission import INJECT_SDK
+from sextant.dev.errors import DevError
+from sextant.dev.project import resource_name
+from sextant.foundation.jsonio import JSONObject
+
+PROJECT_LABEL = "sextant.dev/project"
+REVISION_ANNOTATION = "sextant.dev/revision"
+"""On a pod template: a hash of the template and of the ConfigMaps and Secrets that it names."""
+SYNC_ANNOTATION = "sync.sextant.dev/"
+"""With a container's name, on a pod template: the source whose files are synced, and a token of its build."""
+SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
+"""The kinds whose pods keep running."""
+
+_RELOADER_VOLUME = "sextant-reloader"
+_RELOADER_FOLDER = "/.sextant"
+_UNPROBED_READY_SECONDS = 2
+
+
+def pod_template(obj: JSONObject) -> JSONObject | None:
+    """Return the part of a workload that describes its pods; None for other objects."""
+    paths = {"Pod": (), "CronJob": ("spec", "jobTemplate", "spec", "template")}
+    template: Any = obj
+    for key in paths.get(obj["kind"], ("spec", "template")):
+        template = template.get(key) if isinstance(template, dict) else None
+    pod_spec = template.get("spec") if isinstance(template, dict) else None
+    return template if isinstance(pod_spec, dict) and "containers" in pod_spec else None
+
+
+def containers_of(obj: JSONObject) -> list[JSONObject]:
+    """Return a workload's containers, then its init containers."""
+    spec = (pod_template(obj) or {}).get("spec", {})
+    lists = [spec.get("containers") or [], spec.get("initContainers") or []]
+    if not all(isinstance(items, list) and all(isinstance(item, dict) for item in items) for items in lists):
+        raise DevError(f"{describe(obj)}: containers must be a list of objects")
+    return [*lists[0], *lists[1]]
+
+
+def describe(obj: JSONObject) -> str:
+    return f"{obj['kind'].lower()}/{obj['metadata']['name']}"
+
+
+def image_name(container: JSONObject) -> str:
+    """Return the last component of the image's repository: ``shop`` for ``ghcr.io/acme/shop:1``."""
+    return resource_name(str(container.get("image", "")).partition("@")[0].rpartition("/")[2].partition(":")[0])
+
+
+def users_of(name: str, objects: Sequence[JSONObject]) -> list[tuple[JSONObject, JSONObject]]:
+    """Return each workload and container that runs the source ``name``.
+
+    A container is chosen by its image's name. If none has it, the first container of the workload ``name`` is.
+    """
+    pairs = [(obj, container) for obj in objects for container in containers_of(obj)]
+    by_image = [(obj, container) for obj, container in pairs if image_name(container) == name]
+    return by_image or [(obj, container) for obj, container in pairs if obj["metadata"]["name"] == name][:1]
+
+
+def generate_workload(name: str, port: int | None) -> list[JSONObject]:
+    """Return a Deployment of the image ``name``, and its Service if the port is known."""
+    container: JSONObject = {"name": name, "image": name}
+    if port:
+        container["ports"] = [{"containerPort": port}]
+        container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1, "failureThreshold": 10}
+    selector = {"app.kubernetes.io/name": name}
+    # Service links would set REDIS_PORT=tcp://..., which applications written for Compose take for a number.
+    pod = {"containers": [container], "terminationGracePeriodSeconds": 2, "enableServiceLinks": False}
+    spec = {"selector": {"matchLabels": selector}, "template": {"metadata": {"labels": dict(selector)}, "spec": pod}}
+    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
+    return [deployment, *([service(name, selector, port, port)] if port else [])]
+
+
+def service(name: str, selector: JSONObject, port: int, target_port: int | str) -> JSONObject:
+    spec = {"selector": dict(selector), "ports": [{"port": port, "targetPort": target_port}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
+
+
+def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> None:
+    """Run the built image in the container, with telemetry. ``node`` is the only one that has the image, if any."""
+    template = pod_template(obj) or {}
+    container |= {"image": image, "imagePullPolicy": "IfNotPresent"}
+    section(template, "metadata", "annotations").setdefault(INJECT_SDK, "true")
+    if node:
+        section(template, "spec", "nodeSelector")["kubernetes.io/hostname"] = node
+    if obj["kind"] in SERVERS and not any("readinessProbe" in other for other in containers_of(obj)):
+        # Without a probe, a pod that crashes at once is ready for long enough to replace the good one.
+        obj["spec"].setdefault("minReadySeconds", _UNPROBED_READY_SECONDS)
+
+
+def keeps_running(obj: JSONObject, container: JSONObject) -> bool:
+    """Whether the container is a server's, not an init container or a Job's."""
+    return obj["kind"] in SERVERS and any(other is container for other in obj["spec"]["template"]["spec"]["containers"])
+
+
+def can_reload(container: JSONObject) -> bool:
+    """Whether the reloader can run the container's command: it needs the standard input and a writable file system."""
+    is_read_only = (container.get("securityContext") or {}).get("readOnlyRootFilesystem")
+    return not (container.get("stdin") or container.get("tty") or is_read_only)
+
+
+def add_reloader(
+    obj: JSONObject, container: JSONObject, process: JSONObject, python: str, config_map: str, sync_token: str
+) -> None:
+    """Start the container's command through ``reloader.py`` from ``config_map``. ``process`` is the image's config."""
+
+    def literal(field: str) -> list[str]:
+        return [word.replace("$", "$$") for word in process.get(field) or ()]  # Kubernetes expands $(NAME)
+
+    arguments = container.get("args") or ([] if container.get("command") else literal("Cmd"))
+    container["args"] = [*(container.get("command") or literal("Entrypoint")), *arguments]
+    container |= {"command": [python, "-I", f"{_RELOADER_FOLDER}/reloader.py"], "stdin": True}
+    mount = {"name": _RELOADER_VOLUME, "mountPath": _RELOADER_FOLDER, "readOnly": True}
+    container["volumeMounts"] = [*(container.get("volumeMounts") or ()), mount]
+    template, volume = pod_template(obj) or {}, {"name": _RELOADER_VOLUME, "configMap": {"name": config_map}}
+    if volume not in (volumes := template["spec"].get("volumes") or []):
+        template["spec"]["volumes"] = [*volumes, volume]
+    section(template, "metadata", "annotations")[f"{SYNC_ANNOTATION}{container.get('name')}"] = sync_token
+
+
+def mark_objects(objects: Sequence[JSONObject], project: str) -> None:
+    """Label objects and pods as the project's, and give each pod template its revision."""
+    configuration = [obj for obj in objects if obj["kind"] in ("ConfigMap", "Secret")]
+    for obj in objects:
+        section(obj, "metadata", "labels")[PROJECT_LABEL] = project
+    for obj in objects:
+        if template := pod_template(obj):
+            section(template, "metadata", "labels")[PROJECT_LABEL] = project
+            words = set(_strings(template["spec"]))
+            named = [config for config in configuration if config["metadata"]["name"] in words]
+            revision = hashlib.sha256(orjson.dumps([template, named], option=orjson.OPT_SORT_KEYS)).hexdigest()
+            section(template, "metadata", "annotations")[REVISION_ANNOTATION] = revision[:16]
+
+
+def section(document: JSONObject, *path: str) -> JSONObject:
+    """Return the mapping at ``path``, creating it where it is absent or null."""
+    for key in path:
+        # A copy, as a YAML alias can make the labels and the selector one object.
+        document[key] = dict(document.get(key) or {}) if key in ("labels", "annotations") else document.get(key) or {}
+        document = document[key]
+    return document
+
+
+def _strings(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _strings(item)

@@ -1,0 +1,115 @@
+"""Adapting workloads, choosing local ports, and reading a rollout."""
+
+import socket
+
+import pytest
+
+from sextant.dev import workloads
+from sextant.dev.deploying import revision_of
+from sextant.dev.diagnosis import find_problem, is_rolled_out
+from sextant.dev.errors import DevError
+from sextant.dev.ports import LocalPorts, expose, parse_listeners, reachable_ports
+from sextant.testing.ports import free_port
+
+
+def generated(port=8000):
+    objects = workloads.generate_workload("shop", port)
+    for obj in objects:
+        obj["metadata"]["namespace"] = "default"
+    return objects
+
+
+def test_containers_are_matched_by_image_and_then_by_workload():
+    deployment, _ = generated()
+    (container,) = workloads.containers_of(deployment)
+    container["image"] = "localhost:5000/acme/Cart_API:1@sha256:00"
+    assert workloads.users_of("cart-api", [deployment]) == workloads.users_of("shop", [deployment]) != []
+    assert workloads.users_of("acme", [deployment]) == []
+
+
+@pytest.mark.parametrize(
+    ("own", "arguments"),
+    [({}, ["run", "$$(A)"]), ({"args": ["$(B)"]}, ["run", "$(B)"]), ({"command": ["other"]}, ["other"])],
+)
+def test_the_reloader_runs_what_kubernetes_would_have(own, arguments):
+    deployment, _ = generated()
+    (container,) = workloads.containers_of(deployment)
+    container |= own
+    workloads.add_reloader(deployment, container, {"Entrypoint": ["run"], "Cmd": ["$(A)"]}, "python3", "map", "token")
+    assert container["args"] == arguments
+
+
+def test_a_changed_config_map_restarts_only_the_pods_that_name_it():
+    def revision(name, value):
+        deployment, _ = generated()
+        workloads.containers_of(deployment)[0]["envFrom"] = [{"configMapRef": {"name": "used"}}]
+        workloads.mark_objects(
+            [deployment, {"kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": value}}], "p"
+        )
+        assert workloads.PROJECT_LABEL not in deployment["spec"]["selector"]["matchLabels"]
+        return revision_of(deployment)
+
+    assert revision("used", "1") != revision("used", "2")
+    assert revision("other", "1") == revision("other", "2")
+
+
+def test_a_taken_port_is_avoided_unless_it_was_asked_for():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        objects = generated(port)
+        (endpoint,) = expose(objects, {"shop": objects[0]}, LocalPorts([], "shop"), None)
+        assert endpoint.port != port
+        assert objects[-1]["spec"]["ports"] == [{"port": endpoint.port, "targetPort": port}]
+        objects = generated(port)
+        objects[1]["spec"]["type"] = "LoadBalancer"
+        with pytest.raises(DevError, match=f"service/shop: port {port} on 127.0.0.1 cannot be used"):
+            expose(objects, {"shop": objects[0]}, LocalPorts([], "shop"), None)
+
+
+def test_a_project_keeps_its_port_and_leaves_other_projects_theirs():
+    first = generated(port := free_port())
+    assert expose(first, {"shop": first[0]}, LocalPorts([], "shop"), None)[0].port == port
+    again = generated(free_port())
+    assert expose(again, {"shop": again[0]}, LocalPorts([first[-1]], "shop"), None)[0].port == port
+    other = generated(port)
+    assert expose(other, {"other": other[0]}, LocalPorts([first[-1]], "other"), None)[0].port != port
+
+
+def test_listening_sockets_of_both_families():
+    rows = ["sl local remote st", "0: 0100007F:1388 0:0 0A", f"1: {'0' * 32}:1F40 0:0 0A", "2: 00000000:0050 0:0 01"]
+    sockets = list(parse_listeners("\n".join(rows)))
+    assert sockets == [("127.0.0.1", 5000), ("::", 8000)]
+    assert reachable_ports(sockets) == [8000]
+
+
+@pytest.mark.parametrize(
+    ("status", "is_done"),
+    [
+        ({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1}, True),
+        ({"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1}, False),
+        ({"observedGeneration": 2, "replicas": 2, "updatedReplicas": 1, "availableReplicas": 1}, False),
+    ],
+)
+def test_an_old_pod_does_not_count_as_a_rollout(status, is_done):
+    assert is_rolled_out({"kind": "Deployment", "metadata": {"generation": 2}, "spec": {}, "status": status}) is is_done
+
+
+@pytest.mark.parametrize(
+    ("container", "text", "exits", "is_fatal"),
+    [
+        ({"state": {"waiting": {"reason": "ErrImagePull", "message": "no"}}}, "ErrImagePull: no", 0, True),
+        ({"state": {"terminated": {"exitCode": 0}}}, "exited with code 0", 1, False),
+        (
+            {"restartCount": 1, "state": {"waiting": {}}, "lastState": {"terminated": {"reason": "OOMKilled"}}},
+            "ran out of memory",
+            2,
+            False,
+        ),
+        ({"state": {"running": {}}}, "runs but is not ready", 0, False),
+    ],
+)
+def test_what_holds_up_a_rollout(container, text, exits, is_fatal):
+    pod = {"metadata": {}, "spec": {}, "status": {"containerStatuses": [{"name": "c", **container}]}}
+    problem = find_problem({"kind": "Deployment"}, [pod])
+    assert text in problem.text
+    assert (problem.exits, problem.is_fatal) == (exits, is_fatal)
