@@ -15,8 +15,9 @@ LISTENERS = {
     ("control-plane", 6443): ("https", 403, 403),  # anonymous
     ("node", 10250): ("https", 401, 401),
     ("node", 0): ("http", 404, 404),  # streams, by one-time tokens
-    **{("mesh", port): GUARDED for port in (15010, 15014)},
-    ("mesh", 15012): ("https", 415, 403),
+    ("mesh", 15010): ("http", 415, 415),  # one server with the pod bridge's port, and nothing but gRPC
+    ("mesh", 15012): ("https", 415, 415),
+    ("mesh", 15014): GUARDED,
     ("mesh", 15017): GUARDED_OVER_TLS,
     ("prometheus", 9090): GUARDED,
     **{("otelcol", port): GUARDED for port in (4317, 4318, 8888, 16686)},
