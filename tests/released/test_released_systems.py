@@ -61,7 +61,11 @@ kind: Gateway
 metadata: {name: door}
 spec: {gatewayClassName: istio, listeners: [{name: http, port: 8080, protocol: HTTP}]}
 """
-MODELS = {"claimed": ("pvc://models/m.onnx", 3), "pushed": ("oci://localhost:5000/model:1", 4)}
+MODELS = {
+    "claimed": ("pvc://models/m.onnx", 3),
+    "pushed": ("oci://localhost:5000/model:1", 4),
+    "on-host": ("file://{}/5.onnx", 5),
+}
 
 
 def fetch(cluster, url, body=""):
@@ -111,13 +115,14 @@ def fill(old, kubectl):
     root = old.root
     put(root / "policy.wat", POLICY.encode())
     put(root / "volume/m.onnx", times(3))
+    put(root / "5.onnx", times(5))
     assert old.run([sys.executable, str(CHECKOUT / "examples/01-hello/build"), str(root / "hello.tar")]).code == 0
     assert old.sextant("image load", str(root / "hello.tar")).code == 0
     push = ["image", "push", "--artifact-type", "application/onnx", str(put(root / "4.onnx", times(4)))]
     assert old.run([sys.executable, "-m", "sextant", *push, "localhost:5000/model:1"]).code == 0
     until(lambda: kubectl("apply -f -", stdin=OBJECTS.format(root=root)).code == 0)
     for name, (uri, _) in MODELS.items():
-        predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri}}
+        predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri.format(root)}}
         kubectl.apply(manifest("serving.kserve.io/v1beta1", "InferenceService", name, predictor=predictor))
     span = {"traceId": TRACE, "spanId": "cd" * 8, "name": "kept-span", "startTimeUnixNano": "1", "endTimeUnixNano": "2"}
     assert fetch(old, "4318/v1/traces", json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))
