@@ -11,6 +11,7 @@ from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMES, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME, AllowList, Exemption
 
 _INFERENCE_SERVICES = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
 _CLUSTER_POLICIES = ResourceType(
@@ -18,10 +19,6 @@ _CLUSTER_POLICIES = ResourceType(
 )
 
 logger = logging.getLogger("sextant.supervisor")
-
-
-class _Exemption(msgspec.Struct):
-    allow: list[str]
 
 
 async def model_paths(client: RestClient) -> list[Path]:
@@ -50,17 +47,17 @@ async def module_paths(client: RestClient) -> list[Path]:
 
 async def _allowed_paths(client: RestClient) -> list[Path]:
     """Return the paths that the egress policy lets namespaced objects name: by its allow-list, or as older than it."""
-    entries = (await _data(client, "sextant-egress")).get("allow", "").splitlines()
-    for uid, record in (await _data(client, "sextant-egress-exemptions")).items():
+    entries = (await _data(client, ALLOW_LIST_NAME)).get("allow", "").splitlines()
+    for uid, record in (await _data(client, EXEMPTIONS_NAME)).items():
         try:
-            entries += msgspec.json.decode(record, type=_Exemption).allow
+            entries += msgspec.json.decode(record, type=Exemption).allow
         except msgspec.DecodeError as error:
             logger.debug("the exemption %s allows nothing, as the system that reads it reports: %s", uid, error)
-    return [Path(entry) for entry in map(str.strip, entries) if entry.startswith("/")]
+    return list(AllowList.parse("\n".join(entries)).paths)
 
 
 async def _data(client: RestClient, name: str) -> dict[str, str]:
-    found = await _items(client, CONFIGMAPS, "kube-system", f"metadata.name={name}")
+    found = await _items(client, CONFIGMAPS, ALLOW_LIST_NAMESPACE, f"metadata.name={name}")
     return dict(found[0].get("data") or {}) if found else {}
 
 
