@@ -23,7 +23,7 @@ from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import SERVICE_NAME, World
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.xds.discovery import server_limits
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
@@ -74,7 +74,7 @@ def resident_kb() -> float:
 async def fan_out() -> list[Result]:
     count = min(int(os.environ.get("SEXTANT_BENCH_PROXIES", "20000")), raise_open_files() - 2 * RESERVED_FILES)
     world, how = world_of(20), f"{count} delta proxies of one workload, 20 services, plain text"
-    control = Control(world, Issuer(world, Authority.create("bench", CLOCK.now()), Authenticator()))
+    control = PushController(world, Issuer(world, Authority.create("bench", CLOCK.now()), Authenticator()))
     control.is_synced = True
     server = GrpcServer(control.discovery.services(), [TCPListener()], server_limits())
     computing(world)
@@ -110,7 +110,7 @@ async def fan_out() -> list[Result]:
     ]
 
 
-async def acknowledged(control: Control, turn: int) -> tuple[float, float]:
+async def acknowledged(control: PushController, turn: int) -> tuple[float, float]:
     wall, cpu = CLOCK.monotonic(), time.process_time()
     control.world.put(endpoints(7, turn))
     control.changed("EndpointSlice")

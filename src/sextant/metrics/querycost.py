@@ -28,7 +28,7 @@ class Budget:
         )
 
 
-class Estimate(MemoryStorage):
+class CostEstimator(MemoryStorage):
     """A storage that returns no data, but estimates from the index of ``source`` how much a query would read."""
 
     def __init__(self, source: Queryable, scrape_seconds: float) -> None:

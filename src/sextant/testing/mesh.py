@@ -30,7 +30,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.mesh.ca.authority import DAY, Authority
 from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
-from sextant.mesh.debug.explain import Explanation, Question, explain
+from sextant.mesh.debug.explain import Explanation, RequestToExplain, explain
 from sextant.mesh.generate.envoy import address
 from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.inject.bootstrap import bootstrap
@@ -40,7 +40,7 @@ from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.workloads import GATEWAY_NAME, LOOPBACK, ROUTER, SIDECAR
 from sextant.mesh.model.world import SERVICE_NAME, Key, World
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of, withdraw
@@ -94,7 +94,7 @@ class LocalMesh:
         self._namespace = namespace
         self._world, self._tokens, self._stack = World(), _Tokens(), AsyncExitStack()
         issuer = Issuer(self._world, Authority.create("cluster.local", _CLOCK.now()), self._tokens, certificate_seconds)
-        self.control = Control(self._world, issuer, patches)
+        self.control = PushController(self._world, issuer, patches)
         self.arrivals: list[str] = []
         """The workload of each request that has arrived since ``apply``, mirrored and retried ones too."""
         self.addresses: dict[str, tuple[str, int]] = {}
@@ -228,7 +228,7 @@ class LocalMesh:
         self, url: str, headers: Mapping[str, str] | None = None, *, source: str = "client", method: str = "GET"
     ) -> Explanation:
         """Say why a request that ``get`` has sent went where it did."""
-        question = Question(url, source, self._namespace, method, headers or {})
+        question = RequestToExplain(url, source, self._namespace, method, headers or {})
         return explain(self._world, lambda proxy: snapshot_for(self._world, proxy, self.control.patches), question)
 
     async def _start(self, component: Component) -> None:

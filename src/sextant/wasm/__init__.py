@@ -1,5 +1,5 @@
 """WebAssembly support: one shared engine with limits on time, memory and output.
 
-The interfaces live with their users: ``policies`` (Kubewarden), ``telemetry`` (otelwasm), ``scheduler`` and
+The ABIs live with their users: ``addons.admissionpolicy`` (Kubewarden), ``telemetry`` (otelwasm), ``scheduler`` and
 ``runtime``.
 """

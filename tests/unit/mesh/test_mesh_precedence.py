@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.mesh.debug.explain import Question, explain
+from sextant.mesh.debug.explain import RequestToExplain, explain
 from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.endpoints import Locality
@@ -33,7 +33,7 @@ def values(document, field):
 def fate(url, *documents, source=""):
     """The clusters that a request goes to, or else the proxy's own answer."""
     world = world_of(WEB, *documents)
-    found = explain(world, lambda proxy: snapshot_for(world, proxy, ()), Question(url, source, "default"))
+    found = explain(world, lambda proxy: snapshot_for(world, proxy, ()), RequestToExplain(url, source, "default"))
     return list(found.clusters) or found.status
 
 

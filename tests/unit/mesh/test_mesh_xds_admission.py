@@ -10,7 +10,7 @@ from sextant.mesh.ca.authority import Authority
 from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.model.patches import Patch
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.xds.discovery import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
 from sextant.mesh.xds.documents import document_of, message
@@ -81,7 +81,7 @@ def service(name):
 @pytest.fixture
 def control():
     world = world_of(service("web"), obj("Pod", "serviceAccountName: app", "app"))
-    found = Control(world, Issuer(world, Authority.create("tests", SystemClock().now()), Tokens()), [Brittle()])
+    found = PushController(world, Issuer(world, Authority.create("tests", SystemClock().now()), Tokens()), [Brittle()])
     found.is_synced = True
     return found
 

@@ -363,20 +363,20 @@ async def test_what_goes_wrong_is_counted(serve) -> None:
     texts[-1] = texts[-1].replace("]}", ", '127.0.0.1:1']}", 1)
     async with scraping(*texts) as (manager, sink):
         await until(lambda: all(len(sink.all(name)) > 2 for name in settings))
-        figures = dict(line.rsplit(" ", 1) for line in manager.figures.lines() if not line.startswith("#"))
+        metrics = dict(line.rsplit(" ", 1) for line in manager.metrics.lines() if not line.startswith("#"))
     for name in (
         "scrapes_exceeded_sample_limit_total",
         "scrapes_exceeded_body_size_limit_total",
         "scrape_pool_exceeded_label_limits_total",
         "scrape_pool_exceeded_target_limit_total",
     ):
-        assert float(figures[f"prometheus_target_{name}"]) >= 1
+        assert float(metrics[f"prometheus_target_{name}"]) >= 1
     count, total = (
-        float(figures[f'prometheus_target_interval_length_seconds_{end}{{interval="1m"}}']) for end in ("count", "sum")
+        float(metrics[f'prometheus_target_interval_length_seconds_{end}{{interval="1m"}}']) for end in ("count", "sum")
     )
     assert count >= 5
     assert total / count == pytest.approx(60, abs=2)
-    assert any(name.startswith("prometheus_target_sync_length_seconds_sum") for name in figures)
+    assert any(name.startswith("prometheus_target_sync_length_seconds_sum") for name in metrics)
 
 
 async def test_a_timer_that_is_early_brings_no_further_scrape(serve) -> None:

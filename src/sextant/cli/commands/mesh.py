@@ -357,7 +357,7 @@ def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
         raise click.ClickException("\n".join(refusals))
     follow_settings(world)
     return msgspec.to_builtins(
-        explaining.explain(world, lambda proxy: snapshot_for(world, proxy, ()), explaining.Question(**question))
+        explaining.explain(world, lambda proxy: snapshot_for(world, proxy, ()), explaining.RequestToExplain(**question))
     )
 
 

@@ -29,7 +29,7 @@ from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, Sna
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class RequestToExplain:
     """A request to explain. ``source`` is a pod, app or gateway as ``NAME[.NAMESPACE]``, or "" for any sidecar."""
 
     url: str
@@ -78,7 +78,7 @@ def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]
     return Workload(namespace=namespace, label_items=frozenset({("app", name)} if name else ())), ""
 
 
-def explain(world: World, served: Callable[[Workload], Snapshot], question: Question) -> Explanation:
+def explain(world: World, served: Callable[[Workload], Snapshot], question: RequestToExplain) -> Explanation:
     """Follow a request through the client's proxy and the server's. A bearer token is taken to be valid.
 
     Raises:
@@ -91,7 +91,7 @@ def explain(world: World, served: Callable[[Workload], Snapshot], question: Ques
     return journey.found
 
 
-def _probe(world: World, source: Workload, question: Question) -> Probe:
+def _probe(world: World, source: Workload, question: RequestToExplain) -> Probe:
     try:
         url = urlsplit(question.url if "://" in question.url else f"http://{question.url}")
         port, host = url.port or {"http": 80, "https": 443}.get(url.scheme), url.hostname

@@ -38,7 +38,7 @@ MAINTENANCE_SECONDS: Final = 30.0
 logger = logging.getLogger("sextant.mesh")
 
 
-class Control:
+class PushController:
     """Connects the model to the xDS server. Proxies are rejected until ``is_synced``, so none gets partial state."""
 
     def __init__(self, world: World, issuer: Issuer, patches: Sequence[Patch] = ()) -> None:

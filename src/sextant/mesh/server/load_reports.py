@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Final
 
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.xds.discovery import Caller
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.messages import Node
@@ -19,7 +19,7 @@ _MESSAGES: Final = "envoy.service.load_stats.v3.LoadStats"
 class Traffic:
     """Requests (for TCP, connections) and errors since the control plane started, by calling workload and called service."""
 
-    def __init__(self, control: Control) -> None:
+    def __init__(self, control: PushController) -> None:
         self.requests = Counter[tuple[str, str]]()
         self.errors = Counter[tuple[str, str]]()
         self._control = control

@@ -15,7 +15,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.ca.identity import is_local
 from sextant.mesh.debug import page
 from sextant.mesh.debug.dumps import VIEWS, public_document, sync_status
-from sextant.mesh.debug.explain import Question, Step, explain
+from sextant.mesh.debug.explain import RequestToExplain, Step, explain
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
 from sextant.mesh.generate.snapshot import snapshot_for
@@ -24,7 +24,7 @@ from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.services import services_in
 from sextant.mesh.model.workloads import Workload, proxy_name
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.analysis import analyze
@@ -47,7 +47,9 @@ class _Manifests(msgspec.Struct):
 class Monitoring:
     """The handler of the monitoring port. It is read-only and never shows private keys."""
 
-    def __init__(self, control: Control, traffic: Traffic, installation: Installation, registry: Handler) -> None:
+    def __init__(
+        self, control: PushController, traffic: Traffic, installation: Installation, registry: Handler
+    ) -> None:
         self._control = control
         self._world = world = control.world
         self._traffic = traffic
@@ -68,7 +70,7 @@ class Monitoring:
             "mesh": lambda _: world.settings,
             "traffic": lambda _: self._edges(),
             "config_dump": self._config_dump,
-            "explain": lambda asked: explain(world, self._served, msgspec.convert(asked, Question)),
+            "explain": lambda asked: explain(world, self._served, msgspec.convert(asked, RequestToExplain)),
             "plan": lambda asked: self._plan(msgspec.convert(asked, _Manifests)),
             "inject": lambda asked: self._inject(msgspec.convert(asked, _Manifests)),
         }
@@ -201,7 +203,9 @@ class Monitoring:
 
     def _page(self, asked: Mapping[str, str]) -> Response:
         name, _, value = asked.get("header", "").partition(":")
-        question = Question(asked.get("url", ""), asked.get("source", ""), headers={name.strip(): value.strip()})
+        question = RequestToExplain(
+            asked.get("url", ""), asked.get("source", ""), headers={name.strip(): value.strip()}
+        )
         try:
             steps = explain(self._world, self._served, question).steps if question.url else []
         except SextantError as error:

@@ -38,7 +38,7 @@ from sextant.mesh.model.settings import MeshSettings, read_settings
 from sextant.mesh.model.workloads import LOOPBACK
 from sextant.mesh.model.world import World
 from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.control import Control
+from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.server.monitoring import Monitoring
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
@@ -64,7 +64,7 @@ class Pilot:
     ``client``, which it closes on exit, is None if objects come from files.
     """
 
-    control: Control
+    control: PushController
 
     def __init__(self, config: MeshConfig, client: RestClient | None, patches: Sequence[Patch] = ()) -> None:
         self._config = config
@@ -93,7 +93,7 @@ class Pilot:
             partial(self._load, Authority.create(self._world.settings.trust_domain, host.clock.now()))
         )
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
-        self.control = Control(self._world, issuer, self._patches)
+        self.control = PushController(self._world, issuer, self._patches)
         self.control.observers.append(KeySets(self._world, self.control.changed, host, self._client).review)
         self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
         if self._config.bridge_address:

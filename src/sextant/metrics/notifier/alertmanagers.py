@@ -15,7 +15,7 @@ from sextant.metrics.notifier.send_loop import SendQueue
 from sextant.prometheus import relabel
 from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.discovery.egress import target_egress
-from sextant.prometheus.discovery.manager import Finder
+from sextant.prometheus.discovery.manager import DiscoveryManager
 from sextant.prometheus.discovery.target_group import ADDRESS, TargetGroup
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
@@ -56,7 +56,7 @@ class AlertmanagerSet:
         """URLs of Alertmanagers that relabelling drops."""
         self._capacity = capacity
         self._client = WebClient(settings.http, clock, USER_AGENT)
-        self._finder = Finder(f"alertmanagers {place}", settings.discovery, registry, clock, self._take)
+        self._finder = DiscoveryManager(f"alertmanagers {place}", settings.discovery, registry, clock, self._take)
         self._groups: dict[tuple[str, str], TargetGroup] = {}
         self._tasks = TaskSet(self._on_failure)
         self._senders: dict[str, asyncio.Task[None]] = {}

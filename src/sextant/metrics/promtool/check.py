@@ -17,7 +17,7 @@ from sextant.metrics.config.web import read_web_config
 from sextant.metrics.promtool.lint import families, problems
 from sextant.metrics.rules.check import FAILURE, LINT_FAILURE, SUCCESS, CheckOptions, check_rules
 from sextant.prometheus.config.fields import SettingsError
-from sextant.prometheus.discovery.manager import Finder
+from sextant.prometheus.discovery.manager import DiscoveryManager
 from sextant.prometheus.discovery.target_group import TargetGroup
 from sextant.prometheus.discovery.target_group_json import TargetListError, read_groups
 from sextant.prometheus.scrape.config import ScrapeConfig
@@ -157,7 +157,7 @@ async def _found(job: ScrapeConfig, registry: Registry, seconds: float) -> list[
     def take(origin: str, changed: Sequence[TargetGroup]) -> None:
         groups.update({(origin, group.source): group for group in changed})
 
-    finder = Finder(job.job_name, job.discovery, registry, clock, take)
+    finder = DiscoveryManager(job.job_name, job.discovery, registry, clock, take)
     finder.start()
     is_static = set(job.discovery.by_key) <= {"static_configs"}
     await clock.sleep(0 if is_static else seconds)

@@ -42,12 +42,12 @@ class ReadHandler:
         external_labels: Callable[[], Mapping[str, str]],
         *,
         max_samples: int = MAX_SAMPLES,
-        most_at_once: int = MAX_AT_ONCE,
+        max_concurrency: int = MAX_AT_ONCE,
     ) -> None:
         self._storage = storage
         self._external_labels = external_labels
         self._max_samples = max_samples
-        self._gate = asyncio.Semaphore(most_at_once)
+        self._gate = asyncio.Semaphore(max_concurrency)
 
     async def __call__(self, request: Request) -> Response:
         """Answer one request."""

@@ -18,7 +18,7 @@ from sextant.metrics.flags import Flags
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.notifier.manager import Notifier
 from sextant.metrics.promql import Engine
-from sextant.metrics.querycost import Budget, Estimate
+from sextant.metrics.querycost import Budget, CostEstimator
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.remote.fanout import FanoutStorage
 from sextant.metrics.remote.otlp.handler import OtlpReceiver
@@ -33,7 +33,7 @@ from sextant.metrics.web.form import Form
 from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.openapi import openapi
 from sextant.metrics.web.pages import Pages
-from sextant.metrics.web.queries import Exemplars, Queries
+from sextant.metrics.web.queries import Exemplars, QueryEndpoints
 from sextant.metrics.web.responses import Answer, ApiError, Kind
 from sextant.metrics.web.router import API, BOTH, READ, WRITE, Endpoint, Handler, WebRouter
 from sextant.metrics.web.search import SUBJECTS, Search
@@ -88,8 +88,8 @@ class WebDependencies:
     def budget(self) -> Budget:
         return query_budget(self.flags, self.config())
 
-    def estimate(self) -> Estimate:
-        return Estimate(self.source, float((self.config() or Config()).global_.scrape_interval))
+    def estimate(self) -> CostEstimator:
+        return CostEstimator(self.source, float((self.config() or Config()).global_.scrape_interval))
 
     def external_labels(self) -> Mapping[str, str]:
         config = self.config()
@@ -129,14 +129,14 @@ def build_site(parts: WebDependencies) -> WebRouter:
 
 def _endpoints(parts: WebDependencies, series: Series) -> dict[str, tuple[tuple[str, ...], Endpoint]]:
     flags, has_cost = parts.flags, parts.flags.has_feature("query-cost")
-    queries = Queries(
+    queries = QueryEndpoints(
         parts.engine,
         parts.source,
         parts.clock,
         parts.query_log,
         budget=parts.budget,
         estimate=parts.estimate if has_cost else None,
-        most_at_once=flags.number("query.max-concurrency"),
+        max_concurrency=flags.number("query.max-concurrency"),
     )
     targets, alerting = Targets(parts.scrapes, _global_url(parts)), Alerting(parts.rules, parts.notifier)
     status = Status(parts.storage, parts.runtime, flags.shown(), lambda: _shown(parts.config()), parts.clock)
@@ -241,7 +241,7 @@ def _receivers(parts: WebDependencies) -> dict[str, tuple[tuple[str, ...], Handl
         parts.storage,
         parts.external_labels,
         max_samples=flags.number("storage.remote.read-sample-limit") or 1 << 62,
-        most_at_once=flags.number("storage.remote.read-concurrent-limit") or 1 << 30,
+        max_concurrency=flags.number("storage.remote.read-concurrent-limit") or 1 << 30,
     )
     lookback = flags.number("query.lookback-delta")
     return {

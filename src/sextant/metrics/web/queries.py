@@ -30,7 +30,7 @@ from sextant.metrics.promql import (
 from sextant.metrics.promql.evaluation.plan import Times
 from sextant.metrics.promql.syntax.ast import VectorSelector, walk
 from sextant.metrics.promql.syntax.errors import CostLimitError
-from sextant.metrics.querycost import Budget, Estimate
+from sextant.metrics.querycost import Budget, CostEstimator
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.explain import MAX_NODES, explain
@@ -39,13 +39,13 @@ from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind, inv
 from sextant.metrics.web.result_json import render, seconds, value_text
 from sextant.prometheus.model.labels import Matcher
 
-MOST_POINTS: Final = 11_000
+MAX_POINTS: Final = 11_000
 _SHORT_QUERY: Final = 2000
 """Longer queries are parsed in a worker thread."""
 _T = TypeVar("_T")
 
 
-class Queries:
+class QueryEndpoints:
     """Runs queries in worker threads with limited concurrency. Time spent queued counts towards the timeout."""
 
     def __init__(
@@ -56,8 +56,8 @@ class Queries:
         log: QueryLog,
         *,
         budget: Callable[[], Budget],
-        estimate: Callable[[], Estimate] | None,
-        most_at_once: int,
+        estimate: Callable[[], CostEstimator] | None,
+        max_concurrency: int,
     ) -> None:
         self._engine = engine
         self._source = source
@@ -66,9 +66,9 @@ class Queries:
         self._budget = budget
         self._estimate = estimate
         """None without the feature ``query-cost``."""
-        self._gate = asyncio.Semaphore(most_at_once)
+        self._gate = asyncio.Semaphore(max_concurrency)
         # Not the loop's own pool: slow queries must not hold up the syncs of the log, or rules.
-        self._threads = ThreadPoolExecutor(most_at_once, "query")
+        self._threads = ThreadPoolExecutor(max_concurrency, "query")
 
     async def instant(self, form: Form) -> Answer:
         return await self._answer(form, await self._instant_times(form))
@@ -97,7 +97,7 @@ class Queries:
         if step <= 0:
             text = "zero or negative query resolution step widths are not accepted. Try a positive integer"
             raise invalid("step", text)
-        if (end - start) // step > MOST_POINTS:
+        if (end - start) // step > MAX_POINTS:
             text = (
                 "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution "
                 "(?step=XX)"

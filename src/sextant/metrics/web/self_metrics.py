@@ -44,7 +44,7 @@ def own_metrics(
         *_family("target_metadata_cache_entries", "Metrics with metadata.", *described),
         *_storage_lines(storage),
         *_rule_lines(rules),
-        *scrapes.figures.lines(),
+        *scrapes.metrics.lines(),
         *notification_lines(notifier),
         *write_lines(writers.writers),
         *process_lines(),

@@ -16,7 +16,7 @@ Take = Callable[[str, Sequence[TargetGroup]], None]
 """Callback for changed target groups. It gets the discoverer's name, as sources are unique only per discoverer."""
 
 
-class Finder:
+class DiscoveryManager:
     """Runs the discoverers of one configuration. Static groups are delivered at start, others as they are found."""
 
     def __init__(self, name: str, sections: DiscoveryConfigs, registry: Registry, clock: Clock, take: Take) -> None:

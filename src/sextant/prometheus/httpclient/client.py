@@ -17,8 +17,8 @@ from sextant.wire.http.messages import Headers
 from sextant.wire.http.pool import Origin
 from sextant.wire.limits import ClientLimits
 
-MOST_REDIRECTS: Final = 10
-MOST_IDLE: Final = 64
+MAX_REDIRECTS: Final = 10
+MAX_IDLE: Final = 64
 IDLE_SECONDS: Final = 300.0
 LARGEST_REPLY: Final = 64 * 1024 * 1024
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
@@ -122,7 +122,7 @@ class WebClient:
     ) -> Reply:
         first = urlsplit(url).netloc
         own = await self.headers()
-        for _ in range(MOST_REDIRECTS + 1):
+        for _ in range(MAX_REDIRECTS + 1):
             reply = await self._exchange(method, url, [*headers, *own], body, largest_reply, egress)
             place = reply.headers.get("location")
             if reply.status not in _REDIRECTS or not place or not self.settings.follow_redirects:
@@ -132,7 +132,7 @@ class WebClient:
                 own = []  # credentials are for the server that was meant
             if reply.status < 307 and method != "HEAD":
                 method, body = "GET", b""
-        raise RequestError(f"{method} {shown_url(url)}: stopped after {MOST_REDIRECTS} redirects")
+        raise RequestError(f"{method} {shown_url(url)}: stopped after {MAX_REDIRECTS} redirects")
 
     async def _exchange(
         self, method: str, url: str, headers: Pairs, body: bytes, largest_reply: int, egress: EgressPolicy | None
@@ -170,7 +170,7 @@ class WebClient:
 
     def _give_back(self, way: Route, connection: ClientConnection) -> None:
         idle = self._idle.setdefault((way.origin, way.egress), [])
-        if connection.is_reusable and len(idle) < MOST_IDLE:
+        if connection.is_reusable and len(idle) < MAX_IDLE:
             connection.idle_since = self.clock.monotonic()
             idle.append(connection)
         else:

@@ -19,7 +19,7 @@ from sextant.prometheus.scrape.bucket_limit import finest_schema, limited
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.metric_relabeling import SampleAdmission
 from sextant.prometheus.scrape.metrics import ScrapeMetrics
-from sextant.prometheus.scrape.scraper import Fetched, Fetcher
+from sextant.prometheus.scrape.scraper import Scraper, ScrapeResponse
 from sextant.prometheus.scrape.targets import CONVERT_CLASSIC, KEEP_CLASSIC, NATIVE, Target
 from sextant.prometheus.textparse.classic import Grouping
 from sextant.prometheus.textparse.columns import Columns, LabelLimitError, Reader, SampleLimitError
@@ -56,7 +56,7 @@ class Options:
     """Use ``_created`` series as the start timestamps of counters."""
     max_samples: int = 500_000
     """The ``sample_limit`` of jobs that have none."""
-    figures: ScrapeMetrics = field(default_factory=ScrapeMetrics, compare=False)
+    metrics: ScrapeMetrics = field(default_factory=ScrapeMetrics, compare=False)
     """The self-metrics that the scrape loops update."""
     type_labels: bool = False
     """Add ``__type__`` and ``__unit__`` to every series."""
@@ -69,14 +69,14 @@ def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
     return (place - now) % interval
 
 
-class TargetLoop:
+class ScrapeLoop:
     """Scrapes a target until it is stopped."""
 
     def __init__(
         self,
         target: Target,
         job: ScrapeConfig,
-        fetcher: Fetcher,
+        fetcher: Scraper,
         sink: TargetSink,
         clock: Clock,
         options: Options,
@@ -106,7 +106,7 @@ class TargetLoop:
         self._content_type = ""
         self._media_type = ""
         self._max_samples = options.max_samples
-        self._figures = options.figures
+        self._metrics = options.metrics
         self._reader: Reader | None = None
         self._is_scraping = False
         self._is_stopping = False
@@ -130,7 +130,7 @@ class TargetLoop:
             is_on_time = late <= min(interval / 100, TOLERANCE_SECONDS)
             last, begin = begin, self._clock.monotonic()
             if last:
-                self._figures.intervals[str(interval)].add(begin - last)
+                self._metrics.intervals[str(interval)].add(begin - last)
             await self.scrape(due_wall if is_on_time else self._clock.now())
             due, due_wall = due + interval, due_wall + interval
             if not self._is_stopping:
@@ -140,7 +140,7 @@ class TargetLoop:
         """Let ``run`` end after the scrape that is under way."""
         self._is_stopping = True
 
-    def follow(self, previous: "TargetLoop") -> None:
+    def follow(self, previous: "ScrapeLoop") -> None:
         """Take over the state of the same target's previous scrape loop, after a configuration change."""
         self.state = previous.state
         self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
@@ -155,12 +155,12 @@ class TargetLoop:
             columns = await self._read(outcome)
         except SampleLimitError as error:
             outcome.error, outcome.scraped, outcome.kept = str(error), error.scraped, error.kept
-            self._figures.too_many_samples += 1
+            self._metrics.too_many_samples += 1
         except (SextantError, OSError, ValueError) as error:
             outcome.error = one_sentence(error)
             outcome.body_bytes = -1 if isinstance(error, BodyTooLargeError) else 0
-            self._figures.too_large_bodies += isinstance(error, BodyTooLargeError)
-            self._figures.beyond_label_limits += isinstance(error, LabelLimitError)
+            self._metrics.too_large_bodies += isinstance(error, BodyTooLargeError)
+            self._metrics.beyond_label_limits += isinstance(error, LabelLimitError)
         finally:
             self._is_scraping = False
         outcome.duration = self._clock.monotonic() - begin
@@ -203,7 +203,7 @@ class TargetLoop:
             columns.histograms = {at: limited(found, limit, finest) for at, found in columns.histograms.items()}
         return columns
 
-    def _reader_for(self, fetched: Fetched) -> Reader:
+    def _reader_for(self, fetched: ScrapeResponse) -> Reader:
         if self._reader is not None and fetched.content_type == self._content_type:
             return self._reader
         media_type = media_type_of(fetched.content_type, self._job.fallback)

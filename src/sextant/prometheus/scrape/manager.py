@@ -16,7 +16,7 @@ from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.failure_log import FailureLogs
 from sextant.prometheus.scrape.loop import Options
 from sextant.prometheus.scrape.metrics import ScrapeMetrics
-from sextant.prometheus.scrape.pool import ScrapePool, Surroundings
+from sextant.prometheus.scrape.pool import PoolContext, ScrapePool
 
 
 class ScrapeManager:
@@ -39,9 +39,9 @@ class ScrapeManager:
         self._ending = TaskSet(self._on_failure)
 
     @property
-    def figures(self) -> ScrapeMetrics:
+    def metrics(self) -> ScrapeMetrics:
         """The self-metrics of scraping."""
-        return self._options.figures
+        return self._options.metrics
 
     async def start(self, host: Host) -> None:
         self._host = host
@@ -75,7 +75,7 @@ class ScrapeManager:
         self, jobs: Sequence[ScrapeConfig], external_labels: Mapping[str, str], host: Host, failures: FailureLogs
     ) -> None:
         seed = f"{socket.gethostname()}{sorted(external_labels.items())}"
-        common = Surroundings(self._sink, host.clock, self._registry, self._options, seed, lambda _url, _error: None)
+        common = PoolContext(self._sink, host.clock, self._registry, self._options, seed, lambda _url, _error: None)
         pools: dict[str, ScrapePool] = {}
         for job in jobs:
             old = self.pools.pop(job.job_name, None)

@@ -11,14 +11,14 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.registry import Registry
 from sextant.foundation.tasks import TaskSet
 from sextant.prometheus.discovery.egress import target_egress
-from sextant.prometheus.discovery.manager import Finder
+from sextant.prometheus.discovery.manager import DiscoveryManager
 from sextant.prometheus.discovery.target_group import TargetGroup
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
 from sextant.prometheus.model.batch import Sink
 from sextant.prometheus.scrape.config import ScrapeConfig
-from sextant.prometheus.scrape.loop import Options, TargetLoop, TargetState
-from sextant.prometheus.scrape.scraper import Fetcher
+from sextant.prometheus.scrape.loop import Options, ScrapeLoop, TargetState
+from sextant.prometheus.scrape.scraper import Scraper
 from sextant.prometheus.scrape.targets import Target, TargetError, discovered_labels, make_target
 from sextant.prometheus.textparse.formats import accept_header
 
@@ -41,7 +41,7 @@ class ActiveTarget:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class PoolContext:
     """The dependencies shared by all scrape pools of a manager."""
 
     sink: Sink
@@ -64,7 +64,7 @@ class _Built:
 
 @dataclass(slots=True)
 class _Scraped:
-    loop: TargetLoop
+    loop: ScrapeLoop
     task: asyncio.Task[None]
     discovered: Discovered
 
@@ -72,7 +72,7 @@ class _Scraped:
 class ScrapePool:
     """Scrapes the targets of a job from ``start`` to ``stop``."""
 
-    def __init__(self, job: ScrapeConfig, surroundings: Surroundings) -> None:
+    def __init__(self, job: ScrapeConfig, surroundings: PoolContext) -> None:
         self.job = job
         self.dropped_count = 0
         """Targets that relabelling drops."""
@@ -82,7 +82,9 @@ class ScrapePool:
         self._client = WebClient(job.http, surroundings.clock, USER_AGENT)
         self._accept = accept_header(job.protocols, job.metric_name_escaping_scheme)
         self._tasks = TaskSet(self._on_failure)
-        self._finder = Finder(job.job_name, job.discovery, surroundings.registry, surroundings.clock, self._take)
+        self._finder = DiscoveryManager(
+            job.job_name, job.discovery, surroundings.registry, surroundings.clock, self._take
+        )
         self._is_over = False
         self._built: dict[tuple[str, str], _Built] = {}
         self._scraped: dict[Target, _Scraped] = {}
@@ -166,7 +168,7 @@ class ScrapePool:
             try:
                 target = make_target(self.job, discovered)
             except TargetError as error:
-                self._around.options.figures.targets_without_form += 1
+                self._around.options.metrics.targets_without_form += 1
                 self._logger.warning(
                     "Creating target failed",
                     extra={"job": self.job.job_name, "err": f"instance {place} in group {group.source}: {error}"},
@@ -188,7 +190,7 @@ class ScrapePool:
             begin = clock.monotonic()
             self._sync()
             seconds = clock.monotonic() - begin
-            self._around.options.figures.syncs[self.job.job_name].add(seconds)
+            self._around.options.metrics.syncs[self.job.job_name].add(seconds)
             await clock.sleep(seconds * LARGEST_SHARE)
 
     def _sync(self) -> None:
@@ -212,14 +214,14 @@ class ScrapePool:
             self._tasks.spawn(self._end(item), name=f"end of {item.loop.target.url}")
         limit = self.job.target_limit
         is_beyond = bool(limit) and len(wanted) > limit
-        self._around.options.figures.beyond_target_limit += is_beyond
+        self._around.options.metrics.beyond_target_limit += is_beyond
         error = f"target_limit exceeded (number of targets: {len(wanted)}, limit: {limit})" if is_beyond else ""
         for item in self._scraped.values():
             item.loop.forced_error = error
 
     def _begin(self, target: Target, discovered: Discovered) -> _Scraped:
         around = self._around
-        fetcher = Fetcher(
+        fetcher = Scraper(
             self._client,
             target,
             self._accept,
@@ -227,11 +229,11 @@ class ScrapePool:
             largest_body=self.job.body_size_limit,
         )
         sink = around.sink.target(target.labels)
-        loop = TargetLoop(target, self.job, fetcher, sink, around.clock, around.options, around.failed)
+        loop = ScrapeLoop(target, self.job, fetcher, sink, around.clock, around.options, around.failed)
         run = self._run(loop, self._heirs.pop(target.labels, None))
         return _Scraped(loop, self._tasks.create(run, name=f"scrape {target.url}"), discovered)
 
-    async def _run(self, loop: TargetLoop, previous: _Scraped | None) -> None:
+    async def _run(self, loop: ScrapeLoop, previous: _Scraped | None) -> None:
         if previous is not None:
             await _wait_for(previous.task)
             loop.follow(previous.loop)

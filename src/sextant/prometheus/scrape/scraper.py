@@ -21,14 +21,14 @@ _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 
 
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class ScrapeResponse:
     """The unparsed response to a scrape."""
 
     body: bytes
     content_type: str
 
 
-class Fetcher:
+class Scraper:
     """Fetches one target's metrics. Credentials are checked for every request, as their files may have changed."""
 
     def __init__(self, client: WebClient, target: Target, accept: str, *, compresses: bool, largest_body: int) -> None:
@@ -57,7 +57,7 @@ class Fetcher:
         except ValueError as error:
             raise RequestError(f"parse {quoted_url(self._target)}: invalid port or host: {error}") from error
 
-    async def fetch(self) -> Fetched:
+    async def fetch(self) -> ScrapeResponse:
         """Fetch the target's metrics.
 
         Raises:
@@ -77,7 +77,7 @@ class Fetcher:
             raise BodyTooLargeError("body size limit exceeded") from error
         except BrokenConnectionError as error:
             raise RequestError(f"Get {quoted_url(self._target)}: {one_sentence(error)}") from error
-        return Fetched(body, reply.headers.get("content-type"))
+        return ScrapeResponse(body, reply.headers.get("content-type"))
 
     def close(self) -> None:
         """Drop the connection."""

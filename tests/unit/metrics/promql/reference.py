@@ -11,7 +11,7 @@ from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Binary,
     Call,
-    Card,
+    Cardinality,
     NumberLiteral,
     Paren,
     Subquery,
@@ -155,7 +155,7 @@ class Reference:
         for labels, value in left.items():
             if key(labels) not in one:
                 continue
-            name = key(labels) if matching.card is Card.ONE_TO_ONE else plain(labels)
+            name = key(labels) if matching.card is Cardinality.ONE_TO_ONE else plain(labels)
             if name in result:
                 raise DuplicateError
             result[name] = apply(value, one[key(labels)])

@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
-from sextant.metrics.promql.syntax.ast import Binary, Card, Matching, label_text
+from sextant.metrics.promql.syntax.ast import Binary, Cardinality, Matching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import (
@@ -78,7 +78,7 @@ class VectorOperation:
         self._matching = node.matching
         self._notes = notes
         self._removes_names_late = removes_names_late
-        self._is_swapped = self._matching.card is Card.ONE_TO_MANY
+        self._is_swapped = self._matching.card is Cardinality.ONE_TO_MANY
         fills = (self._matching.fill_left, self._matching.fill_right)
         self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
         self._last_notes: dict[int, Note] = {}
@@ -184,7 +184,7 @@ class VectorOperation:
 
     def _check_many(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
         """Reject matches that would produce duplicate result series."""
-        if self._matching.card is Card.ONE_TO_ONE:
+        if self._matching.card is Cardinality.ONE_TO_ONE:
             if _has_double(ids, present):
                 raise QueryError(_MANY_MATCHES)
             return
@@ -212,7 +212,7 @@ class VectorOperation:
         matching = self._matching
         drops_now = self._node.is_bool and not self._removes_names_late
         labels = without_reserved(many) if drops_now or self._node.op in CHANGES_MEANING else many
-        if matching.card is Card.ONE_TO_ONE:
+        if matching.card is Cardinality.ONE_TO_ONE:
             chosen = frozenset(matching.labels)
             return tuple(pair for pair in labels if (pair[0] in chosen) == matching.is_on)
         if not matching.include:

@@ -17,7 +17,7 @@ COMPARISONS: Final = frozenset(("==", "!=", "<=", "<", ">=", ">"))
 SET_OPERATORS: Final = frozenset(("and", "or", "unless"))
 
 
-class Card(StrEnum):
+class Cardinality(StrEnum):
     """The cardinality of a vector match."""
 
     ONE_TO_ONE = "one-to-one"
@@ -183,7 +183,7 @@ class Unary:
 class Matching:
     """The vector matching modifiers of a binary operation, including fill values."""
 
-    card: Card = Card.ONE_TO_ONE
+    card: Cardinality = Cardinality.ONE_TO_ONE
     labels: tuple[str, ...] = ()
     is_on: bool = False
     include: tuple[str, ...] = ()
@@ -191,12 +191,12 @@ class Matching:
     fill_right: float | None = None
 
     def __str__(self) -> str:
-        is_group = self.card in (Card.MANY_TO_ONE, Card.ONE_TO_MANY)
+        is_group = self.card in (Cardinality.MANY_TO_ONE, Cardinality.ONE_TO_MANY)
         text = ""
         if self.labels or self.is_on or is_group:
             text = f" {'on' if self.is_on else 'ignoring'} ({label_list(self.labels)})"
         if is_group:
-            side = "left" if self.card is Card.MANY_TO_ONE else "right"
+            side = "left" if self.card is Cardinality.MANY_TO_ONE else "right"
             text += f" group_{side} ({label_list(self.include)})"
         if self.fill_left is not None and self.fill_left == self.fill_right:
             return f"{text} fill ({format_general(self.fill_left)})"

@@ -10,7 +10,7 @@ from sextant.metrics.promql.syntax import lexer
 from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Call,
-    Card,
+    Cardinality,
     Expr,
     Matching,
     MatrixSelector,
@@ -172,7 +172,7 @@ class _Parser(TokenReader):
         if token := self.accept("on", "ignoring"):
             matching = replace(matching, labels=self._grouping(), is_on=token.kind == "on")
             if group := self.accept("group_left", "group_right"):
-                card = Card.MANY_TO_ONE if group.kind == "group_left" else Card.ONE_TO_MANY
+                card = Cardinality.MANY_TO_ONE if group.kind == "group_left" else Cardinality.ONE_TO_MANY
                 is_alone = self.peek.kind in _BEGINNINGS | lexer.CALL_ONLY_KEYWORDS and self.peek.kind != "("
                 include = () if is_alone else self._grouping()
                 matching = replace(matching, card=card, include=include)

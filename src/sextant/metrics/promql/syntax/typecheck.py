@@ -9,7 +9,7 @@ from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Binary,
     Call,
-    Card,
+    Cardinality,
     Expr,
     Matching,
     Span,
@@ -73,11 +73,11 @@ class Checker:
                 self._note(where, f"label {quote(name)} must not occur in ON and GROUP clause at once")
 
     def _set_matching(self, op: str, matching: Matching, span: Span) -> Matching:
-        if matching.card is not Card.ONE_TO_ONE:
+        if matching.card is not Cardinality.ONE_TO_ONE:
             self._note(span, f"no grouping allowed for {quote(op)} operation")
         if (matching.fill_left, matching.fill_right) != (None, None):
             self._note(span, "filling in missing series not allowed for set operators")
-        return replace(matching, card=Card.MANY_TO_MANY)
+        return replace(matching, card=Cardinality.MANY_TO_MANY)
 
     def aggregation(self, node: Aggregation) -> Aggregation:
         self._expect(node.expr, ValueType.VECTOR, "aggregation expression")
