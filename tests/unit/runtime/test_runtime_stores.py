@@ -138,7 +138,7 @@ def test_a_snapshot_that_a_loss_of_power_emptied_goes_with_those_above_it(tmp_pa
 
 def test_a_snapshotter_deletes_only_what_it_created(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     foreign = ["photos/a.jpg", "2023/a.jpg", "1/meta.json", "1/b.jpg", "new-york/fs/a.jpg", "notes.txt", "7"]
-    for name in (*foreign, "new-2/fs/half-unpacked", "3/work/left"):
+    for name in (*foreign, "new-2/fs/half-unpacked", Path("3", "work", "left")):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("{}")
     (tmp_path / "4").symlink_to(tmp_path / "new-york")
