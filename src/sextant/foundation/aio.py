@@ -1,7 +1,7 @@
-"""Writes that Linux carries out by itself: no thread waits for them, so none needs Python's lock to begin or to end them.
+"""Linux native asynchronous writes, which need neither a thread nor the GIL while in flight.
 
-The program goes on after ``begin``, and hears of the end by a descriptor that can be polled. Files must be open with O_DIRECT.
-See io_submit(2).
+``begin`` returns immediately, and a pollable descriptor signals completion. Files must be opened with O_DIRECT. See
+io_submit(2).
 """
 
 import ctypes
@@ -14,9 +14,9 @@ from collections.abc import Sequence
 from typing import Final
 
 PAGE_BYTES: Final = 4096
-"""Of which places and sizes are multiples, and in memory too."""
+"""The alignment of offsets, sizes and memory buffers."""
 _CALLS: Final = {"x86_64": (206, 207, 208, 209), "aarch64": (0, 1, 4, 2)}
-"""Numbers of io_setup, io_destroy, io_getevents and io_submit: the C library has no functions for them."""
+"""Syscall numbers of io_setup, io_destroy, io_getevents and io_submit, which libc does not wrap."""
 _PWRITE: Final = 1
 _TELL_DESCRIPTOR: Final = 1
 
@@ -50,10 +50,10 @@ class _Event(ctypes.Structure):
 
 
 class DurableWriter:
-    """One durable write at a time, of at most ``most_bytes``.
+    """An asynchronous durable writer with one write in flight, of at most ``most_bytes``.
 
     Raises:
-        OSError: this system has no such writes, or allows no more.
+        OSError: native AIO is unavailable, or the system's limit is reached.
 
     """
 
@@ -69,7 +69,7 @@ class DurableWriter:
         self.most_bytes = most_bytes
         self._buffer = mmap.mmap(-1, most_bytes)
         self.descriptor = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        """Readable when a write has ended, well or not."""
+        """An eventfd that becomes readable when a write completes or fails."""
         try:
             self._call(calls[0], ctypes.c_long(1), ctypes.byref(self._context))
         except OSError:
@@ -87,7 +87,7 @@ class DurableWriter:
         self._event = _Event()
 
     def begin(self, descriptor: int, pieces: Sequence[bytes | bytearray], offset: int) -> None:
-        """Write ``pieces``, one after another, and zeros up to the end of the page, from the page at ``offset`` on."""
+        """Start writing ``pieces`` at the page-aligned ``offset``, zero-padded to a whole page."""
         end = 0
         for piece in pieces:
             self._buffer[end : end + len(piece)] = piece
@@ -100,10 +100,10 @@ class DurableWriter:
         self._call(self._submit, self._context, ctypes.c_long(1), self._requests)
 
     def finish(self) -> None:
-        """Return if what was begun is durable; call it when ``descriptor`` is readable.
+        """Collect the result of the pending write; call it when ``descriptor`` is readable.
 
         Raises:
-            OSError: it is not, or not all of it.
+            OSError: the write failed or was short.
 
         """
         os.eventfd_read(self.descriptor)
@@ -114,7 +114,7 @@ class DurableWriter:
             raise OSError(code, os.strerror(code))
 
     def close(self) -> None:
-        """Wait for what was begun, and give everything back. Safe twice."""
+        """Wait for the pending write and release all resources. Idempotent."""
         if self.descriptor >= 0:
             # fails only in a fork, which has no part in the writes
             self._system(self._destroy, self._context)

@@ -1,4 +1,4 @@
-"""From a registry of factories to components ready to run: who requires whom, made in that order."""
+"""Dependency injection: creates components from registered factories in dependency order."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,12 +11,12 @@ from sextant.foundation.registry import Registry
 
 
 class AssemblyError(SextantError):
-    """Something required is neither asked for nor provided."""
+    """A required component is neither configured nor provided."""
 
 
 @dataclass(slots=True)
 class Assembly:
-    """Components by name and what each requires among them: the two arguments of ``lifecycle.running``."""
+    """Components by name and their dependencies: the arguments of ``lifecycle.running``."""
 
     components: dict[str, Component] = field(default_factory=dict)
     requires: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -25,13 +25,13 @@ class Assembly:
 def assemble(
     registry: Registry, kind: str, configs: Mapping[str, Any], provided: Mapping[str, Any] | None = None
 ) -> Assembly:
-    """Make one component per entry of ``configs`` (None means the factory's default config).
+    """Create one component per entry of ``configs`` (None means the factory's default config).
 
-    ``provided`` are things that exist already and stand in for a required component: a remote API server, a real etcd.
-    The registry itself is provided as ``"registry"``.
+    ``provided`` holds existing objects that satisfy a dependency, such as a remote API server or an external etcd. The
+    registry itself is provided as ``"registry"``.
 
     Raises:
-        AssemblyError: a requirement is met by neither.
+        AssemblyError: a dependency is neither configured nor provided.
 
     """
     outside = {"registry": registry, **(provided or {})}

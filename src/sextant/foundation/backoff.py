@@ -1,4 +1,4 @@
-"""How long to wait before the next attempt."""
+"""Exponential back-off with jitter."""
 
 import random
 
@@ -38,6 +38,6 @@ class Backoff:
         return delay * (1 + self._jitter * self._rng.random())
 
     def reset(self) -> None:
-        """Start again at ``initial``: the last attempt succeeded."""
+        """Reset the delay to ``initial`` after a successful attempt."""
         self._current = self._initial
         self.attempts = 0

@@ -1,8 +1,8 @@
-"""Control groups: one class over the v1 and the v2 hierarchy.
+"""One interface to cgroup v1 and v2.
 
-Promises: a path means the same group in every controller; ``kill`` leaves no process behind, not even one that forks
-against it; reading counters of a group that has gone raises ``FileNotFoundError``.
-Does not: talk to systemd, or move the calling process.
+Promises: a path names the same cgroup in every controller; ``kill`` leaves no process behind, even if processes fork
+meanwhile; reading the counters of a deleted cgroup raises ``FileNotFoundError``. Does not: talk to systemd, or move the
+calling process.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ UNLIMITED = -1
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What a group may use; None leaves a value as it is, ``UNLIMITED`` lifts it."""
+    """A cgroup's resource limits. None leaves a limit unchanged, and ``UNLIMITED`` removes it."""
 
     cpu_shares: int | None = None
     cpu_quota_us: int | None = None
@@ -39,7 +39,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What a group has used, itself and below. ``working_set_bytes`` is usage without the inactive page cache."""
+    """Resource usage of a cgroup and its descendants. ``working_set_bytes`` excludes the inactive page cache."""
 
     cpu_ns: int = 0
     memory_bytes: int = 0
@@ -52,9 +52,9 @@ class Usage:
 
 
 def detect_version(root: Path = DEFAULT_ROOT) -> int:
-    """2 where the unified hierarchy is mounted at ``root``, 1 for the legacy or hybrid layout.
+    """Return the cgroup version at ``root``: 2 for the unified hierarchy, 1 for the legacy or hybrid one.
 
-    0 for neither, and for one in which this process may make no groups.
+    Returns 0 if none is mounted, or if this process may not create cgroups.
     """
     if (root / "cgroup.controllers").exists():
         return 2 if os.access(root, os.W_OK) else 0
@@ -68,7 +68,7 @@ def shares_to_weight(shares: int) -> int:
 
 
 class CgroupTree:
-    """The groups below one mount point, addressed by absolute paths such as ``/kubepods/burstable/podUID``."""
+    """The cgroups under one mount point, addressed by absolute paths such as ``/kubepods/burstable/podUID``."""
 
     def __init__(self, root: Path = DEFAULT_ROOT) -> None:
         self.root = root
@@ -83,7 +83,7 @@ class CgroupTree:
         return any(directory.is_dir() for directory in self._driver.directories(path))
 
     def create(self, path: str) -> None:
-        """Make the group and its parents in every controller; nothing happens when it exists."""
+        """Create the cgroup and its parents in every controller. Idempotent."""
         self._driver.create(path)
 
     def set_limits(self, path: str, limits: Limits) -> None:
@@ -130,11 +130,11 @@ class CgroupTree:
         return self._driver.usage(path)
 
     def oom_kills(self, path: str) -> int:
-        """How many processes of the group the kernel has killed for memory."""
+        """Return the number of OOM kills in the cgroup."""
         return self._driver.oom_kills(path)
 
     def remove(self, path: str) -> bool:
-        """Remove the group and those below it; False when processes still hold one. A group that is gone is fine."""
+        """Remove the cgroup and its descendants, if they exist; return False if one still has processes."""
         removed = True
         for directory in self._driver.every_directory(path):
             for group in reversed(list(_descend(directory))):
@@ -142,7 +142,7 @@ class CgroupTree:
         return removed
 
     def path_of(self, pid: int, controller: str = "memory") -> str:
-        """Where the kernel says ``pid`` is: on v1 this can lie below the group of whoever started it."""
+        """Return the cgroup path of ``pid``. On v1 it can be nested under the cgroup of the process that started it."""
         for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
             _, names, path = line.split(":", 2)
             if (self.version == 2 and not names) or controller in names.split(","):
@@ -152,7 +152,7 @@ class CgroupTree:
 
 
 class _V1:
-    """One directory tree per controller."""
+    """The cgroup v1 hierarchy: one directory tree per controller."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -238,7 +238,7 @@ class _V1:
 
 
 class _V2:
-    """One tree; controllers are switched on level by level."""
+    """The cgroup v2 hierarchy: one tree, with controllers enabled at each level."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -286,7 +286,7 @@ class _V2:
                 _write(group / name, text)
 
     def freeze(self, path: str, *, frozen: bool) -> None:
-        """Nothing: cgroup.kill needs no freezing, and a frozen group delays it."""
+        """Do nothing: cgroup.kill needs no freezer, and a frozen cgroup delays it."""
 
     def kill_at_once(self, path: str) -> bool:
         target = self.root / path.lstrip("/") / "cgroup.kill"
@@ -316,7 +316,7 @@ class _V2:
 
 
 def _descend(directory: Path) -> Iterator[Path]:
-    """``directory`` and every group below it, parents first; nothing when it has gone."""
+    """Yield ``directory`` and its descendant cgroups, parents first; nothing if it was deleted."""
     for current, names, _ in os.walk(directory):
         names.sort()
         yield Path(current)

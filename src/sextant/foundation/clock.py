@@ -1,7 +1,7 @@
-"""Time as an argument: the system clock for processes, a virtual one for tests.
+"""Injectable clocks: the system clock in production, a virtual clock in tests.
 
-Deadlines follow a component's clock. Only the bounds on stopping and on child processes use the loop's own time, so that a
-halted clock cannot hold a process open.
+Deadlines use the component's clock. Only shutdown and child-process timeouts use the event loop's time, so that a
+stopped virtual clock cannot block a process from exiting.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ class SystemClock:
 
 
 class VirtualClock:
-    """A clock that moves only when told: sleepers wake in order of their deadlines."""
+    """A fake clock that moves only through ``advance``. Sleepers wake in deadline order."""
 
     def __init__(self, start: float = 1_700_000_000.0) -> None:
         self._start = start
@@ -80,11 +80,11 @@ class VirtualClock:
 
 
 Timer = asyncio.TimerHandle | asyncio.Task[None]
-"""A pending call; ``cancel`` takes it back."""
+"""A scheduled callback, which ``cancel`` cancels."""
 
 
 def call_later(clock: Clock, seconds: float, callback: Callable[[], None]) -> Timer:
-    """``loop.call_later`` by ``clock``."""
+    """Like ``loop.call_later``, but timed by ``clock``."""
     if isinstance(clock, SystemClock):
         return asyncio.get_running_loop().call_later(max(seconds, 0), callback)
     return asyncio.create_task(_call_at(clock, clock.monotonic() + seconds, callback))
@@ -96,7 +96,7 @@ async def _call_at(clock: Clock, deadline: float, callback: Callable[[], None]) 
 
 
 def timeout(clock: Clock, seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
-    """``asyncio.timeout`` by ``clock``: the block ends with ``TimeoutError`` once that clock has moved ``seconds`` on."""
+    """Like ``asyncio.timeout``, but timed by ``clock``: raises ``TimeoutError`` after ``seconds``."""
     if seconds is None or isinstance(clock, SystemClock):
         return asyncio.timeout(seconds)
     return _timeout_by_timer(clock, seconds)

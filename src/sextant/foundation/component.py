@@ -1,4 +1,4 @@
-"""The one contract of everything that runs."""
+"""The component interface, which every long-running service implements."""
 
 import logging
 from collections.abc import Coroutine
@@ -9,7 +9,7 @@ from sextant.foundation.clock import Clock
 
 
 class Status(Enum):
-    """What a component reports of itself."""
+    """A component's self-reported status."""
 
     STARTING = "starting"
     READY = "ready"
@@ -19,7 +19,7 @@ class Status(Enum):
 
 
 class Host(Protocol):
-    """What a component may ask of its surroundings; one small view each, never a service locator."""
+    """The services available to a running component. Deliberately narrow: it is not a service locator."""
 
     @property
     def clock(self) -> Clock: ...
@@ -28,9 +28,9 @@ class Host(Protocol):
     def logger(self) -> logging.Logger: ...
 
     def spawn(self, coro: Coroutine[Any, Any, None], *, name: str) -> None:
-        """Run ``coro`` in the component's own task group: cancelled and awaited when the component stops.
+        """Run ``coro`` in the component's task group, which is cancelled and awaited when the component stops.
 
-        A crash in it stops the process in order, unless the component restarts it behind ``tasks.guard``.
+        An exception shuts the process down gracefully, unless the task is wrapped in ``tasks.guard``.
         """
         ...
 
@@ -38,10 +38,10 @@ class Host(Protocol):
 
 
 class Component(Protocol):
-    """Started once, stopped once.
+    """A service that is started once and stopped once.
 
-    ``start`` returns when ready to serve, or raises with nothing left running.
-    ``stop`` is safe before start, safe twice, bounded in time, and flushes what was accepted.
+    ``start`` returns when it is ready to serve, or raises and leaves nothing running. ``stop`` is idempotent, safe
+    before ``start`` and bounded in time, and flushes accepted work.
     """
 
     async def start(self, host: Host) -> None: ...

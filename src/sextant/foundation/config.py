@@ -1,7 +1,7 @@
-"""Configuration from defaults, file, environment and flags, each value with its origin.
+"""Layered configuration that records the origin of each value.
 
-The order of truth is flag, environment, file, default. A path names a field: ``listen.port``; its variable is
-``<PREFIX>_LISTEN_PORT``. A configuration is a ``msgspec.Struct`` or a dataclass, and so are its sections.
+Precedence is flag, environment, file, default. A dotted path such as ``listen.port`` names a field, whose environment
+variable is ``<PREFIX>_LISTEN_PORT``. A configuration and each of its sections is a ``msgspec.Struct`` or a dataclass.
 """
 
 import dataclasses
@@ -20,12 +20,12 @@ S = TypeVar("S")
 
 
 class ConfigError(SextantError):
-    """A configuration value is unknown or wrong; names its path and its origin."""
+    """A configuration key is unknown or its value is invalid. The message names the path and the origin."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[S]):
-    """A configuration and where each of its fields comes from, by path."""
+    """A loaded configuration, with the origin of each field by path."""
 
     value: S
     origins: Mapping[str, str]
@@ -40,10 +40,12 @@ def load(
     environ: Mapping[str, str] | None = None,
     default: S | None = None,
 ) -> Loaded[S]:
-    """Layer the sources over ``default``, else the defaults of ``struct_type``; flags that are None count as not given.
+    """Load a configuration, merging all sources over ``default`` or the defaults of ``struct_type``.
+
+    Flags that are None count as unset.
 
     Raises:
-        ConfigError: a path is unknown, or a value does not fit.
+        ConfigError: a path is unknown, or a value is invalid.
 
     """
     known = dict(fields_of(struct_type))
@@ -59,10 +61,10 @@ def load(
 
 
 def with_values(default: S, document: Mapping[str, Any], origin: str) -> S:
-    """Return ``default`` with what ``document`` says, a section of some file that ``origin`` names.
+    """Return ``default`` overridden by ``document``; ``origin`` names the document in errors.
 
     Raises:
-        ConfigError: a key is unknown, or a value does not fit.
+        ConfigError: a key is unknown, or a value is invalid.
 
     """
     known = dict(fields_of(type(default)))
@@ -73,12 +75,12 @@ def with_values(default: S, document: Mapping[str, Any], origin: str) -> S:
 
 
 def is_configuration(kind: Any) -> bool:
-    """Whether the fields of this type can be read one by one."""
+    """Whether the type is a struct or dataclass whose fields can be set individually."""
     return isinstance(kind, type) and (issubclass(kind, msgspec.Struct) or dataclasses.is_dataclass(kind))
 
 
 def fields_of(struct_type: type[Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield path and type of each field, those of sections in place of the sections."""
+    """Yield the dotted path and type of each leaf field, descending into sections."""
     for name, kind in get_type_hints(struct_type, include_extras=True).items():
         path = f"{prefix}{name}"
         if get_origin(kind) is ClassVar:
@@ -109,7 +111,7 @@ def _read_file(known: Mapping[str, Any], file: Path) -> dict[str, Any]:
 
 
 def read_mapping(file: Path) -> dict[str, Any]:
-    """Return the mapping of a YAML file; an empty file is an empty one.
+    """Read a YAML file whose top level is a mapping; an empty file gives an empty mapping.
 
     Raises:
         ConfigError: it cannot be read, or has no mapping at its top.
@@ -152,7 +154,7 @@ def _build(struct_type: type[S], values: Mapping[str, Any], origins: Mapping[str
 
 
 def _changed(base: S, tree: Mapping[str, Any], prefix: str, origins: Mapping[str, str]) -> S:
-    """Return ``base`` with the values of ``tree``, sections field by field."""
+    """Return ``base`` overridden by ``tree``, merging sections recursively."""
     hints = get_type_hints(type(base), include_extras=True)
     changes: dict[str, Any] = {}
     for name, value in tree.items():
@@ -178,7 +180,7 @@ def _converted(value: Any, kind: Any, path: str, origins: Mapping[str, str]) -> 
 
 
 def _from_text(kind: type[Any], value: Any) -> Any:
-    """Make what msgspec does not know: paths."""
+    """Decode paths, which msgspec does not support itself."""
     if issubclass(kind, Path) and isinstance(value, str):
         return Path(value)
     raise NotImplementedError(f"a {kind.__name__} cannot be written in a configuration")

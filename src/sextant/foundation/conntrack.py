@@ -1,6 +1,7 @@
-"""UDP flows that the kernel remembers: after the first datagram, address rules are not asked again for the others.
+"""Deleting stale UDP conntrack entries over netlink.
 
-Whoever changes such rules forgets the flows that the old ones made. Through netlink; needs no program.
+NAT rules apply only to a flow's first datagram, so code that changes the rules must delete the entries that the old
+rules created.
 """
 
 import errno
@@ -26,7 +27,7 @@ _KIND_MASK = 0x3FFF
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Datagrams sent to ``destination``:``port``; answers come from ``server``, another address where rules changed it."""
+    """A UDP conntrack entry for ``destination``:``port``. ``server`` is the reply source, which differs after DNAT."""
 
     destination: str
     port: int
@@ -34,10 +35,10 @@ class Flow:
 
 
 def forget_flows(is_stale: Callable[[Flow], bool]) -> int:
-    """Make the kernel forget the IPv4 UDP flows that are stale; returns how many those were.
+    """Delete the stale IPv4 UDP conntrack entries and return their number.
 
     Raises:
-        OSError: the kernel keeps no such table, or does not let this process at it.
+        OSError: conntrack is unavailable, or permission is denied.
 
     """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as link:
@@ -49,7 +50,7 @@ def forget_flows(is_stale: Callable[[Flow], bool]) -> int:
 
 
 def local_addresses(table: Path = Path("/proc/net/fib_trie")) -> frozenset[str]:
-    """The IPv4 addresses of this machine, in the network of the calling thread."""
+    """Return the local IPv4 addresses in the calling thread's network namespace."""
     found, last = set(), ""
     for line in table.read_text().splitlines():
         if "|--" in line:
@@ -60,7 +61,7 @@ def local_addresses(table: Path = Path("/proc/net/fib_trie")) -> frozenset[str]:
 
 
 def _flows(link: socket.socket) -> Iterator[tuple[Flow, bytes]]:
-    """Every UDP flow, and the attributes that name it to the kernel."""
+    """Yield each UDP conntrack entry with the netlink attributes that identify it."""
     _send(link, _GET, _REQUEST | _DUMP, b"")
     for payload in _answers(link):
         entry = _attributes(payload[len(_FAMILY) :])
@@ -90,7 +91,7 @@ def _send(link: socket.socket, kind: int, flags: int, body: bytes) -> None:
 
 
 def _answers(link: socket.socket) -> Iterator[bytes]:
-    """The payloads until the kernel says that it is done."""
+    """Yield the payloads of a netlink reply until the kernel signals its end."""
     while True:
         data = link.recv(1 << 18)
         position = 0

@@ -1,14 +1,14 @@
-"""The root of the project's errors, and how an error is told to a person."""
+"""The base exception, and formatting of exceptions for users."""
 
 
 class SextantError(Exception):
-    """The root of every error that Sextant raises for its users to catch."""
+    """The base class of all exceptions that Sextant raises for callers to catch."""
 
 
 def flatten(exc: BaseException) -> list[BaseException]:
-    """Return the single errors inside ``exc``, in order, whatever the nesting of exception groups.
+    """Return the leaf exceptions of nested exception groups, in order.
 
-    Cancellations are dropped where a real error stands beside them: they are its consequence.
+    Cancellations are dropped if there is also a real error, since they result from it.
     """
     import asyncio  # noqa: PLC0415 - short-lived workers raise our errors, and would take twice as long to start
 
@@ -18,7 +18,7 @@ def flatten(exc: BaseException) -> list[BaseException]:
 
 
 def one_sentence(exc: BaseException) -> str:
-    """Say what went wrong, on one line: the text of each error once, the type where the text says nothing."""
+    """Format an exception on one line: each distinct message once, or the type if the message is empty."""
     texts = dict.fromkeys(_text(leaf) for leaf in flatten(exc))
     return "; ".join(texts)
 

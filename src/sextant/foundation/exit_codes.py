@@ -1,4 +1,4 @@
-"""What the command's exit codes mean; kubectl's, promtool's and the shell's habits carried over."""
+"""The CLI's exit codes, which follow the conventions of kubectl, promtool and the shell."""
 
 OK = 0
 FAILURE = 1

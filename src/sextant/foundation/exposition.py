@@ -1,6 +1,6 @@
-"""Measurements as lines of the Prometheus text format.
+"""Rendering metrics in the Prometheus text exposition format.
 
-Source of the names of ``process_lines``: what Prometheus' own client libraries call them, so that dashboards find them.
+``process_lines`` uses the metric names of Prometheus' client libraries, so existing dashboards work.
 """
 
 import os
@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Literal
 
 Value = float | str
-"""A sample's value; or the labels and the value, as they stand behind the name."""
+"""A sample value, or the text that follows the metric name: labels and value."""
 
 
 def family(name: str, kind: Literal["counter", "gauge", "summary"], text: str, *values: Value) -> list[str]:
-    """Return a metric with its help text and samples: numbers, or ``{label="x"} 1``."""
+    """Render a metric family with its help text. Samples are numbers, or text such as ``{label="x"} 1``."""
     samples = [f"{name}{value}" if isinstance(value, str) else f"{name} {value:.16g}" for value in values]
     return [f"# HELP {name} {text}", f"# TYPE {name} {kind}", *samples]
 
 
 class Histogram:
-    """How many observations were at most as large as each of ``bounds``, which ascend."""
+    """A cumulative histogram with ascending upper ``bounds``."""
 
     def __init__(self, bounds: Sequence[float]) -> None:
         self._bounds = bounds
@@ -42,7 +42,7 @@ class Histogram:
 
 
 def process_lines() -> list[str]:
-    """Return what this process uses and when it began."""
+    """Render the standard process metrics: resource usage and start time."""
     # the fields of stat(5) after the command's name, which may hold anything: 22 is the start, 23 virtual memory, 24
     # pages
     stat = Path("/proc/self/stat").read_text().rpartition(")")[2].split()

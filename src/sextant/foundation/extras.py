@@ -1,4 +1,4 @@
-"""Libraries that come with an extra of the package."""
+"""Optional dependencies, installed through the package's extras."""
 
 from importlib import import_module
 from importlib.util import find_spec

@@ -1,7 +1,8 @@
-"""Programs that take an original's place: its name, flags, words and exit codes.
+"""Drop-in replacements for the originals' binaries, with the same names, flags, messages and exit codes.
 
-Registered as factories of the kind ``"program"`` whose type is the original's name (``"prometheus"``) and whose ``create`` returns a
-``Program``. The command runs them as ``sextant run NAME …``, as ``sextant NAME …`` where that is listed, and through a link of that name.
+Each is a factory of kind ``"program"`` whose type is the binary's name (``"prometheus"``) and whose ``create`` returns
+a ``Program``. It runs as ``sextant run NAME …``, as ``sextant NAME …`` where listed, or through a symbolic link of that
+name.
 """
 
 from collections.abc import Mapping, Sequence
@@ -9,7 +10,7 @@ from typing import Any, Protocol
 
 
 class Serve(Protocol):
-    """Runs systems in the foreground until SIGTERM or SIGINT; given to a program by the command."""
+    """The callback through which a program runs systems in the foreground until SIGTERM or SIGINT."""
 
     def __call__(self, systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:
         """Run the systems of these names with these configurations and return the exit code."""
@@ -17,11 +18,11 @@ class Serve(Protocol):
 
 
 class Program(Protocol):
-    """An original's program: what its command line does."""
+    """The entry point of a drop-in replacement for an original's binary."""
 
     def __call__(self, arguments: Sequence[str], serve: Serve) -> int:
-        """Do what the original does for ``arguments`` (without its name) and return its exit code.
+        """Run with ``arguments`` (excluding the program name) and return the exit code.
 
-        It prints to standard output and error itself, usage errors too.
+        The program prints its own output, including usage errors.
         """
         ...

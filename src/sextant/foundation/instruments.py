@@ -124,4 +124,4 @@ class Meter:
 
 
 PROCESS: Final = Meter()
-"""What every ``/metrics`` of this process includes: work queues, API clients, the scheduler, the node's loops."""
+"""The process-wide metrics on every ``/metrics``: work queues, API clients, the scheduler, the node's loops."""

@@ -58,7 +58,7 @@ def _count_keys(value: Any) -> int:
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """An object as its pairs, so that nothing is lost."""
+    """A JSON object as a list of key-value pairs, which preserves duplicate keys."""
 
 
 def _duplicate_paths(data: bytes) -> list[str]:

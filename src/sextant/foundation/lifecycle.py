@@ -1,4 +1,4 @@
-"""Starting components in dependency order and stopping them in reverse, whatever happens in between."""
+"""Component lifecycle: start in dependency order and stop in reverse order, also after failures."""
 
 import asyncio
 import logging
@@ -17,15 +17,15 @@ STOP_SECONDS = 15.0
 
 
 class LifecycleError(SextantError):
-    """The components cannot be ordered: something required is missing, or they require each other."""
+    """A component's dependency is missing, or the dependencies form a cycle."""
 
 
 class StopTimeoutError(SextantError):
-    """A component did not stop within its deadline and was left behind."""
+    """A component did not stop within its deadline and was abandoned."""
 
 
 class Lifecycle:
-    """What is known of running components: their statuses, as ``name -> (status, reason)``."""
+    """The statuses of running components, as ``name -> (status, reason)``."""
 
     def __init__(self) -> None:
         self.statuses: dict[str, tuple[Status, str]] = {}
@@ -36,7 +36,7 @@ class Lifecycle:
 
 
 class _Crash:
-    """Turns the first failure of a background task into one cancellation of the task that runs the block."""
+    """Cancels the task inside ``running`` once, when the first background task fails."""
 
     def __init__(self) -> None:
         self._task = asyncio.current_task()
@@ -50,7 +50,10 @@ class _Crash:
             self._is_cancelled = self._task.cancel()
 
     def close(self) -> bool:
-        """End of the block: from now on failures are only recorded. True if the pending cancellation was ours."""
+        """Stop cancelling and only record later failures.
+
+        Return whether this object caused the pending cancellation.
+        """
         self._is_closed = True
         return self._is_cancelled and self._task is not None and self._task.uncancel() == 0
 
@@ -80,7 +83,7 @@ class _Host:
 
 
 def start_order(components: Mapping[str, Component], requires: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return the names in an order that starts everything after what it requires; stable for equal input."""
+    """Return the names in a stable topological order, dependencies first."""
     for name, needed in requires.items():
         for other in (name, *needed):
             if other not in components:
@@ -101,10 +104,11 @@ async def running(
     clock: Clock | None = None,
     stop_seconds: float = STOP_SECONDS,
 ) -> AsyncIterator[Lifecycle]:
-    """Everything started inside the block, everything stopped after it.
+    """Start the components on entry and stop them in reverse order on exit.
 
-    A start that fails stops what had started, in reverse. A crash in a spawned task cancels the block and is raised at
-    its end. Each stop has ``stop_seconds``, even when the block ends by cancellation. Several errors come as one group.
+    If one fails to start, those already started are stopped. An exception in a spawned task cancels the block and is
+    raised on exit. Each component has ``stop_seconds`` to stop, even after cancellation. Multiple errors are raised as
+    an exception group.
     """
     order = start_order(components, requires or {})
     lifecycle = Lifecycle()
@@ -145,7 +149,7 @@ def _raise(errors: list[BaseException], crashes: list[BaseException], *, is_own:
 
 
 async def _uninterrupted(work: Coroutine[Any, Any, list[BaseException]]) -> list[BaseException]:
-    """Finish ``work`` though this task is cancelled meanwhile; the cancellation becomes one of the errors."""
+    """Run ``work`` shielded from cancellation, and return the errors, including any cancellation."""
     task = asyncio.get_running_loop().create_task(work, name="lifecycle.stop")
     cancelled: list[BaseException] = []
     while not task.done():
@@ -174,9 +178,9 @@ async def _stop_all(started: list[tuple[str, Component, _Host]], stop_seconds: f
 
 
 class StandaloneHost:
-    """A Host of its own, for tests and small programs.
+    """A ``Host`` for running one component in tests and small programs.
 
-    A crash in a spawned task cancels the block and is raised at its end; leaving the block cancels the tasks.
+    An exception in a spawned task cancels the block and is raised on exit. Leaving the block cancels the tasks.
     """
 
     def __init__(self, name: str, clock: Clock | None = None) -> None:

@@ -45,7 +45,7 @@ def configure(
 
 
 def extra_fields(record: logging.LogRecord) -> dict[str, Any]:
-    """Return what was given as ``extra``."""
+    """Return the fields that were passed to the logging call as ``extra``."""
     return {key: value for key, value in record.__dict__.items() if key not in _STANDARD}
 
 

@@ -1,4 +1,4 @@
-"""Returning memory to the system. By itself a quiet process neither collects its cycles nor shrinks the C library's heap."""
+"""Releasing memory to the OS when idle. An idle process otherwise neither collects cycles nor trims the malloc heap."""
 
 import ctypes
 import gc
@@ -10,16 +10,16 @@ from sextant.foundation.clock import Clock
 
 LOOK_SECONDS: Final = 30.0
 QUIET_SHARE: Final = 0.1
-"""A process that uses less of one processor is quiet."""
+"""A process counts as idle below this fraction of one CPU."""
 COLLECTING_SHARE: Final = 0.003
-"""A collection stops everything for a time that grows with the heap: all of them take at most this share of the time."""
+"""The maximum fraction of time spent in full collections, whose pauses grow with the heap."""
 
 # musl has none
 _TRIM: Final[Callable[[int], int] | None] = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 
 def give_back() -> None:
-    """Collect garbage and return what is free to the system."""
+    """Collect garbage and release free heap memory to the OS."""
     gc.collect()
     _trim()
 
@@ -35,7 +35,7 @@ def _processor_seconds() -> float:
 
 
 async def give_back_when_quiet(clock: Clock, used: Callable[[], float] = _processor_seconds) -> None:
-    """Run until cancelled. ``used`` tells the processor seconds spent so far."""
+    """Release memory whenever the process is idle, until cancelled. ``used`` returns the CPU seconds consumed."""
     due = clock.monotonic()
     while True:
         before = used()

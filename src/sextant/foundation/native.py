@@ -1,9 +1,9 @@
-"""Which form of the package runs: releases have their hot modules compiled, a checkout has none."""
+"""Detecting whether the hot modules are compiled with mypyc or run as plain Python."""
 
 from importlib.util import find_spec
 
 LIBRARY = "sextant__mypyc"
-"""What all compiled modules share: it is there if they are."""
+"""The shared library of all compiled modules; it exists only in a compiled installation."""
 
 
 def code_form() -> str:

@@ -30,7 +30,7 @@ async def is_lost(table: str, nft: str = "nft") -> bool:
 
 
 class TableWatch:
-    """Looks for a table at a steady pace, however often its owner is woken in between."""
+    """Polls for an nftables table at a fixed interval, regardless of how often the caller wakes."""
 
     def __init__(self, table: str, clock: Clock, is_expected: Callable[[], bool] = lambda: True) -> None:
         self._table = table

@@ -1,4 +1,4 @@
-"""System programs, run to their end without blocking the event loop, and never left behind."""
+"""Running external programs asynchronously, without leaving child processes behind."""
 
 import asyncio
 import os
@@ -17,7 +17,7 @@ _SYSTEM_DIRECTORIES = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 
 
 def search_path() -> str:
-    """$PATH with the directories of system programs."""
+    """Return $PATH extended by the directories of system binaries."""
     return os.pathsep.join([os.environ.get("PATH", ""), *_SYSTEM_DIRECTORIES])
 
 
@@ -27,12 +27,12 @@ def find_program(name: str) -> str:
 
 
 class ProgramError(SextantError):
-    """A program is missing, failed, or took too long; the text is its own where it said anything."""
+    """An external program is missing, failed or timed out. The message is its error output, if any."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a program ended."""
+    """The result of running an external program."""
 
     code: int
     out: bytes
@@ -45,12 +45,12 @@ async def run_program(
     timeout_seconds: float = TIMEOUT_SECONDS,
     env: Mapping[str, str] | None = None,
 ) -> Outcome:
-    """Run a program to its end, whatever its exit code. It is killed when this is cancelled or takes too long.
+    """Run a program to completion, whatever its exit code. It is killed on cancellation or timeout.
 
-    ``env`` is added to the environment of this process.
+    ``env`` is added to this process's environment.
 
     Raises:
-        OSError: it cannot be run; TimeoutError when it took too long.
+        OSError: it cannot be started; TimeoutError if it timed out.
 
     """
     process = await asyncio.create_subprocess_exec(
@@ -75,10 +75,10 @@ async def run_program(
 
 
 async def output_of(*argv: str, stdin: bytes | None = None, timeout_seconds: float = TIMEOUT_SECONDS) -> bytes:
-    """What a program that must succeed prints.
+    """Run a program and return its standard output.
 
     Raises:
-        ProgramError: it is missing, failed, or took too long.
+        ProgramError: it is missing, failed or timed out.
 
     """
     try:

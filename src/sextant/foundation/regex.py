@@ -26,7 +26,7 @@ class Regex:
 
     @property
     def group_names(self) -> tuple[str | None, ...]:
-        """The names of the groups in their order; None for those without one."""
+        """The names of the capture groups in order; None for unnamed groups."""
         names = {number: name for name, number in self._compiled.groupindex.items()}
         return tuple(names.get(number) for number in range(1, self._compiled.groups + 1))
 
@@ -37,7 +37,7 @@ class Regex:
         return self._compiled.search(text) is not None
 
     def groups(self, text: str) -> tuple[str | None, ...] | None:
-        """Return what the groups took of a match of the whole text, the whole match first; None without a match."""
+        """Match the whole text and return it followed by the capture groups; None if it does not match."""
         match = self._compiled.fullmatch(text)
         return None if match is None else (match.group(0), *match.groups())
 
@@ -47,7 +47,7 @@ class Regex:
         return None if match is None else dict(match.groupdict())
 
     def find_all(self, text: str) -> Iterator[str]:
-        """Yield what matches, in order, as Go's ``FindAllString``: an empty match counts only apart from the one before it."""
+        """Yield all matches, like Go's ``FindAllString``: an empty match adjacent to the previous match is skipped."""
         end = -1
         for match in self._compiled.finditer(text):
             if match.start() == match.end() == end:
@@ -56,7 +56,7 @@ class Regex:
             yield match.group(0)
 
     def spans(self, text: str) -> Iterator[tuple[int, int]]:
-        """Yield where the matches begin and end, those without length left out."""
+        """Yield the start and end of each non-empty match."""
         return (match.span() for match in self._compiled.finditer(text) if match.start() < match.end())
 
     def expand(self, text: str, template: str) -> str | None:
@@ -69,7 +69,7 @@ class Regex:
         return self._replaced(text, lambda match: change(self._fill(match, template)))
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
-        """Replace every match by what ``change`` makes of it, as Go's ``ReplaceAllStringFunc``."""
+        """Replace every match by ``change(match)``, like Go's ``ReplaceAllStringFunc``."""
         return self._replaced(text, lambda match: change(match.group(0)))
 
     def _replaced(self, text: str, fill: Callable[[Any], str]) -> str:
@@ -137,7 +137,7 @@ def _parts(template: str) -> tuple[tuple[str, str | None], ...]:
 
 
 def _name_at(rest: str) -> tuple[str, int]:
-    """Return the name that a ``$`` before ``rest`` asks for, and its length with braces; none is ``("", 0)``."""
+    """Parse the group name after a ``$``; return it and its length with braces, or ``("", 0)`` if there is none."""
     is_braced = rest.startswith("{")
     body = rest[1:] if is_braced else rest
     name = body[: next((i for i, char in enumerate(body) if not (char.isalnum() or char == "_")), len(body))]

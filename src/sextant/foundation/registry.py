@@ -1,6 +1,6 @@
-"""The one typed registry of everything pluggable.
+"""The typed registry of plug-in factories.
 
-A kind is data (``"system"``, ``"snapshotter"``, ``"telemetry.receiver"``): the registry knows none of them.
+Kinds are plain strings (``"system"``, ``"snapshotter"``, ``"telemetry.receiver"``); none is hard-coded here.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +20,7 @@ Deps = Mapping[str, Any]
 
 
 class Stability(Enum):
-    """How far one may build on a factory."""
+    """A factory's stability level."""
 
     ALPHA = "alpha"
     BETA = "beta"
@@ -30,7 +30,7 @@ class Stability(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Factory(Generic[C, T]):
-    """How to make one pluggable thing. ``create`` receives the objects named by ``requires``."""
+    """A plug-in factory. ``create`` receives the dependencies named in ``requires``."""
 
     kind: str
     type: str
@@ -41,7 +41,7 @@ class Factory(Generic[C, T]):
 
 
 class RegistryError(SextantError):
-    """A factory is unknown, registered twice, or not what its registration says."""
+    """A factory is unknown, is registered twice, or does not match its registration."""
 
 
 class Registry:
@@ -56,7 +56,7 @@ class Registry:
         self._insert((factory.kind, factory.type), factory)
 
     def load_entry_points(self, group: str = ENTRY_POINT_GROUP) -> None:
-        """Take in the factories of installed third-party packages; an entry point is named ``kind/type``."""
+        """Register the factories of installed third-party packages, from entry points named ``kind/type``."""
         for point in entry_points(group=group):
             kind, separator, type_ = point.name.rpartition("/")
             if not separator:

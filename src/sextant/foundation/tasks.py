@@ -1,4 +1,4 @@
-"""Owned background work: groups of tasks, and the restart guard."""
+"""Background tasks: task sets with an owner, and restarting with back-off."""
 
 import asyncio
 import logging
@@ -25,13 +25,12 @@ async def guard(
     max_restarts: int | None = None,
     within_seconds: float = 300.0,
 ) -> None:
-    """Run ``coro_factory()`` again, after a back-off, each time it raises; return when it returns.
+    """Run ``coro_factory()`` until it returns, restarting it with back-off whenever it raises.
 
-    A run that lasted longer than ``within_seconds`` starts the back-off anew. With ``max_restarts``, that many failures
-    within ``within_seconds`` end the guard.
+    A run longer than ``within_seconds`` resets the back-off.
 
     Raises:
-        RestartsExhaustedError: the limit was reached.
+        RestartsExhaustedError: there were ``max_restarts`` failures within ``within_seconds``.
 
     """
     failures: deque[float] = deque()
@@ -58,7 +57,7 @@ async def guard(
 
 
 class TaskSet:
-    """Tasks with one owner: a strong reference to each, every failure handed to ``on_failure`` once."""
+    """A set of background tasks. Keeps a strong reference to each and passes each failure to ``on_failure`` once."""
 
     def __init__(self, on_failure: Callable[[BaseException], None]) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
@@ -71,7 +70,7 @@ class TaskSet:
         self.create(coro, name=name)
 
     def create(self, coro: Coroutine[Any, Any, None], *, name: str) -> asyncio.Task[None]:
-        """Spawn a task and return it, for those who wait for it or end it alone."""
+        """Spawn a task and return it, so that the caller can await or cancel it individually."""
         task = asyncio.get_running_loop().create_task(coro, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._done)

@@ -1,7 +1,8 @@
-"""Spans of the systems' own work on objects. Like logging, it is set up once for the process and off until then.
+"""Tracing of the systems' own work on API objects. It is configured per process and is off by default.
 
-Systems meet through watches, which carry no trace context. So a span names its object and that object's controller,
-and the collector's ``k8s_lineage`` processor joins the spans into traces; nothing is written to the objects.
+Systems communicate through watches, which carry no trace context. Each span therefore names its object and that
+object's controller, and the collector's ``k8s_lineage`` processor links the spans into traces. Objects are not
+modified.
 """
 
 from collections.abc import Callable, Iterator
@@ -16,12 +17,12 @@ ENDPOINT_VARIABLE: Final = "SEXTANT_TRACES_ENDPOINT"
 OBJECT_UID: Final = "k8s.object.uid"
 OWNER_UID: Final = "k8s.owner.uid"
 GENERATION: Final = "k8s.object.generation"
-"""Only on the span of a write that changed the desired state: later work on the object follows from it."""
+"""Set only on the span of a write that changed the desired state; later spans for the object descend from it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A finished piece of work; times are Unix seconds."""
+    """A finished span; times are Unix seconds."""
 
     service: str
     name: str
@@ -46,7 +47,7 @@ def recording(recorder: Callable[[Span], None]) -> Iterator[None]:
 
 @contextmanager
 def span(clock: Clock, service: str, name: str, metadata: JSONMapping) -> Iterator[None]:
-    """Record the block as work on the object with that ``metadata``; an exception marks it as failed."""
+    """Record the block as a span for the object with this ``metadata``; an exception marks it as failed."""
     start, failure = clock.now(), ""
     try:
         yield
@@ -58,13 +59,13 @@ def span(clock: Clock, service: str, name: str, metadata: JSONMapping) -> Iterat
 
 
 def record(clock: Clock, start: float, service: str, name: str, metadata: JSONMapping, *, error: str = "") -> None:
-    """Record work on the object with that ``metadata`` which ends now."""
+    """Record a span that ends now for the object with this ``metadata``."""
     for recorder in _recorders:
         recorder(Span(service, name, start, clock.now(), _identity(metadata), error))
 
 
 def record_write(clock: Clock, start: float, new: JSONMapping, old: JSONMapping | None) -> None:
-    """Record a write of the API server, if it made a new generation of the object."""
+    """Record a span for an API server write, if it created a new generation of the object."""
     metadata = new["metadata"]
     if not _recorders or metadata.get("generation") == (old["metadata"].get("generation") if old else None):
         return

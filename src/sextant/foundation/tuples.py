@@ -1,4 +1,4 @@
-"""Named tuples, made the short way."""
+"""Fast construction of named tuples."""
 
 from collections.abc import Callable
 from functools import partial
@@ -8,5 +8,8 @@ T = TypeVar("T", bound=tuple[Any, ...])
 
 
 def maker(kind: type[T]) -> Callable[[tuple[Any, ...]], T]:
-    """Return what makes a ``kind`` of a tuple of all its fields, unchecked, in half its constructor's time. For hot paths."""
+    """Return an unchecked constructor of ``kind`` from a plain tuple, twice as fast as the normal one.
+
+    For hot paths.
+    """
     return partial(tuple.__new__, kind)

@@ -18,7 +18,7 @@ MAX_DEPTH = 1000
 
 
 class YAMLError(SextantError):
-    """The text is not YAML as Kubernetes takes it. ``line`` counts from 1; 0 where it is not known."""
+    """The text is not valid YAML by Kubernetes' rules. ``line`` starts at 1, and is 0 if unknown."""
 
     def __init__(self, problem: str, line: int = 0) -> None:
         super().__init__(f"yaml: line {line}: {problem}" if line else f"yaml: {problem}")
@@ -28,10 +28,10 @@ class YAMLError(SextantError):
 def load(
     text: str | bytes, duplicates: list[str] | None = None, *, resolve: Callable[..., Any] = resolve_scalar
 ) -> Any:
-    """Read the single document in ``text``; None if there is none.
+    """Parse the single document in ``text``; None if there is none.
 
-    With a list for ``duplicates``, duplicate keys are told there instead of refused, and the last value counts.
-    ``resolve`` stands in for ``resolve_scalar`` where scalars mean something else.
+    If ``duplicates`` is a list, duplicate keys are appended to it instead of rejected, and the last value wins.
+    ``resolve`` replaces ``resolve_scalar`` for other YAML dialects.
 
     Raises:
         YAMLError: the text is malformed, or has more than one document.
@@ -64,7 +64,7 @@ def _documents(text: str | bytes, duplicates: list[str] | None, resolve: Callabl
 
 
 class _Merge:
-    """Stands for the key ``<<``."""
+    """The YAML merge key ``<<``."""
 
 
 _MERGE = _Merge()
@@ -72,7 +72,7 @@ _NO_KEY: Any = object()
 
 
 class _Frame:
-    """A collection that is being read."""
+    """A mapping or sequence on the parser's stack."""
 
     __slots__ = ("anchor", "is_mapping", "key", "line", "merged", "start_size", "value")
 
@@ -204,7 +204,7 @@ def _merge_sources(value: Any, line: int) -> list[dict[str, Any]]:
 
 
 def _alias_ratio(size: int) -> float:
-    """How much of a document may come from aliases: nearly all of a small one, a tenth of a huge one."""
+    """Return the fraction of a document that alias expansion may produce: nearly 1 if small, 0.1 if huge."""
     low, high = 400_000, 4_000_000
     if size <= low:
         return 0.99

@@ -1,4 +1,4 @@
-"""What a YAML scalar means to the Go programs around Kubernetes (go-yaml v2's resolver, read by JSON's types)."""
+"""YAML scalar resolution as in Kubernetes: go-yaml v2's resolver, restricted to JSON types."""
 
 import base64
 import binascii

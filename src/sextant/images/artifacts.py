@@ -1,4 +1,4 @@
-"""Single files kept in a registry, such as WebAssembly modules and models."""
+"""Single-file OCI artifacts, such as WebAssembly modules and models."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ TITLE = "org.opencontainers.image.title"
 
 @dataclass(frozen=True, slots=True)
 class Artifact:
-    """``reference`` has the digest that was verified."""
+    """A fetched OCI artifact. ``reference`` includes the verified digest."""
 
     reference: Reference
     layer: Descriptor
@@ -38,13 +38,13 @@ async def fetch_artifact(
     must_be_covered: bool = False,
     access: Access | None = None,
 ) -> Artifact:
-    """Return the one layer of ``name`` (of ``media_types``, if given), fetched after ``policies`` have accepted its digest.
+    """Fetch the artifact's single layer (of ``media_types``, if given) after ``policies`` accept its digest.
 
     ``name`` may begin with ``oci://`` or ``registry://``. A tag is resolved once.
 
     Raises:
-        VerificationError: a policy refuses it, or none covers it although one must.
-        CodedError: it cannot be fetched, or is not what its digests say.
+        VerificationError: a policy rejects it, or none matches although ``must_be_covered`` is set.
+        CodedError: it cannot be fetched, or does not match its digests.
 
     """
     reference = parse_reference(name.removeprefix("oci://").removeprefix("registry://"))

@@ -23,9 +23,9 @@ _PIECE_BYTES = 1 << 20
 
 
 class ContentStore:
-    """Blobs below ``directory``: ``blobs/sha256/<hex>`` and ``ingest/<key>``.
+    """A content store below ``directory``, with ``blobs/sha256/<hex>`` and ``ingest/<key>``.
 
-    A new blob that the store in ``neighbour`` has too becomes a hard link to it: each store still deletes by itself.
+    A new blob that also exists in the ``neighbour`` store is hard-linked to it. Each store deletes independently.
     """
 
     def __init__(self, directory: Path, neighbour: Path | None = None) -> None:
@@ -57,7 +57,7 @@ class ContentStore:
         return (f"sha256:{entry.name}" for entry in self.blobs.iterdir())
 
     def put(self, data: bytes, digest: str = "") -> str:
-        """Store ``data``; with ``digest`` it must be that."""
+        """Store ``data`` and return its digest, which must equal ``digest`` if that is given."""
         actual = digest_of(data)
         if digest and digest != actual:
             raise ImageError(f"content is {actual}, expected {digest}")
@@ -69,14 +69,14 @@ class ContentStore:
         return actual
 
     def ingest(self, digest: str) -> "Ingest":
-        """Open the ingest file for ``digest``; what an earlier attempt wrote is kept and hashed again."""
+        """Open the ingest file for ``digest``, resuming and rehashing an earlier partial write."""
         return Ingest(self.ingest_path(digest), self)
 
     def ingest_path(self, digest: str) -> Path:
         return self.ingests / digest.replace(":", "-")
 
     def share(self, digest: str) -> None:
-        """Give up our copy for the neighbour's, if that is intact and our own user's."""
+        """Replace a blob with a hard link to the neighbour store's copy, if that is intact and owned by this user."""
         if self._neighbour is None:
             return
         own = self.path(digest)
@@ -100,7 +100,7 @@ def _is_trustworthy(path: Path, sha256: str) -> bool:
 
 
 class Ingest:
-    """One blob on its way in. Leaving the block without ``commit`` keeps the file for a resume."""
+    """An in-progress blob write. Exiting without ``commit`` keeps the partial file for resuming."""
 
     def __init__(self, path: Path, store: ContentStore) -> None:
         self._path = path
@@ -124,7 +124,7 @@ class Ingest:
         self.offset = 0
 
     def commit(self, digest: str, size: int) -> None:
-        """Verify, make durable and publish; a blob that is not what it should be is discarded."""
+        """Verify the digest and size, fsync and publish the blob. On a mismatch it is discarded."""
         actual = "sha256:" + self._hash.hexdigest()
         if actual != digest or self.offset != size:
             self._path.unlink()

@@ -1,24 +1,24 @@
-"""What work on images can fail with: each class carries the gRPC status name and the HTTP status that tell of it."""
+"""Image errors, each with its gRPC status name and HTTP status."""
 
 from sextant.foundation.errors import SextantError
 
 
 class CodedError(SextantError):
-    """A call that fails with a status; ``code`` is a gRPC code name."""
+    """An error with a status code; ``code`` is a gRPC code name."""
 
     code = "Unknown"
     http_status = 500
 
 
 class NotFoundError(CodedError):
-    """What was named does not exist."""
+    """The requested object does not exist."""
 
     code = "NotFound"
     http_status = 404
 
 
 class InvalidArgumentError(CodedError):
-    """The request can never succeed as it is written."""
+    """The request is invalid, so retrying cannot help."""
 
     code = "InvalidArgument"
     http_status = 400
@@ -32,20 +32,20 @@ class UnavailableError(CodedError):
 
 
 class PermissionDeniedError(CodedError):
-    """A registry or the kernel refused."""
+    """A registry or the kernel denied access."""
 
     code = "PermissionDenied"
     http_status = 403
 
 
 class InternalError(CodedError):
-    """The work was tried and failed."""
+    """The operation failed for an internal reason."""
 
     code = "Internal"
 
 
 class ImageError(InvalidArgumentError):
-    """An image, layer or archive breaks the OCI format or is not what its digest says."""
+    """An image, layer or archive violates the OCI format or does not match its digest."""
 
 
 class VerificationError(PermissionDeniedError):

@@ -1,4 +1,4 @@
-"""An image on this machine, in a content store: read from an archive or a registry, written to either."""
+"""Images in a local content store, loaded from and saved to archives and registries."""
 
 import asyncio
 import gzip
@@ -45,7 +45,7 @@ _Open = Callable[[str], IO[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class LocalImage:
-    """``top``, a manifest or an index, and all that it names are in ``content``."""
+    """An image whose root manifest or index (``top``) and all referenced blobs are in ``content``."""
 
     content: ContentStore
     top: Descriptor
@@ -64,7 +64,7 @@ class LocalImage:
         return parse_config(self.content.read(manifest.config.digest), len(manifest.layers))
 
     def parts(self) -> list[Descriptor]:
-        """Return each blob and manifest once, after those that it names."""
+        """Return each blob and manifest once, children before the manifests that reference them."""
         return list(_walk(self.top, self.content, lambda _: None, set()))
 
     async def push(self, repository: Repository) -> None:

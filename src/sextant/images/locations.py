@@ -1,4 +1,4 @@
-"""One file from wherever a user names it: a path, a URL or a registry."""
+"""Fetching a single file from a path, a URL or a registry."""
 
 import asyncio
 from collections.abc import Collection

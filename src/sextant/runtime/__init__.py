@@ -1,8 +1,7 @@
-"""The container runtime: images, snapshots, runc, the pod monitor, the pod network, the CRI boundary.
+"""The container runtime: images, snapshots, runc, the pod monitor (shim), pod networking and the CRI.
 
-Promises: no layer is mounted before its digest is verified; a container outlives this process, and its log and
-exit status are kept while nobody looks; stop and remove may be repeated; what the machine cannot do is found at start
-and reported, not met in the middle of a pod.
-Does not: know Kubernetes objects, choose which pods run, or clean up what it did not make.
-Upstream counterpart: containerd with its CRI plugin, runc shim and bridge CNI plugin.
+Promises: a layer is mounted only after its digest is verified; containers survive a restart of this process, with their
+logs and exit status; stop and remove are idempotent; missing host features are detected and reported at start. Does
+not: know Kubernetes objects, choose which pods run, or clean up what it did not create. Upstream counterpart:
+containerd with its CRI plugin, runc shim and bridge CNI plugin.
 """

@@ -17,7 +17,7 @@ DEFAULT_SYSCTLS: Mapping[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class HandlerConfig:
-    """What runs the pods of a runtime class: a ``shim`` by type or path, else a ``binary`` with runc's command line."""
+    """A runtime handler for a RuntimeClass: a ``shim`` (type or path), or a runc-compatible ``binary``."""
 
     binary: str = "runc"
     shim: str = ""
@@ -25,14 +25,13 @@ class HandlerConfig:
 
 @dataclass(frozen=True, slots=True)
 class RuntimeConfig:
-    """Where the runtime keeps its state and what it uses. ``socket`` defaults to ``runtime/cri.sock`` in the data directory.
+    """The runtime's configuration. ``socket`` defaults to ``runtime/cri.sock`` in the data directory.
 
-    ``registry_directories`` hold, per registry, mirrors and certificates as containerd's ``certs.d`` does; those below the
-    data directory come first.
-    ``snapshotter`` is "auto" (overlayfs where it works), "overlayfs", "native" or a plug-in; ``insecure_registries`` are hosts
-    spoken to without TLS besides loopback ones.
-    With ``cni_conf_dir`` CNI plug-ins connect pods instead of the built-in bridge. ``plugins`` holds their settings by URI.
-    ``state_dir`` must be open to all users: pods with a user namespace find their mounts there.
+    ``registry_directories`` hold per-registry mirrors and certificates, like containerd's ``certs.d``; the data
+    directory's take precedence. ``snapshotter`` is "auto" (overlayfs where it works), "overlayfs", "native" or a
+    plug-in. ``insecure_registries`` use plain HTTP, as loopback hosts do. ``cni_conf_dir`` selects CNI plug-ins instead
+    of the built-in bridge. ``plugins`` holds plug-in settings by URI. ``state_dir`` must be accessible to all users,
+    since it holds the mounts of pods with user namespaces.
     """
 
     data_dir: Path

@@ -1,7 +1,6 @@
-"""containerd's ``config.toml``, versions 2 to 4, as a ``RuntimeConfig``.
+"""Loading containerd's ``config.toml``, versions 2 to 4, as a ``RuntimeConfig``.
 
-Promises: a setting that has no effect here is named in the log; one that would confine pods, or choose where images come
-from, is refused rather than passed over.
+Promises: an unsupported setting is logged, or rejected if it affects pod isolation or image sources.
 """
 
 import glob
@@ -38,7 +37,7 @@ logger = logging.getLogger("sextant.runtime.config")
 
 
 def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject:
-    """The file with those that it imports laid over it."""
+    """Read the file and merge its imports over it."""
     try:
         data = path.read_bytes()
         document = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
@@ -53,7 +52,7 @@ def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject
 
 
 def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
-    """``base`` with what ``document`` says; the keys that are understood are taken out of it."""
+    """Return ``base`` overridden by ``document``, removing the recognised keys from ``document``."""
     if (version := take(document, "version", 2)) not in (2, 3, 4):
         raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4)")
     plugins = _table(document, "plugins")

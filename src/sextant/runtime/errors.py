@@ -1,4 +1,4 @@
-"""What a call to the runtime can fail with: each class carries the gRPC status name that CRI clients expect."""
+"""Runtime errors, each with the gRPC status name that CRI clients expect."""
 
 from sextant.images.errors import (
     CodedError,

@@ -1,4 +1,4 @@
-"""How the container runtime is made."""
+"""The factory of the container runtime system."""
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError

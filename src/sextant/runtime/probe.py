@@ -1,6 +1,6 @@
-"""What this machine can do, found by doing it: a container is really run at start.
+"""Host feature detection, by running a test container at start-up.
 
-Promises: a missing feature is clamped and named here, once, instead of failing pods later.
+Promises: a missing feature is disabled and reported once, instead of failing pods later.
 """
 
 import asyncio
@@ -34,7 +34,10 @@ _HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
 
 @dataclass(slots=True)
 class Findings:
-    """The result. ``problem`` says why no container can run, "" when one did; ``clamped`` lists what pods do without."""
+    """The detected host features.
+
+    ``problem`` says why containers cannot run, if so; ``clamped`` lists disabled features.
+    """
 
     tier: str = "T0"
     problem: str = ""
@@ -74,7 +77,7 @@ def own_oom_score_adj() -> int:
 
 
 async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: bool = True) -> Findings:
-    """Find out what works. Takes a few tens of milliseconds where everything does."""
+    """Detect the host's features. Takes tens of milliseconds if all are available."""
     findings = Findings(cgroup_version=cgroups.version, has_openat2=has_openat2())
     mask = current_capabilities()
     minimum = -1000
@@ -113,7 +116,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
 
 
 async def _clear(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
-    """Take away what a process left that was killed while it probed."""
+    """Clean up after a process that was killed during feature detection."""
     for name in await runc.list_ids():
         await runc.delete(name)
         cgroups.remove(f"/sextant-{name}")
@@ -159,7 +162,7 @@ def _try_overlay(root: Path) -> bool:
 
 
 async def _try_containers(runc: Runc, root: Path, findings: Findings) -> None:
-    """Run /bin/true with everything; without seccomp if that is what fails."""
+    """Run a /bin/true container with all features, and retry without seccomp if that fails."""
     error = await _smoke(runc, root, findings.clamps)
     if not error:
         return

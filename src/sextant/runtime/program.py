@@ -1,4 +1,4 @@
-"""The runtime in containerd's place."""
+"""The ``containerd`` command line."""
 
 import argparse
 import sys

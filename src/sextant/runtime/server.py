@@ -1,4 +1,4 @@
-"""The runtime as a component: the machine probed, the plug-ins started, the CRI served on a unix socket."""
+"""The runtime component: detects host features, starts the plug-ins, and serves the CRI on a Unix socket."""
 
 from contextlib import AsyncExitStack
 

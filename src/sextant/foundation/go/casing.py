@@ -1,4 +1,4 @@
-"""Upper and lower case as Go has them: one letter for each letter, whatever stands beside it."""
+"""Go's upper and lower casing: rune by rune, independent of context."""
 
 
 def to_upper(text: str) -> str:

@@ -1,1 +1,1 @@
-"""Images from a declared recipe, without a daemon, privileges or a container."""
+"""Building container images from a declarative recipe or a Dockerfile."""

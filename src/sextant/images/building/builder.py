@@ -1,4 +1,4 @@
-"""From a recipe to an image: the base's layers, then one each for the host's files, the project and the copied files."""
+"""Building an image from a recipe: the base layers, then one each for host files, the project and copied files."""
 
 import asyncio
 import io

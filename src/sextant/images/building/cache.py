@@ -1,6 +1,6 @@
-"""The build cache: blobs, base images and the builder's layers, kept in one directory from one build to the next.
+"""The build cache: a directory of blobs, base images and layers that persists between builds.
 
-Everything in it can be made again, so it may be deleted whenever no build runs.
+It can be deleted safely whenever no build is running.
 """
 
 import contextlib
@@ -41,7 +41,7 @@ class BuildCache:
 
     @contextlib.asynccontextmanager
     async def locked(self) -> AsyncIterator[None]:
-        """Wait until no other process uses the cache, and keep others out."""
+        """Hold the cache's exclusive lock, waiting for other processes first."""
         for directory in (*reversed(self.root.parents[:2]), self.root, self.root / _LAYERS, self.root / _IMAGES):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         is_announced = False
@@ -59,7 +59,7 @@ class BuildCache:
             self._lock.release()
 
     def image(self, key: str) -> LocalImage | None:
-        """Return the image that was remembered under ``key``."""
+        """Return the image cached under ``key``."""
         top = self._read(self.root / _IMAGES / hashlib.sha256(key.encode()).hexdigest())
         return LocalImage(self.content, top) if top else None
 
@@ -68,7 +68,7 @@ class BuildCache:
         return image
 
     def layers(self) -> Iterator[tuple[str, Descriptor]]:
-        """Yield the diff id and the blob of each remembered layer."""
+        """Yield the diff id and descriptor of each cached layer."""
         for record in (self.root / _LAYERS).glob("[0-9a-f]" * 64):
             if blob := self._read(record):
                 yield f"sha256:{record.name}", blob
@@ -104,7 +104,7 @@ class BuildCache:
 
 
 def link_or_copy(source: Path, target: Path) -> None:
-    """Give ``target`` the content of ``source`` at once: by a hard link, or across file systems by a copy."""
+    """Atomically hard-link ``source`` to ``target``, or copy it across file systems."""
     partial = target.with_name(f".{target.name}")
     partial.unlink(missing_ok=True)
     try:

@@ -1,4 +1,4 @@
-"""A base layer from this machine's own programs and Python, for places that reach no registry."""
+"""A base layer built from the host's programs and Python, for offline builds."""
 
 import os
 import platform

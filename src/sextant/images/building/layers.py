@@ -1,4 +1,4 @@
-"""Layers from files. Times, owners and the umask of this machine leave no trace, so equal files give an equal layer."""
+"""Reproducible layers: the host's timestamps, owners and umask do not affect the digest."""
 
 import fnmatch
 import hashlib
@@ -24,7 +24,7 @@ _GZIP_WINDOW = 31
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A file with this content or that of this path; without content a symbolic link, or else a directory."""
+    """A layer entry: a file (inline content or a source path), a symbolic link, or a directory."""
 
     content: Path | bytes | None = None
     mode: int = 0o755

@@ -1,4 +1,4 @@
-"""Python packages in an image: a project installed by pip, or distributions as they are installed here."""
+"""Python packages for an image: a project installed by pip, or copies of locally installed distributions."""
 
 import importlib.util
 import logging
@@ -20,7 +20,7 @@ from sextant.images.building.layers import Entry, Tree, tree_of
 from sextant.images.errors import InternalError, InvalidArgumentError, UnavailableError
 
 PACKAGES = "/opt/python"
-"""On ``PYTHONPATH``, and its ``bin`` on ``PATH``."""
+"""The package directory in the image. It is on ``PYTHONPATH``, and its ``bin`` is on ``PATH``."""
 
 _OF_THIS_MACHINE = ("direct_url.json", "RECORD")
 _UNCHECKED_HASH = struct.pack("<I8x", 1)
@@ -140,7 +140,7 @@ def _scripts(distributions: Iterable[metadata.Distribution], interpreter: str) -
 
 
 def bytecode_of(tree: Tree) -> Tree:
-    """Return the up-to-date bytecode that this machine has for the sources, marked to be used without their times."""
+    """Return the host's up-to-date bytecode for the sources, marked to be loaded without a timestamp check."""
     found = {}
     for path, entry in tree.items():
         if path.endswith(".py") and isinstance(entry.content, Path):

@@ -1,4 +1,4 @@
-"""What an image is made of: ``image.yaml``, or ``[tool.sextant.image]`` in a ``pyproject.toml``."""
+"""The image recipe: ``image.yaml``, or ``[tool.sextant.image]`` in ``pyproject.toml``."""
 
 import tomllib
 from pathlib import Path
@@ -16,7 +16,7 @@ _Absolute = Annotated[str, msgspec.Meta(pattern="^/")]
 
 
 class Copy(msgspec.Struct, forbid_unknown_fields=True):
-    """A file, or the content of a directory. A file keeps its name if ``to`` ends with a slash."""
+    """A copy step for a file or a directory's contents. A file keeps its name if ``to`` ends with a slash."""
 
     source: str = msgspec.field(name="from")
     to: _Absolute
@@ -25,7 +25,7 @@ class Copy(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class FromHost(msgspec.Struct, forbid_unknown_fields=True):
-    """Programs of this machine, and this Python with the installed distributions that ``python`` names."""
+    """What to copy from the host: programs, and the interpreter with the distributions listed in ``python``."""
 
     programs: tuple[str, ...] = ()
     python: tuple[str, ...] | None = None
@@ -87,7 +87,7 @@ def load_recipe(place: Path) -> tuple[Recipe, Path]:
 
 
 def _of_project(pyproject: dict[str, Any]) -> dict[str, Any]:
-    """A project that says nothing runs its only script, as nobody."""
+    """Return a project's recipe. By default it runs the project's only script as the user nobody."""
     given = pyproject.get("tool", {}).get("sextant", {}).get("image", {})
     scripts = list(pyproject.get("project", {}).get("scripts", ()))
     start = {"entrypoint": scripts} if len(scripts) == 1 and "command" not in given else {}

@@ -11,7 +11,7 @@ from pathlib import Path
 from sextant.images.errors import InternalError
 
 Progress = Callable[[str], None]
-"""Receives one line for the person who waits."""
+"""A callback that receives progress lines for the user."""
 
 _KEPT_LINES = 20
 _STOP_SECONDS = 5.0
@@ -64,7 +64,7 @@ async def run_step(
 
 
 async def _stop(process: asyncio.subprocess.Process) -> None:
-    """Ask first: a builder must end its containers, which are in sessions of their own."""
+    """Stop the builder gracefully first, so that it can stop its containers, which run in their own sessions."""
     with contextlib.suppress(ProcessLookupError, TimeoutError):
         os.killpg(process.pid, signal.SIGTERM)
         await asyncio.wait_for(process.communicate(), _STOP_SECONDS)

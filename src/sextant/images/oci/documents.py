@@ -1,4 +1,4 @@
-"""Reading JSON and base64 that somebody else wrote: the expected shape, or an error that names the place."""
+"""Validating decoders for untrusted JSON and base64, with errors that name the offending field."""
 
 import base64
 import codecs
@@ -19,7 +19,7 @@ def decode(data: bytes, shape: type[T], place: str) -> T:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Undo what editors and shells on Windows do to a text file."""
+    """Convert text that Windows editors and shells wrote to plain UTF-8."""
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return data.decode("utf-16", errors="replace").encode()
     return data.removeprefix(codecs.BOM_UTF8)

@@ -1,4 +1,4 @@
-"""Descriptors, indexes, manifests and image configs: parsing with the checks that keep confused documents out."""
+"""Parsing of OCI descriptors, indexes, manifests and image configs. Ambiguous documents are rejected."""
 
 import hashlib
 from collections.abc import Iterable
@@ -33,7 +33,7 @@ def digest_of(data: bytes) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Descriptor:
-    """A blob by digest, size and media type."""
+    """An OCI descriptor: a blob's digest, size and media type."""
 
     media_type: str
     digest: str
@@ -59,7 +59,7 @@ class Descriptor:
 
 @dataclass(frozen=True, slots=True)
 class Index:
-    """A list of manifests, one per platform."""
+    """An OCI image index, with one manifest per platform."""
 
     media_type: str
     manifests: tuple[Descriptor, ...]
@@ -67,7 +67,7 @@ class Index:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One image: its config and its layers, base first."""
+    """An OCI image manifest: the config and the layers, base first."""
 
     media_type: str
     config: Descriptor
@@ -86,7 +86,7 @@ def oci_layer(layer: Descriptor) -> Descriptor:
 
 @dataclass(frozen=True, slots=True)
 class ImageConfig:
-    """What an image says of itself: platform, process defaults and the digests of its uncompressed layers."""
+    """An OCI image config: platform, process defaults and diff ids."""
 
     architecture: str
     os: str
@@ -145,10 +145,10 @@ def write_index(manifests: Iterable[Descriptor]) -> bytes:
 
 
 def parse_manifest(data: bytes, content_type: str = "") -> Index | Manifest:
-    """Read an index or a manifest; ``content_type`` is what a registry or descriptor called it, "" if unknown.
+    """Parse an index or a manifest. ``content_type`` is the declared media type, "" if unknown.
 
-    A body that is both, or that names another type than it came with, could be read as two different images
-    (CVE-2021-41190), so it is refused.
+    A body that is both, or whose media type differs from the declared one, is rejected: it could be read as two
+    different images (CVE-2021-41190).
     """
     document = load_object(data, "manifest")
     declared = str(document.get("mediaType") or "")
@@ -208,7 +208,7 @@ def parse_config(data: bytes, layer_count: int) -> ImageConfig:
 
 
 def chain_ids(diff_ids: tuple[str, ...]) -> list[str]:
-    """Name each stack of layers: chain(0) = diff(0), chain(i) = sha256(chain(i-1) + " " + diff(i))."""
+    """Return the layers' chain ids: chain(0) = diff(0), chain(i) = sha256(chain(i-1) + " " + diff(i))."""
     chains: list[str] = []
     for diff_id in diff_ids:
         chains.append(digest_of(f"{chains[-1]} {diff_id}".encode()) if chains else diff_id)

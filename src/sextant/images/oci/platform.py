@@ -1,4 +1,4 @@
-"""Which entry of an index is for this machine."""
+"""Platform matching: selecting the manifest for this host from an image index."""
 
 import platform as machine
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ _ARCHITECTURES = {
 
 @dataclass(frozen=True, slots=True)
 class Platform:
-    """An operating system and a processor, in the words of image indexes."""
+    """An OCI platform: operating system, architecture and variant."""
 
     os: str
     architecture: str
@@ -47,7 +47,7 @@ def normalize(os: str, architecture: str, variant: str) -> Platform:
 
 
 def acceptable(host: Platform) -> list[Platform]:
-    """List what ``host`` runs, best first."""
+    """Return the platforms that ``host`` can run, best match first."""
     own = normalize(host.os, host.architecture, host.variant)
     if host.architecture == "arm":
         level = int(host.variant.lstrip("v") or "7")
@@ -77,7 +77,7 @@ def select(manifests: Sequence[Descriptor], host: Platform) -> Descriptor:
 
 
 def check_config(os: str, architecture: str, variant: str, host: Platform) -> None:
-    """Refuse an image whose own config names another platform; an unnamed one is taken as fitting."""
+    """Reject an image whose config declares an incompatible platform. An unset platform is accepted."""
     found = normalize(os or host.os, architecture or host.architecture, variant if architecture else host.variant)
     wanted = acceptable(host)
     if found not in wanted and Platform(found.os, found.architecture) != Platform(host.os, host.architecture):

@@ -19,7 +19,7 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}\Z")
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A named image. With a digest the tag is information only."""
+    """An image reference. If it has a digest, the tag is informational only."""
 
     host: str
     path: str

@@ -1,4 +1,4 @@
-"""A ClusterImagePolicy as values. A field that would not be enforced is refused, never ignored."""
+"""The ClusterImagePolicy model. Unsupported fields are rejected, never ignored."""
 
 import functools
 import re
@@ -57,7 +57,7 @@ def _compiled(glob: str) -> Regex:
 
 
 def _spellings(image: Reference) -> list[str]:
-    """Return the names of a repository, so that a policy does not depend on the one that was typed."""
+    """Return the equivalent spellings of a repository name, so that a policy matches all of them."""
     host = re.sub(r":0+(?=[0-9]+$)", ":", image.host.lower()).removesuffix(":443")
     if host not in HUB_NAMES:
         return [f"{host}/{image.path}"]
@@ -133,7 +133,7 @@ class Attestation(_Part, frozen=True):
 
 
 class Authority(_Part, frozen=True):
-    """One way to pass."""
+    """A policy authority. An image passes the policy if it satisfies any one authority."""
 
     name: str = ""
     key: Key | None = None
@@ -171,7 +171,7 @@ class Policy:
 
     @classmethod
     def trusting(cls, authority: Authority, name: str = "given") -> "Policy":
-        """Return the policy that asks ``authority`` about every image."""
+        """Return a policy that applies ``authority`` to every image."""
         return cls(name, Spec((Pattern("**"),), (authority,)))
 
     def covers(self, image: Reference) -> bool:
@@ -180,7 +180,7 @@ class Policy:
         )
 
     def needs_digest(self, image: Reference) -> bool:
-        """Whether the verdict can depend on what a tag points at."""
+        """Whether verification needs the tag resolved to a digest."""
         patterns = (*self.spec.images, *self.spec.exclude)
         if any(pattern.names_digest and pattern.matches_repository(image) for pattern in patterns):
             return True

@@ -1,4 +1,4 @@
-"""Policies at pull: the runtime's image verifier ``policy``."""
+"""The runtime's ``policy`` image verifier, which enforces image policies at pull time."""
 
 import asyncio
 import logging
@@ -13,21 +13,21 @@ from sextant.images.policy.verifier import verify_image
 from sextant.images.remote.repository import Fetcher
 
 CLUSTER_FILE = "image-policies.json"
-"""In the data directory: the cluster's policies, while it has any."""
+"""The file in the data directory that holds the cluster's policies; absent if there are none."""
 
 logger = logging.getLogger("sextant.images.policy")
 
 
 @dataclass(frozen=True, slots=True)
 class PullConfig:
-    """``file`` holds policies beside those of the cluster; while it cannot be read, nothing is pulled."""
+    """Verifier settings. ``file`` adds policies to the cluster's; pulls fail while it is unreadable."""
 
     file: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class PolicyVerifier:
-    """Reads its files at each pull."""
+    """An image verifier that reloads its policy files on each pull."""
 
     config: PullConfig
     cluster_file: Path

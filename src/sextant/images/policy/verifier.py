@@ -1,4 +1,4 @@
-"""Applying policies to one image: every policy that covers it must pass, each by any one of its authorities."""
+"""Image policy evaluation: every matching policy must pass, each through at least one authority."""
 
 import asyncio
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ _REASONS_TOLD = 4
 
 @dataclass(slots=True)
 class Verdict:
-    """The policies that passed, the statements that they rest on, and the complaints of those that only warn."""
+    """A verification result: the passed policies, their verified statements, and warnings from warn-mode policies."""
 
     passed: list[str] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
@@ -28,10 +28,10 @@ class Verdict:
 async def verify_image(
     image: Reference, fetcher: Fetcher, policies: Sequence[Policy], *, must_be_covered: bool = False
 ) -> Verdict:
-    """Judge ``image``, which has its digest wherever a policy needs one.
+    """Verify ``image`` against ``policies``. It must include its digest if a policy needs one.
 
     Raises:
-        VerificationError: a policy refuses it, or cannot be checked.
+        VerificationError: a policy rejects it, or cannot be evaluated.
 
     """
     covering = [
@@ -54,7 +54,7 @@ async def verify_image(
 
 
 class _Case:
-    """One image; its attachments are fetched when the first authority asks for them."""
+    """The verification of one image. Signatures and attestations are fetched lazily."""
 
     def __init__(self, image: Reference, fetcher: Fetcher) -> None:
         self._image = image
@@ -124,7 +124,7 @@ def _trusted_statement(authority: Authority, evidence: Evidence, digest: str) ->
 
 
 def _objection(wanted: Attestation, predicate: Any) -> str:
-    """Say why a predicate is not the wanted one, "" if it is."""
+    """Return why an attestation's predicate does not match, or "" if it does."""
     parts = [wanted.require] if wanted.require else []
     if wanted.builder:
         builder = {"builder": {"id": wanted.builder}}
@@ -133,7 +133,7 @@ def _objection(wanted: Attestation, predicate: Any) -> str:
 
 
 def _difference(wanted: Any, found: Any, place: str) -> str:
-    """Say where ``wanted`` is not contained in ``found``: mappings key by key, each item of a list in any position."""
+    """Return where ``wanted`` is not a subset of ``found``. Mappings match by key, list items in any position."""
     if isinstance(wanted, dict) and isinstance(found, dict):
         differences = (_difference(value, found.get(key), f"{place}.{key}") for key, value in wanted.items())
         return next(filter(None, differences), "")

@@ -1,6 +1,6 @@
-"""A registry by the OCI distribution specification 1.1.
+"""An OCI registry (distribution specification 1.1).
 
-Promises: what it acknowledges is verified, durable and in the audit log; a manifest is accepted only with all that it names.
-Does not: mirror other registries, or give users different rights.
-Upstream counterpart: distribution's ``registry serve``.
+Promises: acknowledged content is verified, durable and in the audit log; a manifest is accepted only if everything it
+references exists. Does not: mirror other registries, or give users different permissions. Upstream counterpart:
+distribution's ``registry serve``.
 """

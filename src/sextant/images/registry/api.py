@@ -1,4 +1,4 @@
-"""The routes below ``/v2/``, for a caller who has been let in."""
+"""The distribution API's routes under ``/v2/``, for authenticated callers."""
 
 import asyncio
 import re
@@ -88,7 +88,7 @@ class DistributionAPI:
         return self._node.repository(name) if self._node and name.startswith(PREFIX) else call.repository
 
     async def _change(self, action: str, record: dict[str, str], change: Callable[[], None]) -> None:
-        """Log a change durably, then make it: the log has every change, in their order."""
+        """Write the audit record durably before applying a change, so the log has every change in order."""
 
         def run() -> None:
             with self._changing:

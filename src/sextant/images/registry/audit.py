@@ -1,4 +1,4 @@
-"""The audit log: a line of JSON for each event, holding the digest of the line before it."""
+"""The hash-chained audit log: one JSON line per event, each with the digest of the previous line."""
 
 import logging
 import mmap
@@ -22,7 +22,7 @@ logger = logging.getLogger("sextant.images.registry")
 
 
 class BrokenChainError(SextantError):
-    """The log is not as it was written."""
+    """The audit log's hash chain is broken: the log was modified."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class _Link:
 
 
 class AuditLog:
-    """Appends from any thread. ``head``, the digest of the last line, vouches for all lines."""
+    """A thread-safe audit log writer. ``head``, the digest of the last line, authenticates the whole log."""
 
     def __init__(self, path: Path, clock: Clock) -> None:
         self._clock = clock
@@ -64,10 +64,12 @@ class AuditLog:
 
 
 def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
-    """Return the number of records and the head. ``known_head``, noted earlier and elsewhere, must be on the chain.
+    """Verify the hash chain and return the record count and the head.
+
+    ``known_head``, a head recorded earlier, must be part of the chain.
 
     Raises:
-        BrokenChainError: it names the first broken link.
+        BrokenChainError: the message names the first broken link.
 
     """
     count, head, is_met = 0, GENESIS, known_head == GENESIS

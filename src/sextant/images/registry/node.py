@@ -16,7 +16,7 @@ PREFIX = "node/"
 
 
 class NodeRepository:
-    """``manifests`` has the digest for each tag, and for each digest itself."""
+    """A repository of the node's images. ``manifests`` maps each tag and digest to a manifest digest."""
 
     def __init__(self, name: str, blobs: Path, manifests: dict[str, str]) -> None:
         self.name = name
@@ -48,7 +48,7 @@ class NodeRepository:
 
 
 class NodeImages:
-    """What the runtime below ``root`` lists at the moment of asking. Nothing there is written, and it need not run."""
+    """A live, read-only view of the images of the runtime below ``root``. The runtime need not be running."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -75,7 +75,7 @@ class NodeImages:
         return None
 
     def _references(self) -> Iterator[tuple[str, str, str]]:
-        """Repository, tag if any, and the manifest's digest."""
+        """Yield the repository, tag (if any) and manifest digest of each image reference."""
         for file in self._root.glob("images/*.json"):
             with contextlib.suppress(FileNotFoundError):  # removed meanwhile
                 image = orjson.loads(file.read_bytes())

@@ -1,4 +1,4 @@
-"""The registry as a system: its configuration, its listener, and who is let in."""
+"""The registry system: configuration, listener and access control."""
 
 import os
 from contextlib import AsyncExitStack, closing
@@ -50,7 +50,7 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RegistryServer:
-    """Once started, ``address`` is the ``HOST:PORT`` that image names begin with."""
+    """The registry server. After start, ``address`` is the ``HOST:PORT`` to use in image references."""
 
     _api: DistributionAPI
     _audit: AuditLog

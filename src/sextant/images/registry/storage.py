@@ -1,6 +1,6 @@
-"""Repositories as small files that point into one content store (docs/format/registry.md).
+"""Registry storage: repositories are link files into a shared content store (docs/format/registry.md).
 
-What is pointed at is written first and removed last, so a crash leaves at most garbage.
+Content is written before its links and removed after them, so a crash leaves at most unreferenced blobs.
 """
 
 from pathlib import Path
@@ -19,7 +19,7 @@ FORMAT = "1"
 
 
 class Storage:
-    """A registry's directory, held by one process while it is entered."""
+    """A registry's storage directory, locked by one process while the context is entered."""
 
     def __init__(self, directory: Path, neighbour: Path | None = None) -> None:
         make_dir(directory)
@@ -64,7 +64,7 @@ class Storage:
 
 
 class StoredRepository:
-    """Changes to manifests and tags are made one at a time; reading may go on beside them."""
+    """A stored repository. Manifest and tag writes are serialised; reads may run concurrently."""
 
     def __init__(self, name: str, directory: Path, content: ContentStore) -> None:
         self.name = name
@@ -109,7 +109,7 @@ class StoredRepository:
         return [self.manifest(manifest_digest) for manifest_digest in found if is_digest(manifest_digest)]
 
     def check_complete(self, manifest: Index | Manifest) -> None:
-        """Refuse a manifest that names what this repository lacks; layers that may not be distributed live elsewhere."""
+        """Reject a manifest that references missing content, except for non-distributable layers."""
         for part in _parts(manifest):
             is_elsewhere = ".nondistributable." in part.media_type or ".foreign." in part.media_type
             entry = self._entry("manifests" if isinstance(manifest, Index) else "blobs", part.digest)

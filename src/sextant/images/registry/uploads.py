@@ -1,4 +1,4 @@
-"""Blobs on their way in. An upload lasts as long as the server, or until it has been idle for too long."""
+"""Blob upload sessions. They expire when idle and do not survive a restart."""
 
 import asyncio
 import re
@@ -77,7 +77,7 @@ class Uploads:
 
     @contextmanager
     def hold(self, repository: str, upload_id: str) -> Iterator[Upload]:
-        """Yield an upload to one request at a time."""
+        """Lock an upload session for one request."""
         upload = self._open.get(upload_id)
         if upload is None or upload.repository != repository:
             raise ProtocolError(404, "BLOB_UPLOAD_UNKNOWN", f"blob upload unknown to registry: {upload_id}")

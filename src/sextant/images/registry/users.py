@@ -12,7 +12,7 @@ _ENTRY = re.compile(rb"([^:]+):(\$2[aby]\$[0-3][0-9]\$[./A-Za-z0-9]{53})")
 
 
 class Users:
-    """A password that was right once is recognised without bcrypt, as clients send it with every request."""
+    """The htpasswd users. Verified passwords are cached, to avoid running bcrypt on every request."""
 
     def __init__(self, file: Path) -> None:
         self._hashes: dict[bytes, str] = {}

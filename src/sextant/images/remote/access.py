@@ -1,4 +1,4 @@
-"""How registries are reached: Docker's credential files, mirrors, and the hosts that speak plain HTTP."""
+"""Registry access settings: Docker credential files, mirrors and plain-HTTP hosts."""
 
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
@@ -24,7 +24,10 @@ HUB_NAMES = (DEFAULT_HOST, "index.docker.io", "registry-1.docker.io")
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """``credentials`` are by host or by ``host/path``. Loopback and the ``insecure`` hosts are spoken to without TLS."""
+    """Registry access settings.
+
+    ``credentials`` are keyed by host or ``host/path``. Loopback and ``insecure`` hosts use plain HTTP.
+    """
 
     credentials: Mapping[str, Credentials] = field(default_factory=dict)
     insecure: Sequence[str] = ()

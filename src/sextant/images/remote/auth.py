@@ -1,4 +1,4 @@
-"""Showing a registry who pulls: challenges, token servers, and tokens for as long as the registry takes them.
+"""Registry authentication: ``WWW-Authenticate`` challenges, token servers and token caching.
 
 Upstream counterpart: containerd's ``core/remotes/docker/authorizer.go`` and ``auth``.
 """
@@ -34,7 +34,7 @@ logger = logging.getLogger("sextant.images.remote")
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """How to show who pulls; all empty for anonymous."""
+    """Registry credentials; all empty for anonymous access."""
 
     username: str = ""
     password: str = field(default="", repr=False)
@@ -58,14 +58,14 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
-    """One way in which a registry wants to be shown who asks."""
+    """A ``WWW-Authenticate`` challenge."""
 
     scheme: str
     parameters: dict[str, str]
 
 
 def parse_challenges(fields: Iterable[str]) -> list[Challenge]:
-    """All challenges of the ``WWW-Authenticate`` fields, several in one field or each in its own; tokens come first."""
+    """Parse all challenges in the ``WWW-Authenticate`` headers, bearer challenges first."""
     found: list[Challenge] = []
     for text in fields:
         for name, value, quoted, plain in _PART.findall(text):
@@ -77,7 +77,7 @@ def parse_challenges(fields: Iterable[str]) -> list[Challenge]:
 
 
 class Authorizer:
-    """The tokens of one pull at one host. ``is_tls`` tells whether that host is spoken to by TLS."""
+    """Obtains and caches tokens for one pull from one host. ``is_tls`` says whether that host uses TLS."""
 
     def __init__(self, credentials: Credentials, http: RegistryHttp, clock: Clock, *, is_tls: bool) -> None:
         self._credentials = credentials
@@ -88,17 +88,17 @@ class Authorizer:
         self._lock = asyncio.Lock()
 
     def header(self, scope: str) -> str:
-        """What the ``Authorization`` field says for ``scope``, "" before the registry has asked for anything."""
+        """Return the ``Authorization`` header for ``scope``, or "" before the first challenge."""
         if self._credentials.registry_token:
             return f"Bearer {self._credentials.registry_token}"
         expires, value = self._known.get(scope, (0.0, ""))
         return value if expires > self._clock.monotonic() else ""
 
     async def answer(self, fields: Iterable[str], scope: str, refused: str) -> None:
-        """Take up the registry's challenge; ``refused`` is what it was shown and did not take.
+        """Handle the registry's challenge; ``refused`` is the authorization that it rejected.
 
         Raises:
-            PermissionDeniedError: there is nothing more that could be shown.
+            PermissionDeniedError: there are no other credentials to try.
 
         """
         async with self._lock:
@@ -143,7 +143,7 @@ class Authorizer:
         return self._clock.monotonic() + max(seconds - _TOKEN_SLACK_SECONDS, seconds / 2), f"Bearer {token}"
 
     async def _ask(self, method: str, url: str, body: bytes) -> tuple[int, dict[str, Any]]:
-        """Status and document of a token server, asked again while it is overloaded."""
+        """Request a token and return the status and body, retrying while the token server is overloaded."""
         headers = [("user-agent", "sextant")]
         if body:
             headers.append(("content-type", "application/x-www-form-urlencoded; charset=utf-8"))

@@ -39,10 +39,9 @@ _REDIRECTED = frozenset({301, 302, 303, 307, 308})
 
 
 class Registry:
-    """One server for one pull, with its connections, tokens and credentials.
+    """A client for one registry host during one pull, with its connections, tokens and credentials.
 
-    ``server`` is how it is reached, where that is not just its name; only what ``is_last`` of several is asked again
-    when it is overloaded.
+    ``server`` overrides the host's default settings. Only the last host (``is_last``) is retried when overloaded.
     """
 
     def __init__(
@@ -67,7 +66,7 @@ class Registry:
         await self._http.close()
 
     async def resolve(self, reference: Reference) -> str:
-        """The digest of what a reference names now, "" where the server does not say: asking does not count as a pull."""
+        """Resolve a reference to its digest without counting as a pull; "" if the server reports none."""
         path = f"/{reference.path}/manifests/{reference.target}"
         stream = await self.request("HEAD", reference, path, [("accept", ACCEPT)])
         await stream.close()
@@ -131,9 +130,9 @@ class Registry:
     async def request(
         self, method: str, reference: Reference, path: str, headers: list[tuple[str, str]], payload: bytes = b""
     ) -> RegistryReply:
-        """Ask with authentication, redirects and retries; returns a reply with a 2xx status.
+        """Send a request with authentication, redirects and retries, and return the 2xx response.
 
-        ``path`` lies below ``/v2``, or is a whole URL that the server has named.
+        ``path`` is relative to ``/v2``, or a full URL that the server provided.
         """
         is_read = method in ("GET", "HEAD")
         scope = f"repository:{reference.path}:{'pull' if is_read else 'pull,push'}"
@@ -166,7 +165,7 @@ class Registry:
                 raise (_refusal if is_read else _push_refusal)(reference, stream.status, body)
 
     def _pause(self, headers: Headers, attempt: int) -> float:
-        """How long an overloaded server wants to be left alone: it may say seconds or a date."""
+        """Return the delay before a retry, from ``Retry-After`` (seconds or a date) if present."""
         text = headers.get("retry-after").strip()
         if re.fullmatch(r"[0-9]{1,9}", text):
             return min(float(text), _LONGEST_PAUSE_SECONDS)
@@ -204,7 +203,7 @@ def _push_refusal(reference: Reference, status: int, body: bytes) -> CodedError:
 
 
 def _reason(body: bytes) -> str:
-    """The registry's own words: the first of its errors, else the start of the body."""
+    """Return the registry's first error message, or else the start of the body."""
     try:
         first = orjson.loads(body)["errors"][0]
         return f"{first['code']}: {first['message']}"[:300]

@@ -1,4 +1,4 @@
-"""Which servers hold the images of a registry: mirrors and certificates, by the ``hosts.toml`` that containerd reads.
+"""Registry host configuration: mirrors and certificates from containerd's ``hosts.toml``.
 
 Upstream counterpart: containerd's ``core/remotes/docker/config``.
 """
@@ -26,7 +26,10 @@ logger = logging.getLogger("sextant.images.remote")
 
 @dataclass(frozen=True, slots=True)
 class RegistryHost:
-    """One server. ``client_pairs`` are files of certificates and keys; ``header`` goes along with every request."""
+    """A registry host or mirror.
+
+    ``client_pairs`` are certificate and key files; ``header`` is sent with every request.
+    """
 
     host: str
     scheme: str = "https"
@@ -52,7 +55,7 @@ def default_host(registry: str, *, plain_http: bool) -> RegistryHost:
 
 
 def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) -> list[RegistryHost]:
-    """The servers to ask for images of ``registry``, in their order; the registry itself unless a file says otherwise."""
+    """Return the hosts to try for ``registry``, in order. The default is the registry itself."""
     own = default_host(registry, plain_http=plain_http)
     for directory in directories:
         for name in (_directory_name(registry), registry, "_default"):
@@ -62,7 +65,7 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
 
 
 def _directory_name(registry: str) -> str:
-    """Colons are not welcome in directory names everywhere."""
+    """Return the registry's directory name without a colon, which some file systems forbid."""
     name, colon, port = registry.rpartition(":")
     return f"{name}_{port}_" if colon else registry
 
@@ -78,10 +81,10 @@ def _configured(directory: Path, own: RegistryHost) -> list[RegistryHost]:
 
 
 def parse_hosts(document: Mapping[str, Any], directory: Path, own: RegistryHost) -> list[RegistryHost]:
-    """The hosts of a ``hosts.toml``, then its ``server``, which is the registry itself where it is not named.
+    """Parse a ``hosts.toml`` into its hosts, followed by its ``server`` (by default the registry itself).
 
     Raises:
-        InvalidArgumentError: a value makes no sense; it is named.
+        InvalidArgumentError: a value is invalid.
 
     """
     tables = document.get("host") or {}

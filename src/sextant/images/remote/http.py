@@ -1,4 +1,4 @@
-"""HTTP to registries, their token servers and their storage: by the proxy of the environment, connections kept."""
+"""The HTTP client for registries, token servers and blob storage, with proxy support and keep-alive."""
 
 import os
 import ssl
@@ -21,7 +21,7 @@ Pairs = Sequence[tuple[str, str]]
 
 
 class RegistryTLS:
-    """The machine's authorities, and what ``hosts.toml`` adds for one host."""
+    """TLS settings for one host: the system's CAs plus what ``hosts.toml`` adds."""
 
     def __init__(self, host: RegistryHost) -> None:
         self._host = host
@@ -41,7 +41,7 @@ class RegistryTLS:
 
 
 class RegistryReply:
-    """A reply that is read in pieces; ``close`` must be called, and keeps the connection if all was read."""
+    """A streaming response. ``close`` must be called; the connection is reused if the body was fully read."""
 
     def __init__(self, owner: "RegistryHttp", origin: Origin, connection: ClientConnection, silence: float) -> None:
         self.status = 0
@@ -52,10 +52,10 @@ class RegistryReply:
         self._silence = silence
 
     async def read(self) -> bytes:
-        """The next piece, empty at the end.
+        """Return the next chunk, empty at the end.
 
         Raises:
-            TransportError: the connection broke, or nothing came for too long.
+            TransportError: the connection broke or the read timed out.
 
         """
         if self._connection is None:
@@ -75,7 +75,7 @@ class RegistryReply:
 
 
 class RegistryHttp:
-    """Requests to one configured host and to where it leads; ``silence`` bounds the wait for the next bytes."""
+    """An HTTP client for one registry host and its redirect targets. ``silence`` is the read timeout."""
 
     def __init__(self, host: RegistryHost, clock: Clock, *, silence: float, egress: EgressPolicy | None = None) -> None:
         self._egress = egress
@@ -149,7 +149,7 @@ class RegistryHttp:
             return await way.connect((self._own if is_own else self._others).context, "", self._limits)
 
     def give_back(self, origin: Origin, connection: ClientConnection) -> None:
-        """Keep a connection whose reply was read to the end; end any other."""
+        """Return a connection to the pool if its response was fully read; otherwise close it."""
         idle = self._idle.setdefault(origin, [])
         if connection.is_reusable and len(idle) < MAX_IDLE:
             connection.idle_since = self.clock.monotonic()

@@ -1,4 +1,4 @@
-"""One repository of a registry, read through its mirrors and written at its source."""
+"""A remote repository. Reads try the mirrors; writes go to the origin registry."""
 
 import asyncio
 import io
@@ -36,14 +36,17 @@ logger = logging.getLogger("sextant.images.remote")
 
 
 class Fetcher(Protocol):
-    """What a verifier may read. All that is asked for by digest has that digest; what is absent raises ``NotFoundError``."""
+    """Read-only repository access for verifiers.
+
+    Content fetched by digest is verified; missing content raises ``NotFoundError``.
+    """
 
     async def manifest(self, target: str) -> tuple[Descriptor, bytes]:
         """Return the manifest or index with this tag or digest."""
         ...
 
     async def blob(self, descriptor: Descriptor) -> bytes:
-        """Return a whole blob; the caller has judged its size."""
+        """Return a whole blob. The caller must check its size first."""
         ...
 
     async def referrers(self, digest: str) -> list[Descriptor]:
@@ -52,12 +55,12 @@ class Fetcher(Protocol):
 
 
 def attachment_tag(digest: str, suffix: str = "") -> str:
-    """Return the tag that holds what belongs to ``digest`` where the referrers API is not used."""
+    """Return the fallback tag for the attachments of ``digest``, for use without the referrers API."""
     return digest.replace(":", "-") + suffix
 
 
 class Repository:
-    """The repository of ``reference`` at ``registries``, which are asked in their order and closed by their maker."""
+    """A client for the repository of ``reference``. ``registries`` are tried in order, and the caller closes them."""
 
     def __init__(self, reference: Reference, registries: Sequence[Registry]) -> None:
         self.reference = reference
@@ -69,11 +72,11 @@ class Repository:
         return Descriptor(parse_manifest(data, kind).media_type, digest, len(data)), data
 
     async def claimed_digest(self) -> str:
-        """Return the digest that the registry gives for the reference, "" if none. Asking does not count as a pull."""
+        """Return the unverified digest that the registry reports, or "". This does not count as a pull."""
         return await self._first(PULL if self.reference.digest else RESOLVE, lambda one: one.resolve(self.reference))
 
     async def resolve(self) -> Descriptor:
-        """Return what the reference names now. The digest is computed here, whatever the registry says."""
+        """Resolve the reference to a descriptor. The digest is computed locally rather than trusted."""
         descriptor, _ = await self.manifest(self.reference.target)
         return descriptor
 
@@ -164,7 +167,10 @@ class Repository:
             await reply.close()
 
     async def _first(self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
-        """Return the first answer, else fail as the last server did. Only the last, the source, is written to."""
+        """Try each host and return the first success, or raise the last error.
+
+        Writes go only to the origin, the last host.
+        """
         able = [registry for registry in self._registries if capability in registry.server.capabilities]
         if not able:
             raise UnavailableError(f"no host of {self.reference.host} has the capability {capability!r}")

@@ -16,7 +16,7 @@ _UNKNOWN = "NOASSERTION"
 
 @dataclass(frozen=True, slots=True)
 class Bill:
-    """The packages of ``name``, found at the Unix time ``made``; ``digest`` is empty for a directory."""
+    """The SBOM of ``name``, created at Unix time ``made``. ``digest`` is empty for a directory."""
 
     name: str
     digest: str

@@ -20,7 +20,7 @@ _REQUIREMENT = re.compile(r"([A-Za-z0-9][\w.-]*+)\s*+(?:\[[^\]]*+\])?\s*+(?:===?
 
 @dataclass(frozen=True, slots=True, order=True)
 class Package:
-    """``type`` and ``namespace`` are those of a package URL; ``location`` is the file that tells of it."""
+    """An SBOM package. ``type`` and ``namespace`` are package URL fields; ``location`` is the file that lists it."""
 
     type: str
     name: str
@@ -122,12 +122,12 @@ def _reader(path: str, readers: _Readers) -> Callable[[str], Iterator[Package]] 
 
 
 def tells_of_packages(path: str, *, declared: bool) -> bool:
-    """Whether a file lists what is installed or, with ``declared``, what a project wants installed."""
+    """Whether a file lists installed packages or, with ``declared``, a project's declared dependencies."""
     return path in _OS_RELEASE or _reader(path, _INSTALLED | _DECLARED if declared else _INSTALLED) is not None
 
 
 def find_packages(files: Mapping[str, bytes]) -> list[Package]:
-    """Return the packages that ``files`` tell of, sorted, each once."""
+    """Return the packages listed in ``files``, sorted and deduplicated."""
     texts = {path: as_utf8(data).decode(errors="replace").replace("\r\n", "\n") for path, data in files.items()}
     system = re.search(r"^ID=[\"']?([\w.-]+)", "\n".join(texts.get(path, "") for path in _OS_RELEASE), re.MULTILINE)
     found = set()

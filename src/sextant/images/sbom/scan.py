@@ -1,4 +1,4 @@
-"""Finding the files that tell of packages, in a directory or in an image as its containers see it."""
+"""Finding package databases and lock files in a directory or in an image's merged file system."""
 
 import gzip
 import os
@@ -44,7 +44,7 @@ def scan_image(image: LocalImage) -> list[Package]:
 
 
 def _read_layer(blob: Path, room: int) -> tuple[dict[str, bytes], set[str]]:
-    """Return the files that a layer adds, and the paths at and below which it hides those of earlier layers."""
+    """Return the files that a layer adds, and the paths that its whiteouts hide."""
     added, hidden = {}, set()
     with open_layer(blob) as archive:
         for member in archive:

@@ -10,7 +10,7 @@ from sextant.images.signing.keys import PrivateKey
 
 IN_TOTO = "application/vnd.in-toto+json"
 SIGNATURE = "https://sigstore.dev/cosign/sign/v1"
-"""The predicate type of a statement that says no more than "I have signed this"."""
+"""The predicate type of a plain cosign signature."""
 
 PREDICATE_TYPES = {
     "custom": "https://cosign.sigstore.dev/attestation/v1",

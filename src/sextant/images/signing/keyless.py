@@ -27,7 +27,10 @@ class Signer:
 
 
 class _AnyIdentity:
-    """The library's own policies know no patterns, so the caller judges the signer."""
+    """An identity policy that accepts any signer.
+
+    The caller checks the signer, as sigstore's policies lack patterns.
+    """
 
     def verify(self, _certificate: x509.Certificate) -> None:
         return

@@ -28,7 +28,7 @@ _Private = ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | rsa.RSAPriva
 
 @dataclass(frozen=True, slots=True)
 class PublicKey:
-    """``hash_name`` is empty for the hash that Sigstore pairs with the key."""
+    """A verification key. An empty ``hash_name`` selects Sigstore's default hash for the key type."""
 
     key: _Public
     hash_name: str = ""

@@ -1,4 +1,4 @@
-"""Finding what is said to sign an image. Nothing found here is trusted yet."""
+"""Discovering an image's signatures and attestations. The results are not yet verified."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -59,7 +59,7 @@ class Evidence:
 
 
 def _member(document: Any, name: str) -> Any:
-    """Early versions of cosign capitalised these names."""
+    """Look up a JSON member, also in the capitalised form that early cosign versions wrote."""
     return document.get(name, document.get(name.capitalize())) if isinstance(document, dict) else None
 
 
@@ -68,7 +68,7 @@ class _Bundle(msgspec.Struct, rename="camel"):
 
 
 async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence], list[str]]:
-    """Return what is attached to ``digest`` in either form, and what is wrong with the attachments that cannot be read."""
+    """Return the signatures and attestations of ``digest`` (referrers and tags), and errors for unreadable ones."""
     referrers = [
         descriptor
         for descriptor in await fetcher.referrers(digest)
@@ -96,7 +96,7 @@ async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence
 
 
 def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]:
-    """Take the newest of each predicate type in turns: a reproducible image gathers attachments with every build."""
+    """Select the newest attachments, round-robin by predicate type: a reproducible image gains some with each build."""
     by_type = defaultdict(list)
     for one in sorted(attached, key=lambda one: one.annotations.get(CREATED, ""))[::-1]:
         by_type[one.annotations.get(PREDICATE_TYPE) or one.annotations.get("predicateType")].append(one)

@@ -79,7 +79,7 @@ def matches(item: dict[str, Any], given: dict[str, Any]) -> bool:
 
 
 def _wanted_state(given: dict[str, Any], item: dict[str, Any]) -> str:
-    """Read the state value message; proto3 leaves out an enum's zero inside it."""
+    """Return the state that a filter selects. proto3 omits the zero enum value from the state message."""
     value = given.get("state")
     if value is None:
         return ""

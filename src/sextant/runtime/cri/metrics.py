@@ -11,7 +11,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.pods.state import Container, Sandbox
 
 Sample = tuple[Any, ...]
-"""A name without ``container_``, the value, and the values of the metric's own labels."""
+"""A metric name without the ``container_`` prefix, the value, and the metric's label values."""
 
 _NO_LIMIT = 1 << 62
 _LABELS = ("container", "id", "image", "name", "namespace", "pod")
@@ -102,7 +102,7 @@ def of_disk(directory: Path, used: int) -> list[Sample]:
 
 
 def of_group(tree: CgroupTree, path: str) -> Iterator[Sample]:
-    """What this kernel does not count is left out; no limit is 0."""
+    """Yield a cgroup's samples. Counters that the kernel lacks are omitted, and unlimited is reported as 0."""
     for name, places in _IN_GROUP.items():
         file, key, units = places[tree.version - 1]
         words = _read(tree, path, file).split()

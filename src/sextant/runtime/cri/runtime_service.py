@@ -128,7 +128,7 @@ class RuntimeService:
         return document
 
     async def UpdatePodSandboxResources(self, request: Message) -> Message:
-        """Take note: the pod's group belongs to the kubelet, which has changed it."""
+        """Acknowledge the update. The kubelet owns the pod's cgroup and has already changed it."""
         sandbox = self._state.sandbox(_required(request, "podSandboxId"))
         sandbox.config.setdefault("linux", {}).update(
             {key: request[key] for key in ("overhead", "resources") if key in request}
@@ -246,7 +246,7 @@ class RuntimeService:
         return {"podMetrics": await asyncio.to_thread(lambda: [self._stats.metrics(sandbox) for sandbox in ready])}
 
     def GetContainerEvents(self, write: Callable[[Message], None]) -> Callable[[], None]:
-        """Write every event from now on; returns what ends it."""
+        """Stream all future container events to ``write``; return a function that unsubscribes."""
 
         def listener(event: Message, item: Sandbox | Container) -> None:
             write({**event, **self._event_details(item)})
@@ -270,19 +270,19 @@ class RuntimeService:
         return {"plugins": self._plugins()}
 
     async def StopAll(self, _: Message) -> Message:
-        """Stop and remove every sandbox and take the pod network away; what ``sextant down`` asks for."""
+        """Stop and remove every sandbox and tear down the pod network. Called by ``sextant down``."""
         for sandbox in list(self._state.sandboxes.values()):
             await self._sandboxes.remove(sandbox)
         await self._network.remove()
         return {}
 
     async def BeginShutdown(self, _: Message) -> Message:
-        """Start nothing any more, until this process ends."""
+        """Refuse to start anything for the rest of this process's life."""
         self._is_shutting_down = True
         return {}
 
     async def ReleaseAll(self, _: Message) -> Message:
-        """Stop every sandbox and take mounts and the pod network away; what is known of containers stays."""
+        """Stop every sandbox and tear down mounts and the pod network, but keep the container records."""
         for sandbox in list(self._state.sandboxes.values()):
             await self._sandboxes.stop(sandbox)
         await self._containers.unmount_all()

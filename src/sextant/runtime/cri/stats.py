@@ -20,7 +20,7 @@ _INTERFACE_COUNTERS = (("rxBytes", 0), ("rxErrors", 2), ("txBytes", 8), ("txErro
 
 
 class StatsService:
-    """Reads counters. Rates are over the time since the last question about the same object."""
+    """Collects CRI stats. Rates cover the time since the previous request for the same object."""
 
     def __init__(self, state: State, cgroups: CgroupTree, snapshotter: Snapshotter, clock: Clock) -> None:
         self._state = state
@@ -124,7 +124,7 @@ class StatsService:
         return {"podSandboxId": sandbox.id, "metrics": own, "containerMetrics": containers}
 
     def forget_missing(self) -> None:
-        """Drop samples of what no longer exists."""
+        """Drop the cached samples of removed containers and sandboxes."""
         known = self._state.containers.keys() | self._state.sandboxes.keys()
         for table in (self._samples, self._layers):
             for key in [key for key in list(table) if key not in known]:

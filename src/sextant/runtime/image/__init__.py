@@ -1,1 +1,1 @@
-"""Images on this machine: how they arrive, what they are called, and the snapshots they unpack to."""
+"""Local images: pull, import, the image store, and unpacking to snapshots."""

@@ -88,7 +88,7 @@ def _read(archive: Path, content: ContentStore, staging: Path) -> _Contents:
 
 
 def _entries(reader: TarReader, archive: Path) -> Iterator[Entry]:
-    """The archive's entries; a file that is none at all is told so."""
+    """Yield the archive's entries, with a clear error if the file is not an archive."""
     is_first = True
     try:
         for entry in reader:
@@ -136,7 +136,7 @@ def _layout_images(
 def _with_docker_names(
     images: list[tuple[str, list[str]]], contents: _Contents, content: ContentStore
 ) -> list[tuple[str, list[str]]]:
-    """Add the names of ``manifest.json``, which docker writes beside the index: that may have only one for each image."""
+    """Add the tags from Docker's ``manifest.json``, since the OCI index may hold only one name per image."""
     if "manifest.json" not in contents.documents:
         return images
     tags: dict[str, list[str]] = {}

@@ -1,4 +1,4 @@
-"""Garbage collection beyond the one that follows the removal of an image."""
+"""Background garbage collection of content and snapshots."""
 
 import logging
 
@@ -13,7 +13,7 @@ logger = logging.getLogger("sextant.runtime.gc")
 
 
 class GarbageCollector:
-    """Frees what failed pulls left, and the layers of removed images whose last container has gone since."""
+    """Frees the leftovers of failed pulls, and the layers of removed images once no container uses them."""
 
     def __init__(self, images: ImageStore, clock: Clock) -> None:
         self._images = images

@@ -13,14 +13,14 @@ from sextant.runtime.errors import ImageError, InternalError
 
 
 class Download(NamedTuple):
-    """A blob on its way in: the file that grows until it has ``size`` bytes and gets the blob's name."""
+    """A blob download in progress: the ingest file, which is renamed when it reaches ``size`` bytes."""
 
     ingest: Path
     size: int
 
 
 class Differ:
-    """Unpacks layers side by side, each in a process of few rights."""
+    """Unpacks layers in parallel, each in a worker process with reduced privileges."""
 
     def __init__(self) -> None:
         self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))

@@ -1,9 +1,8 @@
-"""Snapshots: unpacked layers, and root file systems made of them.
+"""The snapshotter: unpacked layers, and the container root file systems built on them.
 
-Promises: a layer stack is named by its chain id and never changes; a root file system is mounted while its container
-exists and can be mounted again after a restart.
-Does not: unpack (``unpack`` does) or decide what is unused.
-Upstream counterpart: containerd's overlayfs and native snapshotters.
+Promises: a committed snapshot is immutable and named by its chain id; a root file system stays mounted while its
+container exists and can be remounted after a restart. Does not: unpack layers (``unpack`` does) or decide what is
+unused. Upstream counterpart: containerd's overlayfs and native snapshotters.
 """
 
 import itertools
@@ -40,7 +39,7 @@ class Snapshot:
 
 
 def _read(directory: Path) -> Snapshot | None:
-    """None for what a crash or a loss of power left unfinished; layers are unpacked again when they are needed."""
+    """Read a snapshot's metadata; None if a crash left it incomplete. Such layers are unpacked again on demand."""
     if directory.name.startswith("new-") or not (directory / "meta.json").exists():
         return None
     try:
@@ -146,7 +145,7 @@ class Snapshotter:
         return self.mount(key)
 
     def mount(self, key: str) -> Path:
-        """Mount an active snapshot; nothing happens when it is mounted."""
+        """Mount an active snapshot. Idempotent."""
         snapshot = self._snapshots.get(key)
         if snapshot is None:
             raise NotFoundError(f"snapshot {key} does not exist")
@@ -157,7 +156,7 @@ class Snapshotter:
         return target
 
     def mount_mapped(self, key: str, user_namespace: Path, owner: tuple[int, int], target: Path) -> None:
-        """Move an unused writable snapshot to ``target``, its files owned as the user namespace counts."""
+        """Move an unused writable snapshot to ``target`` as an idmapped mount for the user namespace."""
         snapshot = self._snapshots[key]
         own = self.directory / str(snapshot.number)
         if not self.use_overlay:
@@ -183,7 +182,7 @@ class Snapshotter:
                 unmount(self.directory / str(snapshot.number) / "rootfs")
 
     def remove(self, key: str) -> None:
-        """Unmount and delete; nothing happens when there is no such snapshot."""
+        """Unmount and delete a snapshot. Idempotent."""
         snapshot = self._snapshots.pop(key, None)
         if snapshot is None:
             return
@@ -194,7 +193,7 @@ class Snapshotter:
         shutil.rmtree(path)
 
     def usage(self, key: str) -> tuple[int, int]:
-        """Return the bytes and inodes that a writable snapshot uses, none if it has gone; walks it."""
+        """Walk a writable snapshot and return its bytes and inodes; zero if it was removed."""
         snapshot = self._snapshots.get(key)
         if snapshot is None:
             return 0, 0

@@ -1,6 +1,7 @@
-"""The image store: names and digests of what has been pulled or imported, and unpacking on demand.
+"""The image store: tags and digests of pulled and imported images, unpacked on demand.
 
-Promises: an image is listed only when all its content is verified and durable; every reference to it finds the same id.
+Promises: an image is listed only when all its content is verified and durable; all its references resolve to the same
+id.
 """
 
 import asyncio
@@ -58,7 +59,10 @@ class Image:
 
 
 class ImageStore:
-    """Images by id, found by any reference. ``foreign`` are platforms that some runtime handler can run."""
+    """The local images, looked up by id or reference.
+
+    ``foreign`` lists extra platforms that runtime handlers support.
+    """
 
     def __init__(
         self,
@@ -114,7 +118,7 @@ class ImageStore:
         return manifest, parse_config(self._content.read(manifest.config.digest), len(manifest.layers))
 
     def is_whole(self, image: Image) -> bool:
-        """Whether everything that the image is made of is here."""
+        """Whether all of the image's content is present."""
         try:
             manifest, _ = self.read(image.manifest)
         except NotFoundError:
@@ -122,10 +126,10 @@ class ImageStore:
         return all(self._content.has(blob.digest, blob.size) for blob in (manifest.config, *manifest.layers))
 
     def describe(self, manifest_digest: str) -> Image:
-        """An image whose content is complete, listed or not.
+        """Build the ``Image`` for a manifest in the content store, registered or not.
 
         Raises:
-            ImageError: something of it is missing, or it is for another kind of machine.
+            ImageError: content is missing, or the platform is not supported.
 
         """
         manifest, config = self.read(manifest_digest)
@@ -146,7 +150,7 @@ class ImageStore:
             check_config(config.os, config.architecture, config.variant, self._host)
 
     def add(self, manifest_digest: str, references: Iterable[str]) -> Image:
-        """List an image that has been unpacked; a tag that named another image moves to this one."""
+        """Register an unpacked image. A tag that pointed to another image moves to this one."""
         image = self.describe(manifest_digest)
         for reference in references:
             self._name(image, reference)
@@ -167,13 +171,13 @@ class ImageStore:
                 self._records.put(other.id, other.to_record())
 
     def remove(self, image: Image) -> None:
-        """Forget an image by all its names; ``collect`` frees what it alone used."""
+        """Remove an image and all its references; ``collect`` frees its unshared content."""
         self._records.delete(image.id)
         del self._images[image.id]
 
     @asynccontextmanager
     async def lease(self, keys: Iterable[str] | None = None) -> AsyncIterator[None]:
-        """Keep ``collect`` from digests and chain ids that belong to no image yet; from everything, if none are named."""
+        """Hold a lease that protects these digests and chain ids from ``collect``; without keys, protect everything."""
         held = None if keys is None else frozenset(keys)
         self._leases.append(held)
         try:
@@ -211,7 +215,7 @@ class ImageStore:
                 self._snapshotter.remove(key)
 
     async def unpack(self, image: Image) -> str:
-        """Unpack the layers that are not yet, side by side; returns the chain id to prepare root file systems on."""
+        """Unpack the missing layers in parallel and return the top chain id."""
         await self.unpack_layers(*self.read(image.manifest))
         return image.chain_id
 

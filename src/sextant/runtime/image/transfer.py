@@ -34,9 +34,9 @@ logger = logging.getLogger("sextant.runtime.transfer")
 
 
 class Transfer:
-    """Pulls; the same blob, wanted by several images at once, is fetched once.
+    """Pulls images. Concurrent pulls download a shared blob only once.
 
-    ``directories`` hold what is configured for single registries, in the form that containerd reads.
+    ``directories`` hold per-registry host configuration in containerd's format.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class Transfer:
                 raise problems.exceptions[0] from None
 
     def _registries(self, reference: Reference, credentials: Credentials) -> list[Registry]:
-        """The servers for this pull in their order. Credentials are for the registry itself, never for its mirrors."""
+        """Return the hosts to try, in order. Credentials go only to the registry itself, never to mirrors."""
         name = reference.host
         plain = is_loopback(name) or name in self._insecure
         servers = hosts_of(name, self._directories, plain_http=plain)
@@ -89,7 +89,7 @@ class Transfer:
         ]
 
     async def _pull(self, repository: Repository, reference: Reference) -> Image:
-        """A tag is resolved once: all that follows goes by digest."""
+        """Pull an image. The tag is resolved once, and everything else is fetched by digest."""
         claimed = await repository.claimed_digest()
         target = reference.digest or claimed
         if target and not self._verifiers and (known := await self._known(reference, target)):
@@ -119,7 +119,7 @@ class Transfer:
                 return self._images.add(digest, [str(reference), str(reference.with_digest(top.digest))])
 
     async def _known(self, reference: Reference, digest: str) -> Image | None:
-        """The image, if what the registry has under this name is here already."""
+        """Return the local image if it already matches the registry's digest."""
         known = self._images.find(str(reference.with_digest(digest)))
         if known is None or not self._images.is_whole(known):
             return None

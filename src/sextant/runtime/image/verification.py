@@ -1,7 +1,7 @@
-"""Deciding whether an image may be pulled.
+"""Image verification before a pull.
 
-Promises: every verifier must agree; one that crashes, hangs or did not start refuses.
-Upstream counterpart: containerd's ``imageverifier``.
+Promises: every verifier must accept the image; one that crashes, hangs or failed to start rejects it. Upstream
+counterpart: containerd's ``imageverifier``.
 """
 
 import asyncio
@@ -35,14 +35,14 @@ class ImageVerifier(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Verifiers:
-    """Those that run, and why the others do not, by id."""
+    """The running image verifiers, and the errors of those that failed to start, by id."""
 
     running: Mapping[str, ImageVerifier]
     failures: Mapping[str, str]
     clock: Clock
 
     def __bool__(self) -> bool:
-        """Whether anybody must be asked. A verifier that ``is_idle`` spares a repeated pull the manifest."""
+        """Whether any verifier is active. If all are ``is_idle``, a repeated pull need not fetch the manifest."""
         return bool(self.failures) or not all(
             getattr(candidate, "is_idle", False) for candidate in self.running.values()
         )
@@ -61,7 +61,7 @@ class Verifiers:
 
 @dataclass(frozen=True, slots=True)
 class BindirVerifier:
-    """Asks the programs in a directory, by containerd's protocol. Unlike there, a missing directory refuses."""
+    """containerd's bindir verifier, which runs the programs in a directory. Here a missing directory rejects images."""
 
     bin_dir: str = ""
     max_verifiers: int = 10

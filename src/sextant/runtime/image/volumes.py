@@ -1,7 +1,6 @@
-"""Images mounted as volumes: what an image holds, in a directory of a container.
+"""Image volumes: an image's contents mounted at a directory of a container.
 
-Promises: a mount shows the image as it was when the container was created, and cannot be written; no path inside the
-image leads out of it.
+Promises: the mount is read-only and shows the image as of container creation; no path in the image can escape it.
 Upstream counterpart: containerd's ``mutateImageMount``.
 """
 
@@ -46,7 +45,7 @@ class ImageVolumes:
         return {**mount, "image": None, "hostPath": str(source)}
 
     def mount(self, container_id: str) -> None:
-        """Mount again what a stop of the runtime unmounted."""
+        """Remount a container's image volumes after a runtime restart."""
         for key in self._keys(container_id):
             self._snapshotter.mount(key)
 
@@ -72,7 +71,7 @@ def _refusal(mount: dict[str, Any], name: str) -> str:
 
 
 def _directory(root: Path, part: str) -> Path:
-    """Resolve a directory of the image, its links followed inside it; nobody can change it afterwards."""
+    """Resolve a subdirectory of the read-only image, following symbolic links only inside it."""
     if not part:
         return root
     top = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

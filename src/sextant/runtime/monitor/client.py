@@ -1,7 +1,7 @@
-"""One connection to the monitor.
+"""A client connection inside the pod monitor.
 
-A request is a line of JSON (the descriptors of an exec ride on it), replies are lines of JSON; after ``attach`` both
-sides send frames of one byte stream number, four bytes length (big-endian), data.
+Requests and replies are JSON lines; an exec request also passes file descriptors. After ``attach``, both sides send
+frames: a one-byte stream number, a four-byte big-endian length, and the data.
 """
 
 import json
@@ -20,7 +20,7 @@ REQUEST_BYTES = 1 << 20
 
 
 class Owner(Protocol):
-    """Who serves the connection."""
+    """The monitor's interface as a client connection sees it."""
 
     @property
     def selector(self) -> selectors.BaseSelector: ...
@@ -94,7 +94,7 @@ class Client:
         self.monitor.on_client_closed(self)
 
     def watch(self) -> None:
-        """Listen for what is wanted: writing while there is something to write, reading while stdin has room."""
+        """Update the selector: wait for writability while output is pending, and for input while stdin has room."""
         if self.is_closed:
             return
         full = self.attached is not None and len(self.attached.stdin_buffer) > STDIN_BUFFER_BYTES

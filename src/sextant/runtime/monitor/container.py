@@ -1,4 +1,4 @@
-"""What the monitor knows of one container."""
+"""The pod monitor's state for one container."""
 
 from typing import Any, Protocol
 

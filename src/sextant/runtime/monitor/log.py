@@ -9,7 +9,7 @@ STREAM_NAMES = {STDOUT: b"stdout", STDERR: b"stderr"}
 
 
 class Log:
-    """A container's log in CRI format. Lines that the disk refuses are counted, not waited for."""
+    """A container's log in CRI format. Lines that cannot be written are counted and dropped."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -19,7 +19,7 @@ class Log:
         self.reopen()
 
     def reopen(self) -> None:
-        """Go on in the file that is at the path now; if that cannot be opened, in the old one."""
+        """Reopen the log file after rotation; keep the old file if that fails."""
         if self.path:
             flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
             opened = os.open(self.path, flags, 0o640)
@@ -51,7 +51,7 @@ class Log:
         self._write(b"".join(out))
 
     def finish(self, stream: int) -> None:
-        """Write what is left of a stream that has ended without a newline, as a piece: none is to be added."""
+        """Flush a closed stream's unterminated last line as a partial (``P``) entry, so that no newline is added."""
         rest, self._pending[stream] = self._pending[stream], b""
         if rest:
             self._write(timestamp() + b" " + STREAM_NAMES[stream] + b" P " + rest + b"\n")

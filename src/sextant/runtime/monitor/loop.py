@@ -171,7 +171,7 @@ class Monitor:
         self.watch_child(job, created)
 
     def _open_streams(self, container: Container, request: dict[str, Any]) -> tuple[list[int], list[int]]:
-        """Make the container's ends (returned first) and ours (second)."""
+        """Create a container's stdio; return the container's descriptors, then the monitor's."""
         null = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
         if container.tty:
             return [null, null, null], []
@@ -215,7 +215,7 @@ class Monitor:
         self.watch_child(job, started)
 
     def op_signal(self, client: Client, request: dict[str, Any]) -> None:
-        """Signal a container's first process or an exec; we are the parent, so the pid cannot be somebody else's."""
+        """Signal a container's init or exec process. The monitor is its parent, so the pid cannot have been reused."""
         container = self.containers.get(request["id"])
         pid = self.execs.get(request["id"], 0)
         if container and container.exit is None:

@@ -1,4 +1,4 @@
-"""Start pod monitors: ``python3 -I -E -S main.py DIRECTORY`` one, ``main.py --launcher PARENT`` as many as are asked for."""
+"""The pod monitor's entry point: ``main.py DIRECTORY`` starts one, ``main.py --launcher PARENT`` a fork server."""
 
 import gc
 import json
@@ -18,7 +18,7 @@ PR_SET_NAME, PR_SET_CHILD_SUBREAPER = 15, 36
 
 
 def detach(directory: str) -> None:
-    """Leave the starter's session and its descriptors; standard error goes to monitor.log."""
+    """Daemonise: start a new session, drop inherited descriptors, and send stderr to monitor.log."""
     os.setsid()
     null = os.open(os.devnull, os.O_RDWR)
     log = os.open(os.path.join(directory, "monitor.log"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)  # noqa: PTH118
@@ -43,7 +43,7 @@ def serve(directory: str, ready: int) -> None:
 
 
 def become_monitor(directory: str, ready: int) -> None:
-    """Never returns; writes its pid to ``ready``, or why it does not serve."""
+    """Run the monitor and never return. Its pid, or the start-up error, is written to ``ready``."""
     try:
         serve(directory, ready)
     except BaseException as problem:  # noqa: BLE001 - reported to the starter, or to monitor.log once detached
@@ -76,7 +76,7 @@ def launch() -> int:
 
 
 def main(directory: str) -> int:
-    """Fork the monitor and wait until it serves; print its pid, or why it does not."""
+    """Fork the monitor, wait until it is ready, and print its pid or the start-up error."""
     # A starter's event loop may leak descriptors into its children (uvloop's stdio sockets, for one); kept open here
     # for
     # the pod's whole life, they would leave the starter waiting for their end.

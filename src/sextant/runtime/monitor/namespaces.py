@@ -88,7 +88,7 @@ def _become(number: int) -> None:
 
 
 def run_pause() -> None:
-    """Be process 1 of a shared pid namespace, where containers see it: without files or rights, and reaping until killed."""
+    """Run the pause process: PID 1 of a shared PID namespace, without files or privileges, reaping until killed."""
     os.closerange(0, 256)  # the starter waits for the end of the pipes it gave the monitor
     for _ in range(3):
         os.open(os.devnull, os.O_RDWR)

@@ -1,4 +1,4 @@
-"""Starting runc and learning what it did: pids, terminals, exit codes."""
+"""Running runc and collecting pids, console descriptors and exit codes."""
 
 import os
 import selectors
@@ -60,7 +60,7 @@ def listen_for_console(path: str) -> socket.socket:
 
 
 def receive_console(listener: socket.socket) -> int:
-    """Take the terminal that runc has sent by now; -1 if it has not."""
+    """Receive the terminal descriptor from runc's console socket; -1 if none was sent."""
     try:
         connection, _ = listener.accept()
         with connection:

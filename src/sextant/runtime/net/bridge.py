@@ -28,7 +28,7 @@ _PROTOCOLS = ("tcp", "udp", "sctp")
 
 @dataclass(frozen=True, slots=True)
 class BridgeConfig:
-    """Settings of the pod network. What leaves by the link ``tunnel`` goes to other nodes, and keeps its source address."""
+    """Bridge network settings. Traffic to other nodes leaves through ``tunnel`` and is not masqueraded."""
 
     name: str = "cni0"
     pod_cidr: str = "10.88.0.0/16"
@@ -38,7 +38,7 @@ class BridgeConfig:
 
 
 class BridgeNetwork:
-    """Attaches pods to a bridge. ``problem`` says why it cannot, "" while it can."""
+    """The bridge pod network. ``problem`` says why it is not ready, and is "" if it is."""
 
     def __init__(self, config: BridgeConfig, directory: Path) -> None:
         self.config = config
@@ -57,7 +57,7 @@ class BridgeNetwork:
         return AddressPool(self._directory / f"{network.network_address}-{network.prefixlen}", network)
 
     async def start(self) -> None:
-        """Make the bridge and the rules; what fails is kept as ``problem``."""
+        """Create the bridge and its rules. A failure is recorded in ``problem``."""
         try:
             self._make_bridge()
             self.problem = ""
@@ -76,7 +76,7 @@ class BridgeNetwork:
         return set(self.pool.owners().values())
 
     async def keep_open(self, clock: Clock) -> None:
-        """Docker may be installed or started after this process, and a firewall may be reloaded."""
+        """Keep the firewall rules in place, as Docker may start later or the firewall may be reloaded."""
         while True:
             await clock.sleep(CHECK_SECONDS)
             await self._restore_rules()
@@ -84,7 +84,7 @@ class BridgeNetwork:
                 await self.pass_firewall()
 
     async def pass_firewall(self) -> None:
-        """See to it that the machine's firewall lets pods through; another program may have closed it since."""
+        """Ensure that the host firewall forwards pod traffic; another program may have removed the rules."""
         try:
             if await let_through(self.config.name):
                 logger.info(
@@ -94,7 +94,7 @@ class BridgeNetwork:
             logger.warning("the machine's firewall may keep pods from each other: %s", problem)
 
     async def set_pod_cidr(self, cidr: str) -> None:
-        """Change the range for new pods, as a control plane may tell after the start."""
+        """Set the pod CIDR for new pods, which the control plane may assign after start-up."""
         try:
             network = IPv4Network(next((part for part in cidr.split(",") if ":" not in part), cidr))
         except ValueError as problem:
@@ -208,7 +208,7 @@ table ip {self.table} {{
             raise UnavailableError(f"host ports need nftables: {self.masquerade_problem}")
 
     def restore(self, pod: str, address: str, ports: list[dict[str, Any]]) -> None:
-        """Take over a pod that an earlier process attached; ``start`` then writes its rules."""
+        """Recover a pod attached before a restart; ``start`` then writes its rules."""
         rules = [_host_port_rule(port, address) for port in ports if int(port.get("hostPort") or 0)]
         if rules:
             self._host_ports[pod] = rules
@@ -232,7 +232,7 @@ table ip {self.table} {{
             inside.add_default_route(self.pool.gateway, index)
 
     async def detach(self, pod: str) -> None:
-        """Disconnect a pod and free its address; may be repeated."""
+        """Disconnect a pod and release its address. Idempotent."""
         await asyncio.to_thread(_delete_link, veth_name(pod))
         address = self.pool.address_of(pod)
         if self._host_ports.pop(pod, None):
@@ -241,7 +241,7 @@ table ip {self.table} {{
         self.pool.release(pod)
 
     async def _forget_flows(self, server: str, host_ports: AbstractSet[int], *, gone: str = "") -> None:
-        """Let datagrams to the host's ports find the pod that has them now, instead of the one before or nobody."""
+        """Delete stale UDP conntrack entries, so that host ports reach the pod that now owns them."""
         own = local_addresses()
 
         def is_stale(flow: Flow) -> bool:
@@ -254,7 +254,7 @@ table ip {self.table} {{
             logger.warning("clients of a host port may go on asking a pod that is gone: %s", problem)
 
     async def remove(self) -> None:
-        """Take the bridge and the rules away."""
+        """Delete the bridge and its rules."""
         async with self._writing:
             self._has_table = False
         await take_back(self.config.name)
@@ -286,10 +286,10 @@ def veth_name(pod: str) -> str:
 
 
 def _host_port_rule(port: dict[str, Any], address: str) -> str:
-    """The rule of one port. Its parts come from the CRI's client: none may be more than what it should be.
+    """Return the rule for one host port. The CRI client's values are validated to prevent injection.
 
     Raises:
-        InvalidArgumentError: the host's address or the protocol is none.
+        InvalidArgumentError: the host IP or the protocol is invalid.
 
     """
     protocol = str(port.get("protocol") or "TCP").lower()

@@ -23,7 +23,7 @@ _UNLIMITED_BURST = (1 << 32) - 1
 
 
 class CNINetwork:
-    """The network of the first file in ``conf_dir``, which is read anew for every pod."""
+    """A CNI pod network. The first file in ``conf_dir`` configures it and is reread for every pod."""
 
     masquerade_problem = ""
 
@@ -42,16 +42,16 @@ class CNINetwork:
         return ""
 
     def restore(self, pod: str, address: str, ports: list[JSONObject]) -> None:
-        """The plug-ins keep their own state."""
+        """Do nothing: CNI plug-ins keep their own state."""
 
     async def start(self) -> None:
-        """The plug-ins make what they need with the first pod."""
+        """Do nothing: CNI plug-ins set themselves up with the first pod."""
 
     async def set_pod_cidr(self, cidr: str) -> None:
-        """Address ranges stand in the network's file."""
+        """Do nothing: the CNI configuration defines the address ranges."""
 
     async def remove(self) -> None:
-        """The protocol has no call for that."""
+        """Do nothing: CNI has no call to remove a network."""
 
     def pods(self) -> set[str]:
         return set(self._attachments)
@@ -134,13 +134,13 @@ class CNINetwork:
 
 
 def _version(network: JSONObject) -> str:
-    """The newest one that both the file and this runtime know."""
+    """Return the newest CNI version that both the configuration and this runtime support."""
     stated = network.get("cniVersion") or _VERSIONS[0]
     return str(max({stated, *network.get("cniVersions", ())} & set(_VERSIONS), default=stated))
 
 
 def _addresses(result: JSONObject) -> list[str]:
-    """Those of the pod's own interface: a chain may have made others."""
+    """Return the addresses of the pod's own interface; chained plug-ins may have created other interfaces."""
     names = {number: one.get("name") for number, one in enumerate(result.get("interfaces") or ())}
     own = [ip["address"] for ip in result.get("ips") or () if names.get(ip.get("interface"), _INTERFACE) == _INTERFACE]
     return own or [result[key]["ip"] for key in ("ip4", "ip6") if key in result]

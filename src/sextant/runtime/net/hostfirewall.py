@@ -1,7 +1,7 @@
-"""The machine's own firewall: where it drops what is forwarded, as it does with Docker or ufw, pods get a way through.
+"""Allowing pod traffic through a host firewall that drops forwarded packets, as with Docker or ufw.
 
-An accept of another table does not help there, as every table has its say: the rules go into that firewall's own chain, in the
-form in which iptables writes and reads them.
+An accept in another nftables table cannot override a drop, so the rules go into the firewall's own chain, in a form
+that iptables can read.
 """
 
 import re
@@ -52,7 +52,7 @@ async def _listing(chain: str, run: Run) -> str:
 
 
 async def _legacy_rules(run: Run) -> list[str]:
-    """What the older kernel interface has; it is not asked where nobody uses it, as asking would set it up."""
+    """Return the iptables-legacy rules. It is queried only if in use, since a query would initialise it."""
     if not _is_legacy_used() or not find_program("iptables-legacy"):
         return []
     return (await run("iptables-legacy", "-w", "-S")).out.decode(errors="replace").splitlines()

@@ -1,4 +1,4 @@
-"""Addresses for pods: one file per address, named by it, holding the owner's id."""
+"""IPAM: one file per allocated pod address, holding the owner's id."""
 
 import os
 from ipaddress import IPv4Address, IPv4Network
@@ -8,7 +8,10 @@ from sextant.runtime.errors import UnavailableError
 
 
 class AddressPool:
-    """Addresses of ``network``; the first is the gateway's, the last the broadcast's. Allocation goes round."""
+    """Allocates addresses of ``network`` round-robin.
+
+    The gateway (first) and broadcast (last) addresses are reserved.
+    """
 
     def __init__(self, directory: Path, network: IPv4Network) -> None:
         self._directory = directory

@@ -64,7 +64,7 @@ class RouteSocket:
         self._change(_NEWLINK, _CREATE | _EXCL, _LINK.pack(0, 0, 0, 0, 0) + names + info, f"add bridge {name}")
 
     def add_veth(self, name: str, peer: str, peer_netns: int, mtu: int) -> None:
-        """Make a pair: ``name`` here, ``peer`` inside the namespace that the descriptor names."""
+        """Create a veth pair: ``name`` here, and ``peer`` in the network namespace ``peer_netns``."""
         size = _attribute(_IFLA_MTU, struct.pack("=I", mtu))
         other = (
             _LINK.pack(0, 0, 0, 0, 0)
@@ -83,7 +83,7 @@ class RouteSocket:
         self._change(_NEWLINK, 0, _LINK.pack(0, 0, index, _IFF_UP, _IFF_UP) + extra, f"set link {index} up")
 
     def set_hairpin(self, index: int) -> None:
-        """Let a bridge port send a frame back where it came from: a pod reaches itself through a Service."""
+        """Enable hairpin mode on a bridge port, so that a pod can reach itself through a Service."""
         mode = _attribute(_IFLA_PROTINFO | _NESTED, _attribute(_BRPORT_MODE, b"\1"))
         head = _LINK.pack(socket.AF_BRIDGE if hasattr(socket, "AF_BRIDGE") else 7, 0, index, 0, 0)
         # a new link's request would be answered with success and change nothing

@@ -1,4 +1,4 @@
-"""Sockets inside a pod's network namespace: a socket stays where it was opened, whoever uses it later."""
+"""Running code in a pod's network namespace. A socket opened there stays in it, whichever thread uses it."""
 
 import ctypes
 import os
@@ -27,7 +27,7 @@ def link_counters(netns: Path) -> dict[str, list[int]]:
 
 
 def run_inside(netns: Path, work: Callable[[], T]) -> T:
-    """Do ``work`` in the namespace pinned at ``netns``, by a thread that enters it and ends."""
+    """Run ``work`` in the network namespace ``netns``, on a short-lived thread."""
 
     def enter() -> T:
         descriptor = os.open(netns, os.O_RDONLY | os.O_CLOEXEC)

@@ -1,4 +1,4 @@
-"""What connects pods: the plug-in type ``network``."""
+"""The ``network`` plug-in interface for pod networking."""
 
 from pathlib import Path
 from typing import Protocol
@@ -7,17 +7,17 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class PodNetwork(Protocol):
-    """Pods are named by their sandboxes' ids."""
+    """A pod network. Pods are identified by sandbox id."""
 
     masquerade_problem: str
 
     @property
     def problem(self) -> str:
-        """Why no pod can be attached now, "" if one can."""
+        """Why the network is not ready, or "" if it is."""
         ...
 
     def restore(self, pod: str, address: str, ports: list[JSONObject]) -> None:
-        """Learn, before ``start``, of a pod that an earlier process attached."""
+        """Recover a pod attached before a restart. Called before ``start``."""
         ...
 
     async def start(self) -> None: ...
@@ -29,13 +29,13 @@ class PodNetwork(Protocol):
         ...
 
     async def detach(self, pod: str) -> None:
-        """May be repeated, and follows an ``attach`` that failed too."""
+        """Disconnect a pod. Idempotent, and also called after a failed ``attach``."""
         ...
 
     def pods(self) -> set[str]:
-        """Those that hold something, across restarts."""
+        """Return the pods that hold network resources, including those from before a restart."""
         ...
 
     async def remove(self) -> None:
-        """Take away what all pods shared."""
+        """Tear down the network resources that all pods share."""
         ...

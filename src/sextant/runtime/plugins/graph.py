@@ -1,9 +1,9 @@
-"""Plug-ins by type and id, started after the types they require.
+"""The plug-in graph: plug-ins, identified by type and id, start in dependency order.
 
-A plug-in is a ``Factory`` of the kind ``runtime.<type>`` whose ``requires`` names types. ``create(config, deps)`` may be a
-coroutine function; ``deps`` holds the ``context``, and a ``Plugins`` for each required type.
+A plug-in is a ``Factory`` of kind ``runtime.<type>`` whose ``requires`` lists types. ``create(config, deps)`` may be a
+coroutine function; ``deps`` holds the ``context`` and a ``Plugins`` for each required type.
 
-Promises: one that fails takes down only those that need it; an unknown key in its configuration is a failure.
+Promises: a failed plug-in disables only its dependents; an unknown configuration key fails the plug-in.
 """
 
 import inspect
@@ -31,7 +31,7 @@ logger = logging.getLogger("sextant.runtime.plugins")
 
 
 class PluginError(SextantError):
-    """A plug-in that is needed is not there."""
+    """A required plug-in is unavailable."""
 
 
 class SkipPlugin(Exception):  # noqa: N818 - an answer, not an error
@@ -40,7 +40,7 @@ class SkipPlugin(Exception):  # noqa: N818 - an answer, not an error
 
 @dataclass(slots=True)
 class Plugin:
-    """What became of one registration."""
+    """A registered plug-in and the result of starting it."""
 
     type: str
     id: str
@@ -51,7 +51,7 @@ class Plugin:
 
     @property
     def uri(self) -> str:
-        """Its name in a configuration file."""
+        """The plug-in's URI, as used in the configuration file."""
         return f"io.containerd.{self.type}.v1.{self.id}"
 
     def to_json(self) -> JSONObject:
@@ -72,7 +72,7 @@ class Plugins(dict[str, Any]):
         return {plugin.id: plugin.reason for plugin in self._members if plugin.status == "error"}
 
     def single(self, id_: str = "") -> Any:
-        """The one of that id, or the only one.
+        """Return the plug-in with this id, or the only one of the type.
 
         Raises:
             PluginError: there is none, or several.
@@ -88,7 +88,7 @@ class Plugins(dict[str, Any]):
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """What every plug-in is given. What is pushed on ``cleanup`` runs when the runtime stops, last first."""
+    """The context passed to every plug-in. ``cleanup`` callbacks run in reverse order when the runtime stops."""
 
     config: RuntimeConfig
     clock: Clock
@@ -100,10 +100,10 @@ class Context:
 
 
 async def start_plugins(loaders: Mapping[tuple[str, str], Loader], context: Context) -> None:
-    """Start what ``loaders`` give by type and id, and list it in ``context.plugins``.
+    """Start the plug-ins of ``loaders`` and record them in ``context.plugins``.
 
     Raises:
-        PluginError: requirements form a circle, or one of ``required_plugins`` does not run.
+        PluginError: the dependencies form a cycle, or one of ``required_plugins`` did not start.
 
     """
     loaded: dict[tuple[str, str], tuple[Plugin, Factory[Any, Any]]] = {}

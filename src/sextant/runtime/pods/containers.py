@@ -1,4 +1,4 @@
-"""Containers: create, start, stop, remove, and what becomes of them."""
+"""The container lifecycle: create, start, stop, remove and exit handling."""
 
 import asyncio
 import contextlib
@@ -40,7 +40,7 @@ _KILL_SECONDS = 10.0
 
 
 class ContainerService:
-    """The life of containers. Their processes belong to the pod's monitor; here is what they mean."""
+    """Manages the container lifecycle and state. The pod's monitor owns the processes."""
 
     def __init__(
         self,
@@ -87,10 +87,10 @@ class ContainerService:
         return self.handlers[sandbox.runtime]
 
     def link(self, container: Container) -> MonitorLink:
-        """Return the way to the container's monitor.
+        """Return the client for the container's monitor.
 
         Raises:
-            MonitorGoneError: its sandbox is gone, and the monitor with it.
+            MonitorGoneError: the sandbox and its monitor no longer exist.
 
         """
         sandbox = self._state.sandboxes.get(container.sandbox_id)
@@ -101,7 +101,7 @@ class ContainerService:
     # --- create ---------------------------------------------------------------------------------------------------
 
     async def create(self, sandbox: Sandbox, config: dict[str, Any], sandbox_config: dict[str, Any]) -> Container:
-        """Prepare everything but the process; a failure leaves nothing behind."""
+        """Create a container without starting its process. A failure is rolled back."""
         if sandbox.state != READY:
             raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
         if not (config.get("metadata") or {}).get("name"):
@@ -276,7 +276,7 @@ class ContainerService:
         self._state.publish("CONTAINER_STOPPED_EVENT", container, self._now())
 
     async def on_exit(self, container: Container, document: dict[str, Any]) -> None:
-        """Note the end of a container's first process and free what the kernel still holds of it."""
+        """Record the exit of a container's init process and release its kernel resources."""
         async with self._starting.hold(container.id):
             await self._note_exit(container, document)
 
@@ -291,12 +291,12 @@ class ContainerService:
         await self._delete_task(container)
 
     async def _delete_task(self, container: Container) -> None:
-        """Every handler is asked: the sandbox that knew which one it was may be gone."""
+        """Delete the task in every runtime handler, since the sandbox that recorded its handler may be gone."""
         for handler in self.handlers.values():
             await handler.delete(container.id)
 
     async def adopt(self, sandbox: Sandbox) -> None:
-        """Learn what happened in the sandbox of an earlier process, and follow it from there."""
+        """Recover a sandbox's container states after a runtime restart, and resume watching it."""
         try:
             listing = await self._sandboxes.link(sandbox).request("list")
         except MonitorGoneError:
@@ -308,7 +308,7 @@ class ContainerService:
         self.watch(sandbox)
 
     def watch(self, sandbox: Sandbox) -> None:
-        """Follow the sandbox's monitor until it ends."""
+        """Process the events of the sandbox's monitor until it exits."""
         assert self._host is not None, "run_in comes first"
         self._host.spawn(self._follow(sandbox), name=f"monitor {sandbox.id[:12]}")
 
@@ -327,7 +327,7 @@ class ContainerService:
             await self._take(sandbox, {"event": "gone"})
 
     async def _take(self, sandbox: Sandbox, event: dict[str, Any]) -> None:
-        """Handle an event; one that fails is logged, and must not end the pods of this node."""
+        """Handle a monitor event. A failure is only logged, so that it cannot take down the node's pods."""
         try:
             await self._on_event(sandbox, event)
         except (CRIError, OSError):
@@ -351,7 +351,7 @@ class ContainerService:
             self._set_not_ready(sandbox)
 
     async def _reconcile(self, sandbox: Sandbox, known: dict[str, dict[str, Any]]) -> None:
-        """Bring records up to date with a monitor that went on while nobody listened."""
+        """Update the records with what the monitor saw while the runtime was disconnected."""
         for container in self._state.containers_of(sandbox.id):
             seen = known.get(container.id)
             if seen is not None and seen["exit"]:
@@ -364,7 +364,7 @@ class ContainerService:
                 await self._finish_start(container)
 
     async def _finish_start(self, container: Container) -> None:
-        """Carry out a start that was noted, but perhaps not done, when the process before this one ended."""
+        """Complete a container start that was recorded, but possibly not performed, before a restart."""
         try:
             if (await self.handler(container).state(container.id))["status"] == "created":
                 await self._let_run(container)
@@ -375,7 +375,7 @@ class ContainerService:
             await self._start_failed(container, str(problem))
 
     async def _lose(self, sandbox: Sandbox) -> None:
-        """Give up on a sandbox without monitor: nobody would read its pipes or learn of its exits."""
+        """Stop a sandbox whose monitor died: nothing would drain its output or report its exits."""
         if sandbox.state == READY:
             logger.warning("sandbox=%s its monitor has died: its containers are killed", sandbox.id)
             self._set_not_ready(sandbox)
@@ -402,7 +402,7 @@ class ContainerService:
     # --- stop and remove ------------------------------------------------------------------------------------------
 
     async def stop(self, container: Container, grace_seconds: float) -> None:
-        """Signal, wait, kill; a container that does not run is fine."""
+        """Send the stop signal, wait for the grace period, then kill. Does nothing if the container is not running."""
         if container.state not in (RUNNING, UNKNOWN):
             return
         if grace_seconds > 0:
@@ -412,7 +412,7 @@ class ContainerService:
         await self.kill(container)
 
     async def kill(self, container: Container) -> None:
-        """SIGKILL everything in the container and wait until its end has been noted."""
+        """SIGKILL all processes in the container and wait until its exit is recorded."""
         with contextlib.suppress(MonitorGoneError):
             await self.link(container).request("mark_killed", id=container.id)
         if self._cgroups.exists(container.cgroups_path):
@@ -443,7 +443,7 @@ class ContainerService:
         await asyncio.gather(*map(end, self._state.containers_of(sandbox.id)))
 
     async def remove(self, container: Container) -> None:
-        """Kill if it runs, and delete all that is left; may be repeated."""
+        """Kill the container if it is running, and delete it. Idempotent."""
         async with self._locks.hold(container.id):
             if container.id not in self._state.containers:
                 return
@@ -464,7 +464,7 @@ class ContainerService:
         self._state.publish("CONTAINER_DELETED_EVENT", container, self._now())
 
     async def unmount_all(self) -> None:
-        """Leave no root file system mounted; a container that is started later gets its own back."""
+        """Unmount all root file systems. A container that starts later is remounted."""
         await asyncio.to_thread(self._snapshotter.unmount_all)
 
     async def remove_all(self, sandbox: Sandbox) -> None:

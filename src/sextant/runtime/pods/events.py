@@ -1,4 +1,4 @@
-"""Container events to everybody who listens."""
+"""Publishing container events to subscribers."""
 
 from collections.abc import Callable
 from typing import Any
@@ -17,6 +17,6 @@ class EventHub:
             listener(event, item)
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Add a listener; returns what removes it."""
+        """Add a listener and return a function that unsubscribes it."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)

@@ -1,4 +1,4 @@
-"""Running further processes in a container."""
+"""Exec: running additional processes in a container."""
 
 import asyncio
 import contextlib
@@ -31,7 +31,7 @@ _DRAIN_SECONDS = 2.0
 
 @dataclass(slots=True)
 class Exec:
-    """A process in a container with our ends of its streams. A terminal is both ``stdin`` and ``stdout``."""
+    """An exec process and the runtime's ends of its stdio. With a TTY, ``stdin`` and ``stdout`` are the same."""
 
     id: str
     container: Container
@@ -168,7 +168,7 @@ class ExecService:
         return out, err, code
 
     async def _drain(self, process: Exec, collecting: "asyncio.Future[tuple[bytes, bytes]]") -> tuple[bytes, bytes]:
-        """Take what is left in the pipes; a process left in the background may hold them open for ever."""
+        """Collect the remaining output without waiting for EOF, which a background process may delay forever."""
         done, _ = await asyncio.wait([collecting], timeout=_DRAIN_SECONDS)
         if not done:
             process.stdout.close()
@@ -188,7 +188,7 @@ async def _require_started(talk: Talk, log: Path) -> None:
 
 
 async def _collect(stream: Descriptor) -> bytes:
-    """Read to the end; what exceeds the limit is read too, or the process would block, and dropped."""
+    """Read to EOF, discarding output beyond the limit so that the process does not block."""
     pieces: list[bytes] = []
     size = 0
     while piece := await stream.read():

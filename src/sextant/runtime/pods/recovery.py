@@ -1,4 +1,4 @@
-"""Taking over what an earlier process left running, and clearing what it left half made."""
+"""Recovery after a restart: adopting running sandboxes and cleaning up partially created ones."""
 
 import asyncio
 import contextlib
@@ -46,7 +46,7 @@ def _best_effort(what: str) -> Iterator[None]:
 async def recover(
     state: State, sandboxes: SandboxService, containers: ContainerService, network: PodNetwork, snapshotter: Snapshotter
 ) -> None:
-    """Return when the records say what is true of the machine."""
+    """Reconcile the stored records with the actual state of the host."""
     for sandbox in list(state.sandboxes.values()):
         if sandbox.state == READY:
             network.restore(sandbox.id, sandbox.address, sandbox.config.get("portMappings") or [])

@@ -1,4 +1,4 @@
-"""What the runtime knows of its sandboxes and containers, in memory and on disk."""
+"""The runtime's sandbox and container state, in memory and on disk."""
 
 import asyncio
 import dataclasses
@@ -33,7 +33,7 @@ class Sandbox:
     namespaces: dict[str, str] = field(default_factory=dict)
     monitor_pid: int = 0
     runtime: str = "runc"
-    """The handler that ``handler`` meant when the sandbox was made."""
+    """The runtime that ``handler`` resolved to when the sandbox was created."""
 
     @property
     def metadata(self) -> dict[str, Any]:
@@ -64,7 +64,7 @@ class Container:
     cgroups_path: str = ""
     stop_signal: str = ""
     is_started: bool = field(default=False, kw_only=True)
-    """Whether the OCI runtime has confirmed the start; a record that says running may have been cut off before."""
+    """Whether the OCI runtime confirmed the start. A crash can leave a running record without that confirmation."""
     user: dict[str, Any] = field(default_factory=dict)
     exited: asyncio.Event = field(default_factory=asyncio.Event, compare=False)
 
@@ -99,7 +99,10 @@ class State:
         return (self.sandbox_directory if isinstance(item, Sandbox) else self.container_directory) / item.id
 
     def save(self, item: Sandbox | Container) -> None:
-        """Store an item. A full disk refuses new items only: stopping the known ones is what frees space."""
+        """Persist a record.
+
+        A full disk fails only new records, so that existing pods can still be stopped to free space.
+        """
         is_new = item.id not in self.sandboxes and item.id not in self.containers
         records = self._sandbox_records if isinstance(item, Sandbox) else self._container_records
         try:
@@ -148,7 +151,7 @@ class State:
         return [container for container in list(self.containers.values()) if container.sandbox_id == sandbox_id]
 
     def require_free_name(self, metadata: Mapping[str, Any], sandbox_id: str = "") -> None:
-        """Refuse a second sandbox, or a second container of ``sandbox_id``, with the same metadata."""
+        """Reject a duplicate name: a sandbox, or a container of ``sandbox_id``, with the same metadata."""
         peers: list[Sandbox] | list[Container]
         peers = self.containers_of(sandbox_id) if sandbox_id else list(self.sandboxes.values())
         for peer in peers:

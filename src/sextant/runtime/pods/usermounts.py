@@ -1,7 +1,7 @@
-"""The mounts of containers in a user namespace.
+"""Idmapped mounts for containers in a user namespace.
 
-Their root may not enter the data directory, so all that they mount is shown in a directory of their own, with owners mapped
-by the kernel: no file is copied or changes hands, and the OCI runtime need not know idmapped mounts.
+The namespace's root cannot access the data directory, so each mount is staged in a per-container directory with
+ownership mapped by the kernel. No file is copied or chowned, and the OCI runtime needs no idmap support.
 """
 
 import os
@@ -15,14 +15,14 @@ from sextant.runtime.system.mounts import bind, unmount
 
 
 class UserMounts:
-    """One directory for each container, below ``directory``."""
+    """The mount staging directories below ``directory``, one per container."""
 
     def __init__(self, directory: Path, snapshotter: Snapshotter) -> None:
         self._directory = directory
         self._snapshotter = snapshotter
 
     def stage(self, container: str, spec: JSONObject, namespace: Path, maps: IDMaps, mapped: Collection[str]) -> None:
-        """Point ``spec`` at mounts that the namespace reaches; those at the destinations ``mapped`` get its owners."""
+        """Stage the mounts and rewrite ``spec`` to use them. Those with a destination in ``mapped`` are idmapped."""
         own = self._directory / container
         for directory in (self._directory.parent, self._directory):
             if not directory.exists():
@@ -42,7 +42,7 @@ class UserMounts:
         own.chmod(0o710)
 
     def release(self, container: str) -> None:
-        """Only empty mount points are deleted, never a tree."""
+        """Unmount a container's staged mounts. Only empty mount points are deleted, never a directory tree."""
         own = self._directory / container
         if not os.access(own, os.F_OK):
             return

@@ -1,4 +1,4 @@
-"""A process that stands in for one of a shim, as the pod monitor's child: same streams, signals and exit code."""
+"""A proxy for a shim's process. It runs as the pod monitor's child and relays stdio, signals and the exit code."""
 
 import contextlib
 import fcntl
@@ -19,7 +19,7 @@ _NOT_PASSED = {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, signal.SIGPIPE}
 
 
 class StandIn:
-    """For the task's first process, or for the one called ``exec_id``. With ``console`` it has a terminal."""
+    """The proxy for a task's init process, or for the exec ``exec_id``. With ``console`` it has a terminal."""
 
     def __init__(self, task: Task, exec_id: str, console: str) -> None:
         self._task = task
@@ -34,11 +34,11 @@ class StandIn:
 
     @property
     def streams(self) -> JSONObject:
-        """The fields that tell the shim of them."""
+        """Return the stdio fields for the shim's request."""
         return {"terminal": bool(self._console), **{name: str(path) for name, path in self._paths.items()}}
 
     def detach(self, pid_file: Path) -> None:
-        """Go on in a child, once the shim has opened the streams."""
+        """Fork into the background once the shim has opened the streams."""
         if self._console:
             self._open_terminal()
         passed = signal.valid_signals() - _NOT_PASSED
@@ -70,7 +70,7 @@ class StandIn:
         os.close(slave)
 
     def _guard(self) -> None:
-        """SIGKILL cannot be passed on: a child does that when this process is gone."""
+        """Start a watchdog child that forwards SIGKILL, which cannot be caught, when this process dies."""
         reader, writer = os.pipe()
         if os.fork():
             return

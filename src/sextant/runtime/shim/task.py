@@ -26,12 +26,15 @@ _CALL_SECONDS = 100
 
 
 class ShimError(SextantError):
-    """The shim refused, or is gone."""
+    """The shim returned an error or has exited."""
 
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One container of the shim ``program``; ``directory`` is named by its id and holds what leads to the shim."""
+    """A container's task in the shim ``program``.
+
+    ``directory``, named by its id, holds the shim's connection details.
+    """
 
     program: str
     directory: Path
@@ -61,13 +64,13 @@ class Task:
         (self.directory / "bootstrap.json").write_bytes(orjson.dumps(found))
 
     def clean_up(self) -> None:
-        """Have the program remove what a shim that has died left behind."""
+        """Run the shim binary to clean up after a dead shim."""
         if (self.directory / "bundle").exists():
             self._run("delete", b"")
 
     @property
     def _address(self) -> str:
-        """Where the shim would publish events. Nobody listens: exits are learnt by ``Wait``."""
+        """Return the shim's event address. Nothing listens there; exits are detected with ``Wait``."""
         return str(self.directory.parent / ".events")
 
     def _run(self, action: str, stdin: bytes) -> bytes:
@@ -94,7 +97,7 @@ class Task:
         return done.stdout
 
     def call(self, method: str, **fields: Any) -> JSONObject:
-        """One call, on a connection of its own. Versions 2 and 3 of the service have the same messages."""
+        """Make one ttrpc call on a new connection. Versions 2 and 3 of the task service use the same messages."""
         signature = SCHEMA.methods("containerd.task.v2.Task")[method]
         payload = SCHEMA.encode(signature.request, {"id": self.directory.name, **fields})
         try:

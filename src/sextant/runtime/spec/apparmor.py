@@ -42,7 +42,7 @@ def is_enabled() -> bool:
 
 
 async def load_default() -> None:
-    """Raises ``ProgramError`` where the kernel does not take it."""
+    """Load the default AppArmor profile; raises ``ProgramError`` if the kernel rejects it."""
     parser = find_program("apparmor_parser") or "apparmor_parser"
     await output_of(parser, "--replace", "--skip-cache", stdin=DEFAULT_PROFILE.encode())
 

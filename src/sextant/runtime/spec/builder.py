@@ -25,9 +25,10 @@ _NAMESPACES = {"user": "user", "net": "network", "ipc": "ipc", "uts": "uts"}
 
 @dataclass(frozen=True, slots=True)
 class Clamps:
-    """What this machine cannot give.
+    """The host's limitations, applied to every OCI spec.
 
-    ``oom_score_adj_minimum`` is the lowest value a container can be given; ``cgroup_version`` 0: no groups, so no limits.
+    ``oom_score_adj_minimum`` is the lowest value a container can get. A ``cgroup_version`` of 0 means no cgroups and no
+    resource limits.
     """
 
     capabilities: frozenset[str]
@@ -41,7 +42,7 @@ class Clamps:
 
 @dataclass(frozen=True, slots=True)
 class SpecInput:
-    """Everything that a spec is made of. ``namespaces`` are the pod's pinned ones by name: net, ipc, uts, pid."""
+    """The inputs of an OCI spec. ``namespaces`` holds the pod's pinned namespaces by name: net, ipc, uts, pid."""
 
     config: dict[str, Any]
     sandbox_config: dict[str, Any]
@@ -193,9 +194,9 @@ def _resources(config: dict[str, Any]) -> dict[str, Any]:
 
 
 def oci_resources(resources: dict[str, Any], clamps: Clamps | None = None) -> dict[str, Any]:
-    """Translate CRI ``LinuxContainerResources``; zero means "not set", as in proto3.
+    """Translate CRI ``LinuxContainerResources`` to OCI; zero means unset, as in proto3.
 
-    Where ``clamps`` say that swap can be limited, it is no way round a memory limit.
+    If the host supports swap limits, swap cannot be used to exceed the memory limit.
     """
     cpu = {
         "period": int(resources.get("cpuPeriod") or 0),

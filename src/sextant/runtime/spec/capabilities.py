@@ -1,4 +1,4 @@
-"""Linux capabilities by name, the default set, and what add and drop make of it."""
+"""Linux capabilities: their names, the default set, and add and drop."""
 
 from collections.abc import Sequence
 
@@ -25,9 +25,9 @@ def from_mask(mask: int) -> frozenset[str]:
 
 
 def resolve(add: Sequence[str], drop: Sequence[str], *, privileged: bool, available: frozenset[str]) -> list[str]:
-    """Return the container's capabilities as ``CAP_…`` names: the default, plus ``add``, less ``drop``.
+    """Return the container's ``CAP_…`` names: the defaults plus ``add`` minus ``drop``.
 
-    A privileged container has all, whatever it drops. What this process itself lacks cannot be given and is left out.
+    A privileged container gets all, ignoring ``drop``. Capabilities that this process lacks are omitted.
     """
     added, dropped = [_normal(name) for name in add], [_normal(name) for name in drop]
     chosen = set(ALL) if "ALL" in added else set(DEFAULT)

@@ -1,4 +1,4 @@
-"""Devices of the Container Device Interface: what their vendors' files add to an OCI spec."""
+"""The Container Device Interface (CDI): applying vendors' device specs to an OCI spec."""
 
 import logging
 from collections.abc import Iterator, Sequence
@@ -13,14 +13,14 @@ logger = logging.getLogger("sextant.runtime.cdi")
 
 
 def requested(config: JSONObject) -> list[str]:
-    """The devices that a container's config names: in the field, or in the annotations that came before it."""
+    """Return the CDI devices that a container requests, in the CRI field or in the legacy annotations."""
     notes = (config.get("annotations") or {}).items()
     annotated = [name for key, text in notes if key.startswith("cdi.k8s.io/") for name in text.split(",")]
     return [*(cdidevice["name"] for cdidevice in config.get("CDIDevices") or ()), *annotated]
 
 
 def inject(spec: JSONObject, names: Sequence[str], directories: Sequence[Path]) -> None:
-    """Add the devices called ``vendor/class=name``; of two files the later directory's counts."""
+    """Inject the devices named ``vendor/class=name``. Spec files in later directories take precedence."""
     known = {
         f"{vendor.get('kind')}={device.get('name')}": (vendor, device)
         for vendor in _vendor_files(directories)

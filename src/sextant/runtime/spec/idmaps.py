@@ -1,4 +1,4 @@
-"""The user namespace that a sandbox or container asks for."""
+"""User namespace id mappings of sandboxes and containers."""
 
 from typing import NamedTuple
 
@@ -7,7 +7,7 @@ from sextant.runtime.errors import InvalidArgumentError
 
 
 class IDRange(NamedTuple):
-    """The ids from 0 in the namespace: where they begin on the host, and how many they are."""
+    """An id mapping that starts at 0 in the namespace: its first host id and its length."""
 
     host: int
     length: int
@@ -27,7 +27,7 @@ class IDMaps(NamedTuple):
 
 
 def id_maps(config: JSONObject) -> IDMaps | None:
-    """None for the host's users."""
+    """Return the requested id mappings, or None for the host's user namespace."""
     options = ((config.get("linux") or {}).get("securityContext") or {}).get("namespaceOptions") or {}
     if not (asked := options.get("usernsOptions")):
         return None

@@ -21,7 +21,7 @@ PROPAGATION = {
 
 @dataclass(frozen=True, slots=True)
 class PodFiles:
-    """Files of the sandbox that its containers see; an empty path leaves the image's own."""
+    """The sandbox's files that are mounted into its containers. An empty path keeps the image's file."""
 
     hostname: str = ""
     hosts: str = ""
@@ -74,7 +74,7 @@ def pod_mounts(files: PodFiles, *, read_only_rootfs: bool) -> list[dict[str, Any
 
 
 def writable_volumes(rootfs: Path, paths: Iterable[str], owner: tuple[int, int] = (0, 0)) -> list[dict[str, Any]]:
-    """An image's ``VOLUME``s in a read-only root: each directory bound onto itself, before anything else is mounted."""
+    """Return bind mounts that keep an image's ``VOLUME`` paths writable in a read-only root; they are mounted first."""
     sources = set()
     root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -121,7 +121,7 @@ def requested_mount(request: dict[str, Any]) -> dict[str, Any]:
 
 
 def merge(defaults: list[dict[str, Any]], requested: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Let a requested mount replace a default at the same place; parents come before what lies below them."""
+    """Merge mounts, sorted parents first. A requested mount replaces a default with the same destination."""
     taken = {os.path.normpath(mount["destination"]) for mount in requested}
     kept = [mount for mount in defaults if os.path.normpath(mount["destination"]) not in taken]
     if "/dev" in taken:  # it brings its own terminals and queues

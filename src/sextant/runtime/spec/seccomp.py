@@ -1,7 +1,7 @@
-"""The default seccomp profile: calls that change the machine rather than the container fail with EPERM.
+"""The default seccomp profile: system calls that affect the host fail with EPERM.
 
-It is a list of refusals, not of permissions: an unknown new call of the kernel is allowed. A call that a granted
-capability is for is not refused.
+It is a denylist, so unknown new system calls are allowed. A call is also allowed if the container has the corresponding
+capability.
 """
 
 import errno
@@ -64,7 +64,7 @@ _CLONE_NEWUSER = 0x10000000
 
 
 def default_profile(capabilities: list[str]) -> dict[str, Any]:
-    """Refuse what no granted capability is for; some calls are there for more than one."""
+    """Return the default profile, which denies a restricted call unless one of ``capabilities`` covers it."""
     every = {call for calls in _BY_CAPABILITY.values() for call in calls}
     granted = {call for capability in capabilities for call in _BY_CAPABILITY.get(capability, ())}
     refused = {*_ALWAYS, *(every - granted)}
@@ -92,7 +92,7 @@ def _architectures() -> list[str]:
 
 
 def requested(context: dict[str, Any]) -> dict[str, Any]:
-    """The ``SecurityProfile`` of a security context, out of the field or the text that came before it."""
+    """Return a security context's seccomp ``SecurityProfile``, from the field or the deprecated profile path."""
     if (asked := context.get("seccomp")) is not None:
         return {"profileType": "RuntimeDefault", **asked}  # proto3 leaves out an enum's zero
     older = str(context.get("seccompProfilePath") or "unconfined")

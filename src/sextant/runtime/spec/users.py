@@ -1,4 +1,4 @@
-"""Who a container runs as, by the image's own /etc/passwd and /etc/group."""
+"""Resolving a container's user from the image's /etc/passwd and /etc/group."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -13,7 +13,7 @@ _MAX_BYTES = 16 << 20
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user as the kernel knows it."""
+    """A process's numeric user and group identity."""
 
     uid: int
     gid: int

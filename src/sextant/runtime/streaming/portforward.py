@@ -21,7 +21,7 @@ logger = logging.getLogger("sextant.runtime.streaming")
 
 
 class SpdyForwarder:
-    """One client's connection, any number of forwarded connections."""
+    """A port-forward session that multiplexes many connections over one SPDY connection."""
 
     def __init__(self, dial: Callable[[int], Awaitable[socket.socket]], sandbox_id: str) -> None:
         self._dial = dial
@@ -66,7 +66,10 @@ class SpdyForwarder:
                 await carrier.close()
 
     def _open(self, stream: int, headers: dict[str, str], carrier: SpdyTransport) -> None:
-        """The error stream of a connection comes first; its data stream starts the connection."""
+        """Handle a new SPDY stream.
+
+        A connection's error stream arrives first, and its data stream starts forwarding.
+        """
         request = headers.get("requestid", "")
         if headers.get("streamtype") == "error":
             self._errors[request] = stream
@@ -76,7 +79,7 @@ class SpdyForwarder:
         self._tasks.spawn(self._connect(stream, self._errors.pop(request, 0), port, carrier), name=f"port {port}")
 
     async def _connect(self, stream: int, error_stream: int, port: str, carrier: SpdyTransport) -> None:
-        """One connection into the pod, from its start to its end; what goes wrong is told on the error stream."""
+        """Forward one connection into the pod, reporting failures on the error stream."""
         try:
             await self._forward(stream, int(port), carrier)
         except (TransportError, OSError, ValueError, OverflowError) as error:

@@ -49,7 +49,7 @@ Message = dict[str, Any]
 
 
 class StreamingServer:
-    """A component. ``url`` hands out an address that works once, for a minute."""
+    """The CRI streaming server. ``url`` returns a single-use URL that expires after a minute."""
 
     def __init__(
         self, host: str, state: State, containers: ContainerService, execs: ExecService, clock: Clock, port: int = 0
@@ -137,7 +137,7 @@ class StreamingServer:
             await _send(websocket, ERROR, exit_status(code))
 
     async def _converse(self, websocket: WebSocket, process: Exec, message: Message) -> int | None:
-        """Carry the streams until the process has ended; None when the client went first: the process is killed."""
+        """Relay stdio and return the exit code. If the client disconnects first, kill the process and return None."""
         outputs = [(process.stdout, STDOUT, message.get("stdout", True) or process.tty)]
         if process.stderr:
             outputs.append((process.stderr, STDERR, message.get("stderr", True)))
@@ -191,7 +191,10 @@ class StreamingServer:
     # --- port-forward ---------------------------------------------------------------------------------------------
 
     async def _forward(self, websocket: WebSocket, message: Message) -> None:
-        """Two channels for each port: data, then errors; each starts with the port number, two bytes little-endian."""
+        """Port-forward over WebSocket.
+
+        Each port has a data and an error channel, each starting with the port as a little-endian uint16.
+        """
         sandbox = self._state.sandbox(str(message["podSandboxId"]))
         ports = message["queryPorts"] or [int(port) for port in message.get("port") or []]
         connections: dict[int, socket.socket] = {}
@@ -281,7 +284,7 @@ async def _all(copies: list[Coroutine[Any, Any, None]]) -> None:
 
 
 async def _first_of(*works: Awaitable[None]) -> None:
-    """Run all until one ends; the others are cancelled. A failure is raised, unless it only says that a peer has gone."""
+    """Run until the first finishes, then cancel the rest. Errors other than a peer's disconnect are raised."""
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -21,7 +21,7 @@ logger = logging.getLogger("sextant.runtime.streaming")
 
 
 class SpdyCommand:
-    """Shows the streams of one client as a ``WebSocket`` whose messages begin with their channel."""
+    """Adapts a client's SPDY streams to the ``WebSocket`` interface, with a channel prefix on each message."""
 
     subprotocol = COMMAND_PROTOCOL
 

@@ -1,1 +1,1 @@
-"""What the other packages need of the machine: mounts, descriptors, records on disk, locks."""
+"""OS helpers for the runtime: mounts, file descriptors, on-disk records and locks."""

@@ -34,14 +34,14 @@ class Descriptor:
         return piece
 
     def cut_off(self) -> None:
-        """Close it, but leave what has been written by now to be read."""
+        """Close the descriptor, but keep the data written so far readable."""
         with contextlib.suppress(OSError):  # there is no more for now, or the terminal has ended
             while len(self._rest) < _LARGEST_PIPE and (piece := os.read(self.number, _LARGEST_PIPE)):
                 self._rest += piece
         self.close()
 
     async def write(self, data: bytes) -> bool:
-        """Write everything; False when nobody reads any more."""
+        """Write all of ``data``; return False if the reader has closed."""
         view = memoryview(data)
         while view:
             if self.number < 0:
@@ -70,7 +70,7 @@ class Descriptor:
                 remove(number)
 
     def close(self) -> None:
-        """Close it; who waits for it finds the end."""
+        """Close the descriptor. Pending reads see EOF."""
         number, self.number = self.number, -1
         if number >= 0:
             loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Locks by key: work on one digest, image or pod is done once at a time, different keys side by side."""
+"""Per-key locks, which serialise work on one digest, image or pod."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 
 class KeyedLocks:
-    """A lock per key; a key costs nothing while nobody holds or waits for it."""
+    """A lock per key, discarded when it has no holder or waiter."""
 
     def __init__(self) -> None:
         self._locks: dict[str, tuple[asyncio.Lock, list[int]]] = {}

@@ -1,7 +1,7 @@
-"""Mounts through mount(2) and umount2(2), with the kernel's own reasons.
+"""Mounting with mount(2) and umount2(2), preserving the kernel's errors.
 
-Overlay mounts name many directories, and the option string is limited to one page: they are made in a thread with a
-working directory of its own, so that short relative names do.
+The option string is limited to one page, and an overlay can have many layers. Overlays are therefore mounted from a
+thread with its own working directory, using short relative paths.
 """
 
 import ctypes
@@ -42,7 +42,7 @@ def mount(source: str, target: str, kind: str = "", flags: int = 0, options: str
 
 
 def bind(source: Path, target: Path, user_namespace: Path | None = None, *, recursive: bool = True) -> None:
-    """Show ``source`` at ``target``, with owners mapped into ``user_namespace``; unmounting it never reaches the source."""
+    """Bind-mount ``source`` at ``target``, idmapped for ``user_namespace``. Unmounts do not propagate to the source."""
 
     def call(number: int, *arguments: int | bytes) -> int:
         words = (
@@ -85,12 +85,12 @@ def is_shared(path: Path) -> bool:
 
 
 def mount_points() -> list[Path]:
-    """The kernel names them without links, and writes a space as an octal escape."""
+    """Return all mount points, with symbolic links resolved and the kernel's octal escapes decoded."""
     return [Path(os.fsdecode(fields[4].decode("unicode_escape").encode("latin-1"))) for fields in _mounts()]
 
 
 def _mounts() -> list[list[bytes]]:
-    """Of each mount: its number, parent, device, root, mount point and options, then its tags."""
+    """Return each mount's mountinfo fields: id, parent, device, root, mount point, options and tags."""
     return [line.partition(b" - ")[0].split(b" ") for line in _MOUNTINFO.read_bytes().split(b"\n") if line]
 
 
@@ -111,7 +111,7 @@ def mount_overlay(directory: Path, lowers: Sequence[str], upper: str, work: str,
 
 
 def run_in_thread(work: Callable[[], T]) -> T:
-    """Run ``work`` in a thread that ends with it, so that what it changes of its own thread changes nothing else."""
+    """Run ``work`` in a throwaway thread, so that changes to per-thread state affect nothing else."""
     results: list[T] = []
     errors: list[BaseException] = []
 

@@ -1,7 +1,6 @@
-"""Small documents on disk, one file each: what the runtime knows of its images, sandboxes and containers.
+"""The runtime's metadata store: one file per image, sandbox and container record.
 
-Promises: a record read back is one that was written whole; a damaged file is set aside and named in the log.
-Does not: query, or keep history.
+Promises: records are written atomically; a corrupt file is set aside and logged. Does not: query, or keep history.
 """
 
 import logging
@@ -19,9 +18,9 @@ logger = logging.getLogger("sextant.runtime.records")
 
 
 class RecordStore:
-    """Documents of one kind by key. ``is_durable`` records survive a power loss, others only the process.
+    """Records of one kind, by key. With ``is_durable`` they survive a power loss, otherwise only a process crash.
 
-    What describes running containers need not survive a machine that has stopped: they are gone with it.
+    Records of running containers need not be durable, since the containers do not survive a reboot either.
     """
 
     def __init__(self, directory: Path, *, is_durable: bool) -> None:

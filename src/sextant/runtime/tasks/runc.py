@@ -17,14 +17,14 @@ logger = logging.getLogger("sextant.runtime.runc")
 
 
 class Runc:
-    """A runtime handler, the plug-in type ``runtime``: a program with runc's command line, and its state directory.
+    """A runtime handler (plug-in type ``runtime``): a runc-compatible binary and its state directory.
 
-    ``create`` and ``exec`` are only written down here: the pod's monitor runs them, because the process they leave
-    behind must be its child.
+    For ``create`` and ``exec`` this only builds the command line. The pod's monitor runs it, because the resulting
+    process must be the monitor's child.
     """
 
     platforms: tuple[Platform, ...] = ()
-    """Those whose images it runs, besides the machine's own."""
+    """The image platforms that it can run in addition to the host's."""
     is_native = True
     """Whether containers are processes of this kernel under the pids it reports, so that their namespaces can be joined."""
 
@@ -35,7 +35,7 @@ class Runc:
         root.mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def adapt(self, spec: dict[str, Any]) -> dict[str, Any]:
-        """The OCI spec to run for the one that was built from a container's config."""
+        """Adjust a container's OCI spec for this handler."""
         return spec
 
     def _argv(self, log: Path | None, *rest: str) -> list[str]:
@@ -60,7 +60,7 @@ class Runc:
             raise runtime_error("start", bundle / "runc.log", outcome.err)
 
     async def delete(self, container: str) -> None:
-        """Remove what runc keeps of a container, killing what is left of it; an unknown one is fine."""
+        """Run ``runc delete``, killing any remaining processes. An unknown container is ignored."""
         async with self._deleting.hold(container):
             if not (self._root / container).exists():
                 return
@@ -101,7 +101,7 @@ class Runc:
 
 
 def _is_torn(state_file: Path) -> bool:
-    """Runc does not sync its state, so a power cut can leave the file empty; runc then refuses every command."""
+    """Whether a power loss truncated runc's state file, which runc does not fsync. runc then fails every command."""
     try:
         orjson.loads(state_file.read_bytes())
     except orjson.JSONDecodeError:
@@ -112,7 +112,7 @@ def _is_torn(state_file: Path) -> bool:
 
 
 def runtime_error(action: str, log: Path, fallback: bytes | str) -> CRIError:
-    """Make runc's own last error the message; its text is what users search for."""
+    """Build an error from runc's last log message, verbatim, since users search for that text."""
     text = fallback.decode(errors="replace") if isinstance(fallback, bytes) else fallback
     if log.exists():
         for line in reversed(log.read_bytes().splitlines()):

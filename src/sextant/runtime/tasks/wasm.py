@@ -15,7 +15,10 @@ _SYSTEM_LIBRARIES = ("/lib", "/lib64", "/usr/lib", "/usr/lib64")
 
 
 class WasmHandler(Runc):
-    """The container's root holds this machine's Python, read only. The program sees its image and its volumes alone."""
+    """The WebAssembly runtime handler.
+
+    The container's root holds the host's Python, read-only; the guest sees only its image and volumes.
+    """
 
     platforms = (Platform("wasip1", "wasm"), Platform("wasi", "wasm"), Platform("wasi", "wasm32"))
     is_native = False
@@ -57,9 +60,9 @@ class WasmHandler(Runc):
 
 
 def _guest_mounts(image: Path, given: list[JSONObject]) -> tuple[list[JSONObject], dict[str, str]]:
-    """Return the container's mounts, and by the guest's paths the directories that it may open.
+    """Return the container's mounts, and the WASI preopened directories by guest path.
 
-    No mount lies behind a link or inside a volume, from where it could be led onto the interpreter.
+    No mount point is behind a symbolic link or inside a volume, from where it could be redirected onto the interpreter.
     """
     mounts, directories = [_bind(str(image), "/guest", "rw")], {"/": "/guest"}
     for mount in given:

@@ -1,7 +1,7 @@
-"""Unpacking layers: decompression, a tar parser, and an applier that cannot be led out of its directory.
+"""Unpacking layers: decompression, tar parsing, and extraction confined to the target directory.
 
-Promises: nothing is written outside the target whatever the archive says; the uncompressed digest is verified before
-the layer counts; whiteouts become overlayfs whiteouts; owners, modes, times, extended attributes and sparse holes are kept.
-Does not: look at lower layers: each layer goes into a directory of its own, so layers unpack in parallel.
-Upstream counterpart: containerd's archive and diff packages.
+Promises: no archive can write outside the target; the diff id is verified before the layer is used; whiteouts become
+overlayfs whiteouts; owners, modes, times, extended attributes and sparse holes are kept. Does not: read lower layers;
+each layer has its own directory, so layers unpack in parallel. Upstream counterpart: containerd's archive and diff
+packages.
 """

@@ -76,7 +76,7 @@ def open_directory(root: int, path: str, create: Callable[[int, str, str], None]
 
 
 def _walk(root: int, path: str, create: Callable[[int, str, str], None] | None) -> int:
-    """Go component by component, never through a link: links are read and walked from where they lead."""
+    """Resolve a path one component at a time, reading symbolic links instead of letting the kernel follow them."""
     waiting = [part for part in reversed(path.split("/")) if part not in ("", ".")]
     done: list[str] = []
     links = 0

@@ -39,7 +39,7 @@ _CACHED_DIRECTORIES = 128
 
 @dataclass(frozen=True, slots=True)
 class UnpackLimits:
-    """What a layer may grow to before it is taken for a bomb."""
+    """Limits on an unpacked layer, against decompression bombs."""
 
     entries: int = 5_000_000
     file_bytes: int = 256 << 30
@@ -238,7 +238,7 @@ class LayerApplier:
         _set_attributes_at(parent, base, entry)
 
     def _whiteout(self, parent: int, base: str) -> None:
-        """Hide what lower layers have; what this layer has of that name stays, whichever entry comes first."""
+        """Apply a whiteout. It hides lower layers only; this layer's entry of the same name stays, in either order."""
         if base == OPAQUE:
             os.setxattr(parent, OPAQUE_XATTR, b"y")
             return
@@ -297,7 +297,7 @@ def is_whiteout(status: os.stat_result) -> bool:
 
 
 def _give(place: int | str, entry: Entry, **options: Any) -> None:
-    """Make the entry's owner the owner of ``place``; a user namespace may not have the ids."""
+    """Chown ``place`` to the entry's owner, whose ids may be unmapped in a user namespace."""
     try:
         os.chown(place, entry.uid, entry.gid, **options)
     except OSError as problem:
@@ -315,7 +315,7 @@ def _set_attributes(descriptor: int, entry: Entry) -> None:
 
 
 def _set_attributes_at(parent: int, base: str, entry: Entry) -> None:
-    """For symbolic links and devices, which are never opened or followed."""
+    """Set the attributes of a symbolic link or device without opening or following it."""
     _give(base, entry, dir_fd=parent, follow_symlinks=False)
     if entry.kind != SYMLINK:
         os.chmod(base, entry.mode, dir_fd=parent)

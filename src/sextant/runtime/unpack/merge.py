@@ -1,4 +1,4 @@
-"""Joining layer directories without overlayfs, and giving implied directories the attributes they have below."""
+"""Merging layers without overlayfs, and inheriting implicit directories' attributes from lower layers."""
 
 import os
 import shutil
@@ -22,7 +22,10 @@ def adopt_directories(layer: Path, implied: Sequence[str], lowers: Sequence[Path
 
 
 def _status_inside(layer: Path, path: str) -> os.stat_result | None:
-    """Of ``path``, or of the first thing on the way to it that is no directory: a link could lead to the host's files."""
+    """Stat ``path``, or its first non-directory component.
+
+    Symbolic links are not followed, as they could reach the host.
+    """
     place, status = layer, None
     for part in path.split("/"):
         place /= part
@@ -42,7 +45,7 @@ def merge_layers(layers: Sequence[Path], target: Path) -> None:
 
 
 def _merge(source: Path, target: Path, copies: dict[int, Path]) -> None:
-    """``copies`` are this layer's files of several names, by inode."""
+    """Merge one layer directory into ``target``. ``copies`` tracks the layer's hard links by inode."""
     if _is_opaque(source):
         for child in list(target.iterdir()):
             _remove(child)
@@ -88,7 +91,7 @@ def _copy_attributes(source: Path, target: Path, status: os.stat_result) -> None
 
 
 def _clear_xattrs(directory: Path) -> None:
-    """A directory has those of its topmost layer alone. Security labels may be the host's, and stay."""
+    """Clear a directory's xattrs, since only the topmost layer's apply. Security labels, possibly the host's, stay."""
     for name in os.listxattr(directory):
         if name.startswith(("user.", "system.posix_acl_")):
             os.removexattr(directory, name)

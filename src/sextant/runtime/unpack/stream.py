@@ -34,7 +34,7 @@ def read_pieces(path: Path) -> Iterator[bytes]:
 
 
 def follow_pieces(blob: Path, ingest: Path, size: int) -> Iterator[bytes]:
-    """The pieces of a blob that the parent of this process is still writing to ``ingest``."""
+    """Yield the chunks of a blob while the parent process is still downloading it to ``ingest``."""
     offset, writer = 0, os.getppid()
     while offset < size and os.getppid() == writer:
         wanted, piece = min(_READ_BYTES, size - offset), b""
@@ -96,7 +96,7 @@ def _unzstd(first: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
 
 
 class _PieceFile:
-    """The reading half of a file, over pieces."""
+    """A read-only file object over an iterator of chunks."""
 
     def __init__(self, first: bytes, pieces: Iterator[bytes]) -> None:
         self._rest = first
@@ -110,7 +110,7 @@ class _PieceFile:
 
 
 class HashedStream:
-    """Decompressed pieces of a blob, made and hashed in a thread of its own; the queue between is bounded."""
+    """A blob's decompressed chunks, produced and hashed in a separate thread behind a bounded queue."""
 
     def __init__(self, path: Path, pieces: Iterator[bytes] | None = None) -> None:
         self._pieces = read_pieces(path) if pieces is None else pieces

@@ -69,7 +69,7 @@ class ByteSource:
 
 @dataclass(slots=True)
 class Entry:
-    """One member. ``size`` bytes of data follow it in the archive; ``sparse`` maps them to (offset, length) pieces."""
+    """A tar member with ``size`` bytes of data. ``sparse`` maps the data to (offset, length) extents."""
 
     name: str
     kind: bytes
@@ -281,7 +281,10 @@ def _attribute_number(attributes: dict[str, bytes], key: str, raw: bytes) -> int
 
 
 def _mtime(attributes: dict[str, bytes], header: bytes) -> int:
-    """Times before 1970 and after 2262 are 1970, as in containerd: some builders write the year 1."""
+    """Return the entry's mtime.
+
+    As in containerd, times outside 1970 to 2262 become 1970: some builders write year 1.
+    """
     if not (text := attributes.get("mtime")):
         value = _number(header[136:148], "mtime") * 1_000_000_000
     elif found := _PAX_TIME.fullmatch(text):
