@@ -82,7 +82,7 @@ class Relay:
 @asynccontextmanager
 async def relaying(command: Sequence[str], folder: Path) -> AsyncIterator[Relay]:
     relay = Relay()
-    server = HttpServer(relay.handle, [TCPListener("127.0.0.1", 0)])
+    server = HttpServer(relay.handle, [TCPListener("127.0.0.1", 0)], guard=None)
     async with running({"backend": server}):
         config = CONFIG.replace("FRONT", str(relay.port)).replace("BACK", str(server.addresses[0][1]))
         (folder / "wide.yaml").write_text(config, "utf-16", newline="\r\n")
