@@ -897,6 +897,7 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.web.queries:MOST_POINTS": "MAX_POINTS",
     "sextant.prometheus.httpclient.client:MOST_REDIRECTS": "MAX_REDIRECTS",
     "sextant.prometheus.httpclient.client:MOST_IDLE": "MAX_IDLE",
+    "sextant.apiserver.assembly:Edges": "ControlPlaneFeatures",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

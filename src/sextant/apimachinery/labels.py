@@ -23,7 +23,7 @@ class SelectorError(ValueError):
 
 
 class Requirement(NamedTuple):
-    """``operator`` is one of ``in notin = == != exists ! gt lt``; ``values`` are sorted and distinct."""
+    """A selector requirement. ``operator`` is one of ``in notin = == != exists ! gt lt``; ``values`` are sorted."""
 
     key: str
     operator: str
@@ -58,7 +58,7 @@ class Requirement(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """All requirements must hold; no requirement matches everything, ``nothing`` matches no object."""
+    """A label selector. All requirements must hold, so an empty one matches everything; ``nothing`` matches none."""
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
@@ -82,7 +82,7 @@ NOTHING = Selector(nothing=True)
 
 
 def parse_selector(text: str) -> Selector:
-    """``a=b,c!=d,e in (f,g),h notin (i),j,!k,l>3``; requirements are sorted by key."""
+    """Parse a label selector such as ``a=b,c!=d,e in (f,g),h notin (i),j,!k,l>3``, sorting requirements by key."""
     tokens = _tokenize(text)
     requirements: list[Requirement] = []
     position = 0

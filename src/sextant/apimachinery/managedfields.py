@@ -1,9 +1,9 @@
-"""Server-side apply and the tracking of who set which field (``metadata.managedFields``).
+"""Server-side apply and field ownership tracking (``metadata.managedFields``).
 
-Promises: inputs are not changed, except that ``track_update`` writes ``managedFields`` into the new object; results
-share nothing with inputs. Entries of every writer are kept by (manager, operation, version, subresource).
-Does not: convert sets between API versions; a set is read as if its paths were the same in the version asked for.
-Upstream counterpart: apimachinery's managedfields and structured-merge-diff's updater.
+Inputs are not modified, except that ``track_update`` sets ``managedFields`` on the new object, and results share
+nothing with them. Entries are keyed by (manager, operation, version, subresource). Field sets are not converted between
+API versions; their paths are assumed to be the same. Upstream counterpart: apimachinery's managedfields and
+structured-merge-diff's updater.
 """
 
 from collections.abc import Mapping, Sequence

@@ -100,7 +100,7 @@ class EdgesConfig:
     """Further default RBAC rules by user name; see ``BootstrapConfig``."""
 
 
-class Edges:
+class ControlPlaneFeatures:
     """Installs authentication, authorization and the other features into a server (see server.Extension).
 
     Call ``close`` after the server has stopped.

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from functools import partial
 
-from sextant.apiserver.assembly import Edges, EdgesConfig
+from sextant.apiserver.assembly import ControlPlaneFeatures, EdgesConfig
 from sextant.apiserver.egress import publish_local_registry, record_exemptions
 from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig, Extension
@@ -29,7 +29,7 @@ class CompleteApiServer:
     """The complete API server as a Component, with an in-process transport."""
 
     def __init__(self, config: ServerConfig, engine: Engine) -> None:
-        self._edges = Edges(config.edges)
+        self._edges = ControlPlaneFeatures(config.edges)
         extensions: list[Extension] = [
             self._edges,
             record_exemptions,

@@ -1,7 +1,8 @@
-"""Built-in kinds: what Go's JSON decoder accepts, refuses and normalises.
+"""Decodes built-in kinds as Go's JSON decoder would: the same type errors and normalization.
 
 One walk finds unknown fields and values of a wrong type and, in place, removes nulls and unknown fields and rewrites
-quantities. Walkers return ``(path, problem)`` pairs relative to their own value; a ``None`` problem is an unknown field.
+quantities. Walkers return ``(path, problem)`` pairs relative to their own value; a ``None`` problem is an unknown
+field.
 """
 
 import base64
@@ -182,7 +183,7 @@ def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
 
 
 def _zero_value(schema: SchemaNode | None) -> Any:
-    """What Go makes of a null in a list or map. Only raw JSON and times have null as a value."""
+    """Return the Go zero value for a null in a list or map. Only raw JSON and times can be null."""
     if schema is None or schema.preserves_unknown or schema.format in _DATE_LAYOUTS:
         return None
     if schema.format == "quantity":

@@ -48,7 +48,7 @@ def build_validator(schema: SchemaNode) -> Validator:
 
 
 def _joined(found: list[Problem] | None, more: Iterable[Problem]) -> list[Problem]:
-    """``found`` with ``more`` behind, in place: a document may have a problem in each of its values."""
+    """Append ``more`` to ``found`` in place, since a document may have very many problems."""
     if found is None:
         return list(more)
     found.extend(more)

@@ -1,4 +1,4 @@
-"""Asking a proxy to pass a connection on: HTTP's CONNECT, and SOCKS5 (RFC 1928, with the passwords of RFC 1929)."""
+"""Proxy tunnels: HTTP CONNECT and SOCKS5 (RFC 1928, with RFC 1929 passwords)."""
 
 import asyncio
 import ssl
@@ -49,7 +49,7 @@ class Tunnel(asyncio.Protocol):
             raise ConnectionRefusedError(f"the proxy answered {status[:80].decode('latin-1')!r}")
 
     async def open_by_socks(self, origin: Origin, user: str, password: str) -> None:
-        """Names are resolved by the proxy."""
+        """Open a SOCKS5 tunnel to ``origin``. The proxy resolves host names."""
         methods = bytes([_NO_LOGIN, _PASSWORD] if user else [_NO_LOGIN])
         self._transport.write(bytes([_SOCKS]) + _counted(methods))
         version, method = await self._read(2)
