@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clusters import Cluster, needs_node, network_namespace
+from tests.support.clusters import Cluster, Kubectl, needs_kubectl, needs_node, network_namespace
 
-pytestmark = [*needs_node, pytest.mark.timeout(300)]
+pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(300)]
 GUARDED = ("http", 403, 403)
 GUARDED_OVER_TLS = ("https", 404, 403)  # the certificate binds the name
 LISTENERS = {
@@ -43,6 +43,9 @@ def test_no_port_serves_a_page_of_another_site(tmp_path):
         cluster, found = Cluster(tmp_path, prefix), {}
         try:
             cluster.start("--port", "6443", "--with", "registry,inference,policies,pipelines")
+            assert "127.0.0.1:5000" in Kubectl(cluster, "kube-public").ok(
+                "get configmap local-registry-hosting -o yaml"
+            )
             for system, port in loopback_listeners(cluster):
                 row = (system, port if port < 32768 else 0)
                 assert row in LISTENERS, "a new listener needs a row"
