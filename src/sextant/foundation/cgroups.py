@@ -164,7 +164,7 @@ class _V1:
         return [base / path.lstrip("/") for base in real]
 
     def every_directory(self, path: str) -> list[Path]:
-        """Those too that only others make: an OCI runtime enters the hierarchies without controllers as well."""
+        """Return the cgroup's directory in every hierarchy, including those without controllers."""
         bare = [self.root / name / path.lstrip("/") for name in V1_BARE if (self.root / name).is_dir()]
         return [*self.directories(path), *bare]
 

@@ -1,8 +1,8 @@
-"""The node agent: brings the pods bound to its node to what their specs say, and serves services and DNS to them.
+"""The node agent (kubelet): runs the pods bound to its node, and provides Service routing and cluster DNS.
 
-Promises: everything is rebuilt from the API and the runtime's labels after a restart, containers do not notice one; a
-pod's object is deleted only after its containers are dead and its volumes are gone; one pod that hangs delays no other
-and not the lease; while the API server is away, containers are restarted all the same.
-Does not: run containers itself (it calls a runtime over CRI), static pods, block volumes, eviction by memory.
-Upstream counterparts: kubelet, kube-proxy in nftables mode, CoreDNS for cluster names.
+Promises: after a restart, state is rebuilt from the API and the runtime's labels without disturbing containers; a Pod
+is deleted only after its containers have exited and its volumes are removed; a hung pod delays neither other pods nor
+the node lease; containers are restarted even while the API server is unreachable. Does not: run containers itself (it
+calls a CRI runtime), or support static pods or block volumes. Upstream counterparts: kubelet, kube-proxy in nftables
+mode, CoreDNS for cluster names.
 """

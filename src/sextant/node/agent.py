@@ -60,7 +60,7 @@ logger = logging.getLogger("sextant.node")
 
 
 class NodeAgent:
-    """Runs what the API server binds to this node."""
+    """The kubelet: runs the pods that are bound to this node."""
 
     def __init__(self, client: RestClient, config: NodeConfig) -> None:
         self._client = client
@@ -95,12 +95,12 @@ class NodeAgent:
 
     @property
     def kubelet_addresses(self) -> list[tuple[str, int] | str]:
-        """Where the kubelet API is served, once started."""
+        """The kubelet API's listen addresses, available after start."""
         return self._server.addresses if self._server is not None else []
 
     # --------------------------------------------------------------------------------------------------- start and stop
     async def start(self, host: Host) -> None:
-        """Return when the node is registered, its pods are known and the kubelet API is served."""
+        """Register the node, sync its pods and start serving the kubelet API."""
         self._host = host
         runtime = await self._wait_for_runtime(host)
         services_informer = self._informers.informer(SERVICES)
@@ -151,7 +151,7 @@ class NodeAgent:
         self._guard(VolumeReclaimer(self._client, self._config.name, own).run, "volumes")
 
     async def stop(self) -> None:
-        """Containers go on; the next agent finds them."""
+        """Stop the agent. Containers keep running, and the next agent adopts them."""
         self._is_stopping = True
         await self._local_ports.stop()
         if self._server is not None:
@@ -163,7 +163,7 @@ class NodeAgent:
         await self._channel.close()
 
     async def _start_extensions(self, host: Host) -> None:
-        """What pods may depend on from their first moment: plug-ins, policies, the way to other nodes."""
+        """Start what pods need before they run: node plug-ins, network policies and the inter-node tunnel."""
         config = self._config
         host.spawn(self._devices.serve(host), name="device plug-ins")
         (config.data_dir / "plugins").mkdir(parents=True, exist_ok=True, mode=0o750)  # manifests of drivers expect it
@@ -222,7 +222,7 @@ class NodeAgent:
         )
 
     def _dns_settings(self) -> DNSSettings:
-        """With the host's resolvers of now; where pods reach none of them, cluster DNS asks those for them."""
+        """Return the current DNS settings. If pods cannot reach the host's resolvers, cluster DNS forwards for them."""
         network, host = self._config.network, read_resolv_conf()
         servers = host.reachable_by_pods or ((network.dns_address,) if host.servers else ())
         return DNSSettings(network.dns_address, network.domain, servers, host.searches, host.options)
@@ -244,7 +244,7 @@ class NodeAgent:
         return [self._services.statuses.current(pod) for pod in self._pod_informer().lister.list()]
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
-        """Whether the node takes the pod; a refusal is checked against the Node as the API has it now."""
+        """Run kubelet admission for a pod. A rejection is rechecked against a freshly read Node."""
         if rejection := forbidden_sysctl(pod, self._config.allowed_unsafe_sysctls):
             return rejection
         if rejection := pressure_rejection(pod, self._evictions.conditions):
@@ -304,7 +304,7 @@ class NodeAgent:
         self._host.spawn(self._run_worker(worker), name=f"pod {worker.label}")
 
     async def _run_worker(self, worker: PodWorker) -> None:
-        """A worker that fails is the pod's problem, not the node's: it is logged and starts again."""
+        """Run a pod worker. If it fails, log the error and restart it, without affecting the node."""
         await guard(f"pod {worker.label}", worker.run, self._client.clock, Backoff(1.0, 30.0), logger)
         self._services.forget(worker.uid)
         self._policies.forget(worker.uid)
@@ -322,7 +322,7 @@ class NodeAgent:
         return {pod["metadata"]["uid"] for pod in self._pod_informer().lister.list()} | self._workers.keys()
 
     async def _adopt_orphans(self) -> None:
-        """End what the node still has of pods that the API does not know any more."""
+        """Terminate orphaned pods, which exist on the node but no longer in the API."""
         for pod in await orphan_pods(self._cri, self._services.volumes, self._known_uids()):
             if pod["metadata"]["uid"] in self._known_uids():
                 continue  # it came while the runtime was asked
@@ -333,7 +333,7 @@ class NodeAgent:
 
     # ----------------------------------------------------------------------------------------------------- its own life
     async def _follow_runtime(self) -> None:
-        """Wake the worker of every pod that the runtime reports a change of; all of them once at the start."""
+        """The evented PLEG: wake a pod's worker on each runtime event, and all workers once at the start."""
         try:
             await self._cri.follow(lambda: self._wake(*self._workers), self._wake)
         except CRIError as error:
@@ -345,7 +345,7 @@ class NodeAgent:
         raise CRIError("UNAVAILABLE", "the runtime ended the stream of container events")
 
     async def _relist(self) -> None:
-        """Find changes by comparing lists, for a runtime that has no events."""
+        """The polling PLEG: detect changes by relisting, for runtimes without container events."""
         before: set[tuple[str, str, str]] = set()
         while True:
             items = [*await self._cri.sandboxes(), *await self._cri.containers()]

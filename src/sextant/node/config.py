@@ -9,7 +9,7 @@ from sextant.node.net.network import NodeNetworkConfig
 
 @dataclass(frozen=True, slots=True)
 class KubeletTLS:
-    """The node's serving certificate and the authority that signs its callers' certificates."""
+    """The kubelet's serving certificate and client CA."""
 
     cert_file: Path
     key_file: Path
@@ -18,11 +18,10 @@ class KubeletTLS:
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """Settings of one node. ``tls`` is None only in tests: the kubelet API is then not served.
+    """The node agent's configuration. ``tls`` is None only in tests, which disables the kubelet API.
 
-    ``cgroup_root`` None leaves pods without a group of their own; their containers have limits all the same.
-    ``node_ip`` is what the Node gives as its address, for pods and whoever else reaches it; "" is ``address``, where the
-    kubelet API is served in any case.
+    If ``cgroup_root`` is None, there are no pod-level cgroups, but container limits still apply. ``node_ip`` is the
+    address that the Node reports and defaults to ``address``, on which the kubelet API always listens.
     """
 
     name: str
@@ -37,7 +36,7 @@ class NodeConfig:
     cgroup_root: Path | None = None
     node_ip: str = ""
     tunnel_address: str = ""
-    """Where the machines of other nodes reach this one, "" for a node that is alone."""
+    """The address at which other nodes reach this one; "" in a single-node cluster."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
     publishes_local_ports: bool = False
     """Whether the ports of LoadBalancer Services are published on 127.0.0.1, except for ``reserved_ports``."""
@@ -46,7 +45,7 @@ class NodeConfig:
 
     @property
     def internal_ip(self) -> str:
-        """The address that others know the node by."""
+        """The node's InternalIP."""
         return self.node_ip or self.address
 
 

@@ -1,4 +1,4 @@
-"""The node's side of the CRI: calls to the runtime's socket, and its answers as ``observed`` values.
+"""The node's CRI client, which converts the runtime's responses to ``runtime_status`` values.
 
 Messages are those of CRI v1 in proto3's JSON form. Upstream counterpart: k8s.io/cri-client.
 """
@@ -49,7 +49,7 @@ _STATES = {
 
 
 class CRIError(SextantError):
-    """The runtime refused or could not be reached. ``code`` is the gRPC code's name."""
+    """A CRI call failed or the runtime is unreachable. ``code`` is the gRPC code name."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -57,14 +57,14 @@ class CRIError(SextantError):
 
 
 def channel_to(socket: Path) -> GrpcChannel:
-    """A channel to any CRI runtime."""
+    """Return a gRPC channel to a CRI runtime's socket."""
     return GrpcChannel(f"unix://{socket}", message_bytes=4 * MESSAGE_BYTES)
 
 
 class CRIClient:
-    """Calls on one runtime endpoint; every call has a deadline.
+    """A CRI client for one runtime endpoint. Every call has a deadline.
 
-    A gRPC channel reaches any runtime; an HTTP transport reaches Sextant's only, with its methods beyond the CRI.
+    A gRPC channel works with any runtime. An HTTP transport works only with Sextant's, and adds its non-CRI methods.
     """
 
     def __init__(self, transport: GrpcChannel | Transport, counts: OperationCounts | None = None) -> None:
@@ -144,7 +144,7 @@ class CRIClient:
         return output, int(reply.get("exitCode") or 0)
 
     async def streaming_url(self, method: str, body: JSONObject) -> str:
-        """Where to connect for Exec, Attach or PortForward."""
+        """Return the streaming URL for Exec, Attach or PortForward."""
         return str((await self.call(RUNTIME, method, body))["url"])
 
     async def image(self, image: str) -> JSONObject | None:
@@ -200,9 +200,9 @@ class CRIClient:
         return list((await self.call(RUNTIME, "ListContainerStats", {}, seconds=30)).get("stats") or [])
 
     async def observe(self, uid: str) -> Observed:
-        """Everything the runtime has of one pod, newest first.
+        """Return the runtime status of one pod, newest first.
 
-        Sandboxes are read last: a container that ended with its sandbox is never seen beside a sandbox that is well.
+        Sandboxes are read last, so a container that died with its sandbox never appears next to a ready sandbox.
         """
         by_name: dict[str, list[Container]] = {}
         for item in await self.containers(uid):
@@ -234,7 +234,7 @@ class CRIClient:
 
 
 async def _present(question: Awaitable[T]) -> T | None:
-    """The answer, or None if what was listed a moment ago has been removed."""
+    """Return the call's result, or None if the object was removed since it was listed."""
     try:
         return await question
     except CRIError as error:
@@ -244,7 +244,7 @@ async def _present(question: Awaitable[T]) -> T | None:
 
 
 def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Container:
-    """A listed container with its status."""
+    """Convert a CRI container and its status to a ``Container``."""
     labels = item.get("labels") or {}
     annotations = item.get("annotations") or {}
     metadata = item.get("metadata") or {}
@@ -274,7 +274,7 @@ def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Containe
 
 
 def _user_of(user: Mapping[str, Any]) -> JSONObject:
-    """The user of a run in the API's form, with numbers where the protocol has texts; empty where it is not known."""
+    """Convert a CRI container user to the API's form, with numeric ids; empty if unknown."""
     linux = user.get("linux")
     if not linux:
         return {}

@@ -1,4 +1,4 @@
-"""How the node agent is made: it requires somewhere to reach the API; the runtime it finds by its socket."""
+"""The node agent's factory. It requires an API endpoint, and finds the runtime by its socket."""
 
 from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.foundation.errors import SextantError

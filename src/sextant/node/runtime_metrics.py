@@ -1,4 +1,4 @@
-"""How often the container runtime was called, and how it answered."""
+"""Metrics of CRI calls and their errors."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ class OperationCounts:
 
     @contextmanager
     def counted(self, method: str) -> Iterator[None]:
-        """Count one call; what is raised in the block is a failure of it."""
+        """Count one CRI call; an exception in the block counts as an error."""
         kind = "".join(f"_{character.lower()}" if character.isupper() else character for character in method).strip("_")
         started = self._clock.monotonic()
         self.calls[kind] += 1

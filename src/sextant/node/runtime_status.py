@@ -1,4 +1,4 @@
-"""What the runtime reports of one pod, as plain values. Pure."""
+"""A pod's runtime status: its sandboxes and containers as plain values. Pure."""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -15,9 +15,9 @@ class State(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One run of one container of the pod. Times are Unix seconds, 0 where they do not apply yet.
+    """One instance ("run") of a pod's container. Times are Unix seconds, or 0 if not reached yet.
 
-    ``streak`` counts the restarts in a row, this one included, none of which followed a long good run.
+    ``streak`` counts consecutive restarts since the back-off was last reset, including this one.
     """
 
     id: str
@@ -38,13 +38,13 @@ class Container:
     user: Mapping[str, Any] = field(default_factory=dict, compare=False)
     recursive_read_only: tuple[str, ...] = ()
     round: int = 0
-    """How often the whole pod had begun again before this run."""
+    """The number of ``RestartAllContainers`` restarts before this instance."""
     is_superseded: bool = False
-    """Whether it has begun again since."""
+    """Whether a ``RestartAllContainers`` restart has happened since."""
     was_unhealthy: bool = False
-    """Whether the node stopped it for a failed probe: that is no success, whatever its exit code."""
+    """Whether it was killed for a failed probe, which counts as a failure whatever its exit code."""
     was_outdated: bool = False
-    """Whether the node stopped it for a changed spec: another run follows, whatever the restart policy."""
+    """Whether it was killed because its spec changed; it is then restarted whatever the restart policy."""
 
     @property
     def is_running(self) -> bool:
@@ -70,7 +70,7 @@ class Sandbox:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All sandboxes and container runs of one pod UID, newest first."""
+    """The runtime status of one pod UID: all its sandboxes and container instances, newest first."""
 
     sandboxes: tuple[Sandbox, ...] = ()
     containers: Mapping[str, tuple[Container, ...]] = field(default_factory=dict)
@@ -89,7 +89,7 @@ class Observed:
         return runs[1] if len(runs) > 1 else None
 
     def running(self) -> Iterator[Container]:
-        """Every container that holds a process, or is about to."""
+        """Yield the containers that are running or about to run."""
         for runs in self.containers.values():
             yield from (run for run in runs if run.state in (State.RUNNING, State.CREATED))
 

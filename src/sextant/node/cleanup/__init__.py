@@ -1,1 +1,1 @@
-"""Keeping the disk usable: leftovers of deleted pods, unused images, pods over their storage limits."""
+"""Node garbage collection: orphaned pods, unused images, and pods over their storage limits."""

@@ -1,7 +1,7 @@
-"""Freeing disk space from images: only when the disk is nearly full, the least recently used first, and just enough.
+"""Image garbage collection: when the disk is nearly full, removes least recently used images down to the target.
 
-Never removes an image in use, a pinned one or one seen only for a short time. Every removal is logged with its reason.
-Upstream counterpart: kubelet's ``images`` image GC manager.
+Images that are in use, pinned or recently added are never removed. Every removal is logged with its reason. Upstream
+counterpart: kubelet's ``images`` image GC manager.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from sextant.node.pod.spec import every_container
 HIGH_SHARE = 0.85
 LOW_SHARE = 0.80
 PLENTY_BYTES = 10 << 30
-"""With so much free nothing is removed, however large the disk: an image that was loaded cannot be pulled again."""
+"""No image is collected while this much is free, whatever the disk size: loaded images cannot be pulled again."""
 MINIMUM_AGE_SECONDS = 120.0
 
 logger = logging.getLogger("sextant.node.imagegc")
@@ -28,7 +28,7 @@ logger = logging.getLogger("sextant.node.imagegc")
 
 @dataclass(slots=True)
 class Seen:
-    """An image of the node: since when it is known, and when a container last used it."""
+    """An image's GC record: when it was first detected and last used."""
 
     first: float
     used: float
@@ -37,7 +37,7 @@ class Seen:
 def to_remove(
     images: Iterable[JSONObject], seen: dict[str, Seen], in_use: Collection[str], wanted_bytes: int, now: float
 ) -> list[JSONObject]:
-    """The images to remove until ``wanted_bytes`` are freed: oldest use first. Pure."""
+    """Select images to free ``wanted_bytes``, least recently used first. Pure."""
     candidates = [
         image
         for image in images
@@ -56,7 +56,7 @@ def to_remove(
 
 
 class ImageCollector:
-    """Remembers when images were used, and frees space when it is short."""
+    """The image GC manager: tracks image use and removes images when disk space is low."""
 
     def __init__(self, cri: CRIClient, clock: Clock, pods: Callable[[], list[JSONObject]] = list) -> None:
         self._cri = cri
@@ -65,7 +65,7 @@ class ImageCollector:
         self._seen: dict[str, Seen] = {}
 
     async def collect(self) -> None:
-        """Look at the disk; remove images if it is too full."""
+        """Remove images if disk usage is above the threshold."""
         images, in_use, now = await self._look()
         place = ((await self._cri.image_file_system()).get("fsId") or {}).get("mountpoint")
         if not place or not await asyncio.to_thread(Path(place).is_dir):
@@ -100,7 +100,7 @@ class ImageCollector:
                 logger.warning("image %s was not removed: %s", image["id"], error)
 
     async def _look(self) -> tuple[list[JSONObject], set[str], float]:
-        """Return the images, the ids of those in use, and the time."""
+        """Return the images, the ids of those in use, and the current time."""
         images, containers = await self._cri.images(), await self._cri.containers()
         in_use = {str(container.get("imageId") or container.get("imageRef") or "") for container in containers}
         in_use |= await self._wanted()
@@ -109,7 +109,10 @@ class ImageCollector:
         return images, in_use, now
 
     async def _wanted(self) -> set[str]:
-        """An image that was loaded cannot be pulled again, so it stays while any pod of the node names it."""
+        """Return the images that the node's pods reference.
+
+        They are kept, since a loaded image cannot be pulled again.
+        """
         names = {container.get("image") or "" for pod in self._pods() for container in every_container(pod)}
         found: set[str] = set()
         for name in names:

@@ -1,4 +1,4 @@
-"""Pods that use more of the node's disk than they may: full emptyDirs, writable layers and logs.
+"""Eviction of pods that exceed their ephemeral storage limits: emptyDirs, writable layers and logs.
 
 Upstream counterpart: kubelet's ``localStorageEviction``.
 """
@@ -23,7 +23,7 @@ STORAGE = "ephemeral-storage"
 
 
 class LocalStorageWatch:
-    """``evict`` is called with a pod's uid and the reason; ``pods`` lists this node's pods."""
+    """Enforces ephemeral storage limits. ``evict`` takes a pod UID and a reason; ``pods`` lists the node's pods."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class LocalStorageWatch:
         self._evict = evict
 
     async def check(self) -> None:
-        """Measure the pods that have a limit; one without costs nothing."""
+        """Measure the pods that have a storage limit, and evict those that exceed it."""
         limited = [pod for pod in self._pods() if _is_limited(pod)]
         layers = await self._layers() if any(map(_total_limit, limited)) else {}
         for pod in limited:
@@ -66,13 +66,13 @@ def _is_limited(pod: JSONMapping) -> bool:
 
 
 def _total_limit(pod: JSONMapping) -> Quantity | None:
-    """The sum of the limits that are stated: unlike for memory, a container without one does not lift it."""
+    """Return the sum of the containers' storage limits. Unlike for memory, an unlimited container does not lift it."""
     total = pod_resources(pod["spec"], "limits").get(STORAGE)
     return None if total is None or total.is_zero else total
 
 
 def _on_disk(pod: JSONMapping) -> dict[str, JSONMapping]:
-    """The emptyDirs that use the disk; the kernel bounds those in memory."""
+    """Return the disk-backed emptyDirs. The kernel itself limits memory-backed ones."""
     sources = {
         volume["name"]: volume["emptyDir"] or {} for volume in pod["spec"].get("volumes") or () if "emptyDir" in volume
     }
@@ -93,7 +93,7 @@ def _storage_limits(pod: JSONMapping) -> dict[str, str]:
 
 
 def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
-    """Why a pod must go, "" if it may stay. ``layers`` are the bytes of its containers' writable layers."""
+    """Return the eviction message, or "" if the pod is within its limits. ``layers`` are writable layer sizes."""
     if (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY:
         return ""
     for name, limit in _sized_volumes(pod).items():
@@ -117,7 +117,7 @@ def disk_usage(place: Path) -> int:
 
 
 def tree_usage(place: Path) -> tuple[int, int]:
-    """Return the bytes and inodes of a tree, without mounts below it; a file with several names counts once."""
+    """Return a directory tree's bytes and inodes, excluding nested mounts. Hard links count once."""
     seen: set[int] = set()
     total = 0
     try:

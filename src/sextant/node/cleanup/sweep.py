@@ -1,4 +1,4 @@
-"""What a node clears up now and then: leavings of pods long gone, logs grown too long, images nobody needs on a full disk.
+"""Periodic node housekeeping: orphaned pod clean-up, log rotation and image garbage collection.
 
 Upstream counterparts: kubelet's ``HandlePodCleanups``, container log manager and image GC manager.
 """
@@ -29,7 +29,7 @@ logger = logging.getLogger("sextant.node.housekeeping")
 
 
 async def orphan_pods(cri: CRIClient, volumes: VolumeManager, known: Collection[str]) -> list[JSONObject]:
-    """Pods that the runtime or the disk still has something of though ``known`` (uids) has not: just enough to end them."""
+    """Return minimal Pod objects for the orphans in the runtime or on disk: pods whose UID is not in ``known``."""
     found: dict[str, JSONObject] = {}
     for sandbox in await cri.sandboxes():
         labels = sandbox.get("labels") or {}
@@ -48,9 +48,9 @@ def _skeleton(uid: str, namespace: str, name: str) -> JSONObject:
 
 
 def release_pods(root: Path, cgroups: CgroupTree, pods_cgroup: str = PODS_CGROUP) -> None:
-    """After all containers have been stopped: no mount and no control group of this node's pods stays in the kernel.
+    """Remove the mounts and cgroups of all pods, after their containers have stopped.
 
-    The pods' directories stay: pods that the API still has go on with them at the next start.
+    Pod directories are kept, for pods that still exist at the next start.
     """
     unmount_below(root)
     if cgroups.version:
@@ -58,7 +58,7 @@ def release_pods(root: Path, cgroups: CgroupTree, pods_cgroup: str = PODS_CGROUP
 
 
 class Sweeper:
-    """``pods`` lists this node's pods, ``known`` the uids of all that the agent still works on."""
+    """The housekeeping loop. ``pods`` lists the node's pods, and ``known`` the UIDs that the agent still manages."""
 
     def __init__(
         self,

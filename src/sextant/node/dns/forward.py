@@ -1,4 +1,4 @@
-"""Asking other resolvers: over UDP or TCP as the asker came, and over TCP where a whole answer is needed."""
+"""Forwarding DNS queries to upstream resolvers, over the client's transport, or over TCP for a full answer."""
 
 import asyncio
 import logging
@@ -22,7 +22,7 @@ def endpoint_of(upstream: str) -> tuple[str, int]:
 
 
 class Forwarder:
-    """``upstreams`` is asked at each question for the resolvers of now, the first one first."""
+    """A DNS forwarder. ``upstreams`` is called for each query and returns the resolvers in order of preference."""
 
     def __init__(self, upstreams: Callable[[], Sequence[str]]) -> None:
         self._upstreams = upstreams
@@ -32,7 +32,7 @@ class Forwarder:
         return bool(self._upstreams())
 
     async def ask(self, data: bytes, query: dns.Query, *, over_tcp: bool) -> bytes:
-        """The first resolver's reply to a query passed on as it came; SERVFAIL when none answers in time."""
+        """Forward a query and return the first reply, or SERVFAIL if no resolver answers in time."""
         exchange = _exchange_tcp if over_tcp else _exchange_udp
         for upstream in self._upstreams():
             try:
@@ -57,7 +57,7 @@ class Forwarder:
 
 
 class _Reply(asyncio.DatagramProtocol):
-    """Waits for the one reply that carries our id and question."""
+    """A UDP protocol that waits for the reply matching the query's id and question."""
 
     def __init__(self, query: dns.Query, wire_id: int) -> None:
         self._query = query
@@ -80,7 +80,7 @@ def _is_reply(data: bytes, query: dns.Query, wire_id: int) -> bool:
 
 
 def _fresh_id() -> int:
-    """Not the client's own, so that a reply cannot be guessed from it."""
+    """Return a new query id rather than the client's, so that replies cannot be spoofed."""
     return random.SystemRandom().randrange(65536)
 
 

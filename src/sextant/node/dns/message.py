@@ -18,12 +18,12 @@ _POINTER_TO_QUESTION = b"\xc0\x0c"
 
 
 class DNSFormatError(ValueError):
-    """The message is not DNS: cut short, a bad label, or not exactly one question."""
+    """A malformed DNS message: truncated, with a bad label, or without exactly one question."""
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """A question. ``name`` is lower case without the final dot; ``udp_size`` is what the asker can take."""
+    """A DNS query. ``name`` is lower case without the final dot; ``udp_size`` is the client's maximum reply size."""
 
     id: int
     name: str
@@ -47,7 +47,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What to reply. ``authority`` carries the SOA of negative answers."""
+    """A DNS response. ``authority`` carries the SOA of negative answers."""
 
     rcode: int = NOERROR
     records: Sequence[Record] = field(default_factory=tuple)
@@ -108,7 +108,7 @@ def decode_name(data: bytes) -> str:
 
 
 def build_query(name: str, kind: int) -> bytes:
-    """A question of our own, for a recursive resolver that may answer with up to ``MAX_UDP_SIZE`` bytes."""
+    """Build a recursive query that advertises a UDP size of ``MAX_UDP_SIZE``."""
     opt = b"\0" + struct.pack("!HHIH", OPT, MAX_UDP_SIZE, 0, 0)
     return _HEADER.pack(0, 0x0100, 1, 0, 0, 1) + encode_name(name) + struct.pack("!HH", kind, CLASS_IN) + opt
 
@@ -118,10 +118,10 @@ def is_truncated(reply: bytes) -> bool:
 
 
 def parse_answers(reply: bytes) -> list[Record]:
-    """The answer section of a reply: addresses and aliases, with whole names.
+    """Parse the address and CNAME records of a reply, decompressing names.
 
     Raises:
-        DNSFormatError: it is cut short, or its names go round.
+        DNSFormatError: it is truncated, or has a compression loop.
 
     """
     import dns.exception  # noqa: PLC0415 - slow to load, and only ExternalName services need it
@@ -153,7 +153,7 @@ def encode_name(name: str) -> bytes:
 
 
 def build_reply(query: Query, answer: Answer, *, limit: int | None = None) -> bytes:
-    """The reply; one longer than ``limit`` keeps its question only and has the truncation bit set."""
+    """Encode a reply. If it exceeds ``limit``, only the question is kept and the TC bit is set."""
     reply = _encode(query, answer, truncated=False)
     if limit is not None and len(reply) > limit:
         return _encode(query, Answer(answer.rcode, is_authoritative=answer.is_authoritative), truncated=True)

@@ -1,4 +1,4 @@
-"""The host's own resolver settings, read anew when they change. Upstream counterpart: kubelet's ``parseResolvConf``."""
+"""The host's resolv.conf, reread when it changes. Upstream counterpart: kubelet's ``parseResolvConf``."""
 
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -13,7 +13,7 @@ MAX_BYTES = 10 << 20
 
 @dataclass(frozen=True, slots=True)
 class ResolverSettings:
-    """What a resolv.conf says; options by name, the last of a name counts."""
+    """A parsed resolv.conf. If an option is repeated, the last one wins."""
 
     servers: tuple[str, ...] = ()
     searches: tuple[str, ...] = ()
@@ -27,7 +27,7 @@ class ResolverSettings:
 
 
 def parse_resolv_conf(text: str) -> ResolverSettings:
-    """Read the text of a resolv.conf; what is no address is left out."""
+    """Parse a resolv.conf, skipping name servers that are not valid addresses."""
     servers: list[str] = []
     searches: tuple[str, ...] = ()
     options: dict[str, str] = {}
@@ -51,7 +51,7 @@ def _is_address(text: str) -> bool:
 
 
 def read_resolv_conf(path: Path = HOST_FILE, behind_stub: Path = BEHIND_STUB) -> ResolverSettings:
-    """The host's settings now; those behind systemd-resolved's stub, where the host asks that."""
+    """Read the host's resolv.conf. If it points to systemd-resolved's stub, read the real resolvers instead."""
     found = _read(path)
     return _read(behind_stub) if found.servers == (STUB,) and behind_stub.exists() else found
 

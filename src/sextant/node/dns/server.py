@@ -29,9 +29,9 @@ def host_resolvers(resolv_conf: Path = HOST_FILE) -> list[str]:
 
 
 class DNSServer:
-    """Serves on ``host:port`` once started; ``zone`` is asked at each query for the current zone.
+    """The cluster DNS server on ``host:port``. ``zone`` is called for each query to get the current zone.
 
-    ``upstreams`` are the resolvers for all other names, or are asked for at each query.
+    ``upstreams`` are the resolvers for all other names, or a function that returns them.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class DNSServer:
 
     @staticmethod
     def _leads_on(answer: dns.Answer, query: dns.Query) -> bool:
-        """Whether the answer only names another name: askers expect that name's addresses beside it."""
+        """Whether the answer is only a CNAME, whose target's addresses clients expect too."""
         return query.type in (dns.A, dns.AAAA) and [record.type for record in answer.records] == [dns.CNAME]
 
     async def _reply_later(
@@ -104,7 +104,7 @@ class DNSServer:
             self._forwards -= 1
 
     async def _completed(self, answer: dns.Answer, query: dns.Query) -> dns.Answer:
-        """The answer with what its last alias leads to, here or elsewhere."""
+        """Follow the answer's last CNAME, locally or upstream, and append the target's records."""
         records = list(answer.records)
         while len(records) <= MAX_ALIASES and records[-1].type == dns.CNAME:
             target = dns.decode_name(records[-1].data)
@@ -133,7 +133,7 @@ class DNSServer:
             writer.close()
 
     async def _answer_stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Length-prefixed queries until the peer ends, idles too long or sends something else."""
+        """Serve DNS over TCP until the client closes, idles too long or sends an invalid message."""
         while True:
             async with asyncio.timeout(TCP_IDLE_SECONDS):
                 size = int.from_bytes(await reader.readexactly(2), "big")
@@ -173,7 +173,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 def _parse(data: bytes) -> dns.Query | None:
-    """The query, or None: what is not DNS gets no answer, so that it cannot be used to reflect traffic."""
+    """Parse a query, or return None. Malformed input gets no reply, which prevents reflection attacks."""
     try:
         return dns.parse_query(data)
     except dns.DNSFormatError as error:

@@ -1,4 +1,4 @@
-"""The cluster's zone: what each name means, computed from services and slices. Pure.
+"""The cluster's DNS zone, computed from Services and EndpointSlices. Pure.
 
 A zone is immutable; a change makes a new one. Look-ups are dictionary reads.
 """
@@ -14,7 +14,7 @@ SCHEMA_VERSION = "1.1.0"
 
 
 class Zone:
-    """Names below ``domain`` and the reverse names of the addresses they stand for."""
+    """The records under ``domain``, and their reverse (PTR) records."""
 
     def __init__(self, domain: str, serial: int) -> None:
         self.domain = domain
@@ -51,7 +51,7 @@ class Zone:
         return name == self.domain or name.endswith(f".{self.domain}") or name in self._records
 
     def _pod_by_address(self, name: str) -> dns.Record | None:
-        """``10-88-0-5.default.pod.<domain>`` names the address itself."""
+        """Resolve a pod record: ``10-88-0-5.default.pod.<domain>`` is 10.88.0.5."""
         suffix = f".pod.{self.domain}"
         if not name.endswith(suffix):
             return None
@@ -62,7 +62,7 @@ class Zone:
         return dns.address_record(name, address) if is_ipv4(address) else None
 
     def add_service(self, service: JSONMapping, slices: Iterable[JSONMapping]) -> None:
-        """The names of one service: its own, its ports', and for a headless one its endpoints'."""
+        """Add a Service's records: its address, SRV records for ports, and endpoint records if it is headless."""
         meta, spec = service["metadata"], service["spec"]
         base = f"{meta['name']}.{meta['namespace']}.svc.{self.domain}"
         self._exists.add(f"{meta['namespace']}.svc.{self.domain}")
@@ -115,7 +115,7 @@ class Zone:
 
 
 def _is_address(text: str) -> bool:
-    """A slice of the type FQDN holds names."""
+    """Whether this is an IP address; EndpointSlices of type FQDN hold host names."""
     try:
         ip_address(text)
     except ValueError:
@@ -128,7 +128,7 @@ def _endpoint_name(base: str, endpoint: Endpoint) -> str:
 
 
 def build_zone(domain: str, serial: int, services: Iterable[JSONMapping], slices: Iterable[JSONMapping]) -> Zone:
-    """The zone of everything present."""
+    """Build the zone from all Services and EndpointSlices."""
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for endpoint_slice in slices:
         meta = endpoint_slice["metadata"]

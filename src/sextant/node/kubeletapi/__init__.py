@@ -1,1 +1,1 @@
-"""The kubelet API: logs, exec, attach and port-forward, as the API server asks for them."""
+"""The kubelet API: logs, exec, attach and port-forward for the API server."""

@@ -1,6 +1,7 @@
-"""Who may ask the node what. The API server and cluster masters may do all; the cluster decides who else reads figures and pods.
+"""Kubelet API authorization. The API server and cluster admins have full access; others need RBAC for metrics and pods.
 
-Unlike with the kubelet, ``nodes/proxy`` opens neither logs nor streams: those always pass the API server's admission and audit.
+Unlike in the kubelet, ``nodes/proxy`` grants neither logs nor streams, so those always pass through the API server's
+admission and audit.
 """
 
 from sextant.apimachinery.status import StatusError
@@ -15,7 +16,7 @@ _SUBRESOURCES = {"metrics": ("metrics",), "stats": ("stats",), "pods": ("pods", 
 
 
 async def authorize(request: Request, section: str, node: str, reviews: ReviewClient | None) -> None:
-    """Raise RequestError unless the sender may have what lies under ``section``, the first part of the path."""
+    """Raise RequestError unless the caller may access ``section``, the first path segment."""
     identity = request.peer.identity
     if identity is not None and (identity.common_name in ALLOWED_NAMES or ALLOWED_GROUP in identity.organizations):
         return
@@ -33,7 +34,7 @@ async def authorize(request: Request, section: str, node: str, reviews: ReviewCl
 
 
 async def _subject(request: Request, reviews: ReviewClient | None) -> JSONObject:
-    """Return the sender as a SubjectAccessReview names users."""
+    """Return the caller's identity as SubjectAccessReview fields."""
     if (identity := request.peer.identity) is not None:
         return {"user": identity.common_name, "groups": [*identity.organizations, "system:authenticated"]}
     scheme, _, token = (request.headers.get("authorization") or "").partition(" ")

@@ -1,7 +1,7 @@
-"""The forms in which clients speak exec and attach over a WebSocket, and the one in which the runtime does.
+"""Translation between the WebSocket subprotocols for exec and attach and the one that the runtime speaks.
 
-Each message begins with its channel: a byte, or a digit before base64 text. The oldest forms have plain text on the error channel
-where later ones have a Status. Upstream counterpart: ``k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go``.
+Each message starts with its channel: a byte, or a digit followed by base64. Old versions send plain text on the error
+channel, newer ones a Status. Upstream counterpart: ``k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go``.
 """
 
 import base64
@@ -19,17 +19,17 @@ ERROR = 3
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """How one subprotocol writes messages; "" is a client that named none."""
+    """The message encoding of one WebSocket subprotocol; "" if the client requested none."""
 
     protocol: str
 
     @property
     def runtime_protocol(self) -> str:
-        """What to speak to the runtime for such a client."""
+        """The subprotocol to use towards the runtime for this client."""
         return V5 if self.protocol == V5 else V4
 
     def to_client(self, message: bytes | str) -> bytes | str | None:
-        """A message of the runtime as the client reads it, None for one that it does not know."""
+        """Translate a runtime message for the client; None if the client's protocol does not support it."""
         data = message.encode() if isinstance(message, str) else message
         if data[:1] == bytes([ERROR]) and self.protocol in (V1, V1_BASE64, ""):
             text = _failure(data[1:])
@@ -41,7 +41,7 @@ class Dialect:
         return data
 
     def to_runtime(self, message: bytes | str) -> bytes:
-        """A client's message as the runtime reads it; one that is damaged becomes empty, which means nothing."""
+        """Translate a client message for the runtime. A malformed one becomes an empty message, which is ignored."""
         if self.protocol not in (V4_BASE64, V1_BASE64):
             return message.encode() if isinstance(message, str) else message
         data = message.encode() if isinstance(message, str) else message
@@ -52,7 +52,7 @@ class Dialect:
 
 
 def _failure(status: bytes) -> bytes:
-    """What a Status says went wrong, empty for success."""
+    """Return a Status's error message, empty on success."""
     try:
         document = orjson.loads(status)
     except orjson.JSONDecodeError:

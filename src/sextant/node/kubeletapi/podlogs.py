@@ -23,7 +23,7 @@ logger = logging.getLogger("sextant.node.podlogs")
 
 
 class PodLogs:
-    """Answers requests for logs below ``root``."""
+    """The handler for container log requests, reading below ``root``."""
 
     def __init__(self, cri: CRIClient, root: Path, host: Host) -> None:
         self._cri = cri
@@ -31,7 +31,7 @@ class PodLogs:
         self._host = host
 
     async def reply(self, query: Mapping[str, list[str]], pod: JSONObject, container: str) -> Reply:
-        """The log of one container, of the run before with ``previous``, for as long as it runs with ``follow``."""
+        """Serve a container's log. ``previous`` selects the previous instance; ``follow`` streams until it exits."""
         options = log_options(query, self._host.clock.now())
         name = pod["metadata"]["name"]
         if container not in [container["name"] for container in every_container(pod)]:
@@ -70,7 +70,7 @@ class PodLogs:
 
 
 class _RunWatch:
-    """Whether a run still runs, asked of the runtime now and then while its log is followed."""
+    """Polls the runtime for whether a container is still running while its log is followed."""
 
     def __init__(self, cri: CRIClient, run: Container) -> None:
         self._cri = cri
@@ -82,7 +82,7 @@ class _RunWatch:
         return self._runs
 
     async def until_read(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """The same pieces; the watch ends with its reader."""
+        """Yield ``pieces`` unchanged, and stop polling when the reader finishes."""
         try:
             async for piece in pieces:
                 yield piece
@@ -101,7 +101,7 @@ class _RunWatch:
 
 
 def why(pod: Mapping[str, Any], container: str) -> str:
-    """What a container waits for, in the words that ``kubectl logs`` shows."""
+    """Return why a container is waiting, worded as ``kubectl logs`` shows it."""
     texts = {
         "": "ContainerCreating",
         "ErrImagePull": "image can't be pulled",
@@ -126,10 +126,10 @@ def is_true(query: Mapping[str, list[str]], *names: str) -> bool:
 
 
 def log_options(query: Mapping[str, list[str]], now: float) -> LogOptions:
-    """Read the options of a log request.
+    """Parse the options of a log request.
 
     Raises:
-        RequestError: one of them makes no sense.
+        RequestError: an option is invalid.
 
     """
     since = 0.0

@@ -1,8 +1,8 @@
-"""How the kubelet API refuses."""
+"""The kubelet API's error type."""
 
 
 class RequestError(Exception):
-    """Refused, with an HTTP status."""
+    """A rejected request, with its HTTP status."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""The kubelet API: what the API server and collectors of metrics ask a node for, over HTTPS.
+"""The kubelet API's HTTPS server, for the API server and metrics scrapers.
 
 Upstream counterpart: kubelet's ``server``.
 """

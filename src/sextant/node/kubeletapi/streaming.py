@@ -1,6 +1,6 @@
-"""Joining a client's upgraded connection to a one-time URL of the runtime's streaming server.
+"""Proxying a client's upgraded connection to the runtime's streaming server.
 
-The runtime is asked first, so that a client whose protocol it lacks is refused and can fall back to another.
+The runtime is contacted first, so that a client with an unsupported protocol is rejected and can fall back.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ def _as_it_is(message: Message) -> Message:
 
 @asynccontextmanager
 async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
-    """A client and the target to upgrade. The client owns the connection: it is closed here only on failure."""
+    """Yield an HTTP client and the target to upgrade. The client owns the connection and is closed only on failure."""
     parts = urlsplit(url)
     client = HttpClient(f"{parts.scheme}://{parts.netloc}")
     async with AsyncExitStack() as failure:
@@ -68,7 +68,7 @@ async def relay_websocket(url: str, protocol: str, far_protocol: str, *translati
 
 
 async def relay_spdy(request: Request, url: str) -> Reply:
-    """Pass SPDY through untouched, out of its WebSocket if it comes in one."""
+    """Relay SPDY unchanged, unwrapping it if it is tunnelled in a WebSocket."""
     offered = [spdy_transports.FORWARD_PROTOCOL] if request.is_websocket else spdy_transports.offered_protocols(request)
     async with _dialing(url) as (client, target):
         headers, stream = await client.upgrade("POST", target, headers=spdy_transports.upgrade_headers(*offered))
@@ -101,7 +101,7 @@ async def _splice(near: spdy_transports.SpdyTransport, far: spdy_transports.Spdy
 async def pump(
     left: WebSocket, right: WebSocket, to_right: Translation = _as_it_is, to_left: Translation = _as_it_is
 ) -> None:
-    """Pass messages both ways until either side closes; both are closed then. A translation to None leaves one out."""
+    """Relay messages both ways until either side closes, then close both. Messages translated to None are dropped."""
     async with asyncio.TaskGroup() as group:
         group.create_task(_one_way(left, right, to_right))
         group.create_task(_one_way(right, left, to_left))

@@ -1,1 +1,1 @@
-"""Carrying a pod from admission to removal: its worker, and everything the worker starts, probes and reports."""
+"""The pod lifecycle from admission to removal: pod workers, container start, probes and status reporting."""

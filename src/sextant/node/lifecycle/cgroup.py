@@ -1,4 +1,4 @@
-"""The control group of a pod: the bounds of all its containers together. Upstream: kubelet's ``cm`` pod container manager."""
+"""Pod-level cgroups, which limit all of a pod's containers together. Upstream: kubelet's pod container manager."""
 
 import logging
 from collections.abc import Iterable, Mapping
@@ -15,7 +15,7 @@ logger = logging.getLogger("sextant.node.cgroup")
 
 
 def pod_limits(pod: Mapping[str, Any]) -> Limits:
-    """Shares by the pod's CPU request; quota and memory only where every container that counts has a limit."""
+    """Return the pod cgroup's limits: CPU shares from requests; quota and memory only if all containers have limits."""
     requests = pod_amounts(pod["spec"], "requests")
     limits = pod_amounts(pod["spec"], "limits")
     shares = max(2, requests.get("cpu", 0) * 1024 // 1000)
@@ -31,20 +31,20 @@ def pod_limits(pod: Mapping[str, Any]) -> Limits:
 
 
 def remove_groups(tree: CgroupTree, uids: Iterable[str], pods_cgroup: str = PODS_CGROUP) -> None:
-    """Take away the groups of pods whose containers have been stopped, whatever their class was."""
+    """Remove the cgroups of stopped pods, in any QoS class."""
     for uid in uids:
         for path in _possible_paths(uid, pods_cgroup):
             tree.remove(path)
 
 
 def _possible_paths(uid: str, pods_cgroup: str) -> list[str]:
-    """The pod may have been started before ``cgroupRoot`` was set."""
+    """Return the pod's possible cgroup paths; it may have started before ``cgroupRoot`` was set."""
     roots = dict.fromkeys((pods_cgroup, PODS_CGROUP))
     return [f"{root}{parent}/pod{uid}" for root in roots for parent in ("", "/burstable", "/besteffort")]
 
 
 class PodCgroups:
-    """Makes and removes the groups; None as the tree (no root, no cgroups) makes every call do nothing."""
+    """Creates and removes pod cgroups. Without a tree (no root, or no cgroups), every call is a no-op."""
 
     def __init__(self, tree: CgroupTree | None, pods_cgroup: str = PODS_CGROUP, pids_limit: int = UNLIMITED) -> None:
         self._tree = tree
@@ -53,15 +53,18 @@ class PodCgroups:
 
     @property
     def is_unified(self) -> bool:
-        """Whether the node has control groups of version 2."""
+        """Whether the node uses cgroup v2."""
         return self._tree is not None and self._tree.version == 2
 
     def make(self, pod: Mapping[str, Any]) -> None:
-        """Make the pod's group with its limits. What the kernel refuses is told: the containers have limits of their own."""
+        """Create the pod's cgroup with its limits.
+
+        A rejected limit is only reported, since containers have their own.
+        """
         self._limit(cgroup_parent(pod, self._pods_cgroup), replace(pod_limits(pod), pids=self._pids_limit))
 
     def widen(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
-        """Leave room for both sizes of the pod."""
+        """Raise the pod cgroup's limits to fit both the old and the new size during a resize."""
 
         def wider(*limits: int | None) -> int:
             return UNLIMITED if {None, UNLIMITED} & set(limits) else max(limit or 0 for limit in limits)
@@ -80,10 +83,10 @@ class PodCgroups:
             logger.warning("group=%s its limits were not set: %s", path, error)
 
     def remove(self, pod: Mapping[str, Any]) -> None:
-        """Take the group away, in whichever class it is: of an orphaned pod that is not known.
+        """Remove the pod's cgroup from every QoS class, since an orphaned pod's class is unknown.
 
         Raises:
-            OSError: something of the pod still runs in it.
+            OSError: it still has processes.
 
         """
         if self._tree is None:

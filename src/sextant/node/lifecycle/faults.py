@@ -1,4 +1,4 @@
-"""Telling a pod that the node cannot serve from one whose own spec or image is at fault."""
+"""Distinguishing node faults from errors in a pod's own spec or image."""
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
@@ -17,7 +17,7 @@ def is_node_fault(error: BaseException | None) -> bool:
 
 
 class FaultStreak:
-    """The unbroken run of node faults of one pod."""
+    """Tracks a pod's consecutive sync failures that were caused by the node."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""Carrying out the handler of a probe or hook once: a command, an HTTP request, a TCP connection.
+"""Probe and lifecycle hook handlers, such as exec, HTTP GET and TCP socket.
 
 Upstream counterpart: ``k8s.io/kubernetes/pkg/probe``.
 """
@@ -25,15 +25,15 @@ GRPC_STATES = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN
 
 
 class UnsupportedHandlerError(Exception):
-    """The node cannot carry out a handler of this kind: nothing is known of the container by it."""
+    """The node does not support this kind of handler, so the result says nothing about the container."""
 
 
 async def attempt(handler: JSONMapping, container: JSONMapping, address: str, run_command: RunCommand) -> str:
-    """Carry out a handler once; returns the reason of its failure, or "".
+    """Run a handler once; return the failure message, or "" on success.
 
     Raises:
-        UnsupportedHandlerError: the handler is of a kind that this node does not have.
-        OSError: no connection was made, or the port has no number.
+        UnsupportedHandlerError: the node does not support this kind of handler.
+        OSError: the connection failed, or the named port does not exist.
 
     """
     if "exec" in handler:
@@ -63,7 +63,7 @@ def port_number(port: int | str, container: JSONMapping) -> int:
 
 
 async def _grpc_health(action: JSONMapping, address: str) -> str:
-    """Ask ``grpc.health.v1.Health``. Its messages have one field each: the service's name, and the state as a number."""
+    """Run a gRPC probe with ``grpc.health.v1.Health``. The request holds the service name, the reply a status."""
     name = (action.get("service") or "").encode()
     request = length_delimited(b"\x0a", name) if name else b""
     channel = GrpcChannel(build_url("http", join_host_port(address, action["port"])), user_agent="kube-probe/1.37")
@@ -96,9 +96,9 @@ async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -
 
 
 async def _follow(url: str, headers: list[tuple[str, str]], named: str) -> ClientResponse:
-    """The reply after redirects on the same host; one that leads elsewhere is the answer itself.
+    """Follow same-host redirects and return the response. A redirect to another host is returned as it is.
 
-    ``named`` is what the Host field says; a redirect that names the host takes its place.
+    ``named`` is the Host header; a redirect that names the host replaces it.
     """
     first = urlsplit(url).hostname
     for _ in range(MAX_REDIRECTS):

@@ -1,6 +1,6 @@
-"""Container lifecycle hooks: postStart beside the entrypoint, preStop before the signal.
+"""Container lifecycle hooks: postStart runs alongside the entrypoint, preStop before the stop signal.
 
-A postStart hook runs at least once per run of its container: a mark on disk tells a restarted agent that it has run.
+A postStart hook runs at least once per container instance; a marker file records completion across agent restarts.
 Upstream counterpart: kubelet's ``lifecycle`` handler runner.
 """
 
@@ -28,7 +28,7 @@ logger = logging.getLogger("sextant.node.hooks")
 async def run_hook(
     hook: JSONMapping, container: JSONMapping, run_id: str, address: str, cri: CRIClient, clock: Clock, seconds: float
 ) -> str:
-    """Carry out a hook; returns the reason of its failure, or ""."""
+    """Run a lifecycle hook; return the failure message, or "" on success."""
     if "sleep" in hook:
         await clock.sleep(min(float(hook["sleep"].get("seconds") or 0), seconds))
         return ""
@@ -48,7 +48,7 @@ async def run_hook(
 
 
 class PostStartHooks:
-    """The postStart hooks of one pod's runs, each in a task of its own."""
+    """Runs the postStart hooks of one pod's containers, each in its own task."""
 
     def __init__(
         self, cri: CRIClient, clock: Clock, pod_dir: Path, changed: Callable[[], None], report: Report
@@ -64,7 +64,7 @@ class PostStartHooks:
         self.failed: set[str] = set()
 
     def ensure(self, pod: JSONMapping, observed: Observed, address: str) -> None:
-        """Start the hooks of runs that have not had theirs."""
+        """Start the postStart hook of each container instance that has not run it yet."""
         for container in (*init_containers(pod), *app_containers(pod)):
             hook = (container.get("lifecycle") or {}).get("postStart")
             run = observed.latest(container["name"])

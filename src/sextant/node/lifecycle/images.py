@@ -1,8 +1,7 @@
-"""Making a container's image present, with the API's reasons when it cannot be.
+"""The image manager: pulls container images and reports failures with the API's waiting reasons.
 
-Promises: pulling goes on beside the pods' workers, so that a slow registry holds up nothing but the container that waits
-for it; pods that want the same image with the same credentials share one pull.
-Upstream counterpart: kubelet's ``images`` image manager.
+Promises: pulls run outside the pod workers, so a slow registry blocks only the containers that need the image; pods
+with the same image and credentials share one pull. Upstream counterpart: kubelet's ``images`` image manager.
 """
 
 import asyncio
@@ -29,7 +28,7 @@ logger = logging.getLogger("sextant.node.images")
 
 
 class ImageError(Exception):
-    """The image is not here. ``reason`` is the container's waiting reason, ``retry_seconds`` when to try again."""
+    """The image is unavailable. ``reason`` is the container's waiting reason, and ``retry_seconds`` the retry delay."""
 
     def __init__(self, reason: str, message: str, retry_seconds: float = FIRST_BACKOFF_SECONDS) -> None:
         super().__init__(message)
@@ -38,7 +37,10 @@ class ImageError(Exception):
 
 
 class ImagePending(Exception):  # noqa: N818 - an answer, not an error
-    """The image is being pulled; the waiter is woken at the end. ``has_begun`` tells that this call began to wait."""
+    """The image is still being pulled, and the caller will be woken.
+
+    ``has_begun`` is true when the wait has just started.
+    """
 
     def __init__(self, has_begun: bool) -> None:
         super().__init__("the image is being pulled")
@@ -47,7 +49,7 @@ class ImagePending(Exception):  # noqa: N818 - an answer, not an error
 
 @dataclass(frozen=True, slots=True)
 class PresentImage:
-    """A CRI Image and how it came here, as an event tells it."""
+    """A CRI Image, with the event text that says whether it was pulled or already present."""
 
     image: JSONObject
     story: str
@@ -66,13 +68,13 @@ class _Backoff:
 
 @dataclass(slots=True)
 class _Pull:
-    """One pull and the starts of containers that wait for it."""
+    """An image pull in progress, and the container starts waiting for it."""
 
     waiters: dict[Key, Callable[[], None]] = field(default_factory=dict)
 
 
 class ImageManager:
-    """Pulls by policy; a failed pull is not repeated before its back-off has passed."""
+    """Pulls images according to ``imagePullPolicy``, with back-off after failures."""
 
     def __init__(self, cri: CRIClient, clock: Clock) -> None:
         self._cri = cri
@@ -84,7 +86,7 @@ class ImageManager:
         self._tasks = TaskSet(lambda error: logger.error("a pull crashed", exc_info=error))
 
     async def stop(self) -> None:
-        """The runtime may go on with its pulls; what it has got the next agent finds."""
+        """Stop waiting for pulls. The runtime may finish them, and the next agent finds the images."""
         await self._tasks.cancel()
 
     async def ensure(
@@ -94,12 +96,12 @@ class ImageManager:
         auth: Sequence[JSONObject] | JSONObject | None,
         wake: Callable[[], None],
     ) -> PresentImage:
-        """The container's image. ``key`` names the start it is for: pod uid, container, attempt.
+        """Return the container's image, pulling it if needed. ``key`` is the pod UID, container name and attempt.
 
-        All credentials in ``auth`` are tried in turn; without any the registry is asked as anybody may.
+        The credentials in ``auth`` are tried in order; without any, the pull is anonymous.
 
         Raises:
-            ImagePending: it is being pulled; ``wake`` is called then.
+            ImagePending: the pull is in progress; ``wake`` is called when it ends.
             ImageError: ErrImagePull, ImagePullBackOff, ErrImageNeverPull, InvalidImageName or ImageInspectError.
 
         """
@@ -118,7 +120,7 @@ class ImageManager:
         raise ImagePending(self._join(key, name, [auth] if isinstance(auth, dict) else auth or (), wake))
 
     def forget(self, uid: str) -> None:
-        """The pod is gone; a pull that it waited for goes on, its replacement may need it."""
+        """Drop a deleted pod's state. Its pulls continue, since a replacement pod may need the images."""
         for place in [place for place in self._backoffs if place[0] == uid]:
             del self._backoffs[place]
         for key in [key for key in self._outcomes if key[0] == uid]:

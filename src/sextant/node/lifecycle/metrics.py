@@ -1,4 +1,4 @@
-"""How long pods take to start and to sync, under the kubelet's names."""
+"""Pod start and sync latency metrics, with the kubelet's names."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,9 +1,8 @@
-"""Liveness, readiness and startup probes: one task per probe, so that a slow one delays no other.
+"""Liveness, readiness and startup probes, each in its own task so that a slow one delays no other.
 
-Promises: the liveness count starts anew with each run; readiness goes on for the whole life of the container and restarts
-nothing; until its startup probe has passed, a container's other probes do not run. A changed result wakes the worker at
-once. After a restart of the agent a run keeps the verdicts that the API has of it until a probe says otherwise.
-Upstream counterpart: kubelet's ``prober``.
+Promises: liveness counts reset with each container instance; readiness runs for the container's whole life and never
+restarts it; other probes wait until the startup probe passes. A changed result wakes the pod worker immediately. After
+an agent restart, results are seeded from the pod's status. Upstream counterpart: kubelet's ``prober``.
 """
 
 import asyncio
@@ -33,7 +32,7 @@ logger = logging.getLogger("sextant.node.probes")
 
 @dataclass(slots=True)
 class Verdict:
-    """The running count of one probe. ``passed`` is None until a threshold has been reached."""
+    """A probe's consecutive results. ``passed`` is None until the success or failure threshold is reached."""
 
     success_threshold: int
     failure_threshold: int
@@ -53,7 +52,7 @@ class Verdict:
 
 
 class ProbeManager:
-    """The probes of one pod. ``changed`` is called when a verdict changes; ``failed`` tells an event's reason and text."""
+    """The probe manager of one pod. ``changed`` is called when a result changes; ``failed`` records an event."""
 
     def __init__(
         self, cri: CRIClient, clock: Clock, changed: Callable[[], None], failed: Callable[[str, str], None]
@@ -72,7 +71,10 @@ class ProbeManager:
     def results(
         self, pod: JSONMapping, observed: Observed, address: str, in_post_start: Collection[str] = ()
     ) -> Probes:
-        """The verdicts on what runs now; starts the probes of new runs once their hook is done, ends those of dead ones."""
+        """Return current probe results.
+
+        Starts probes for new containers after postStart, and stops those of exited ones.
+        """
         awaiting, unready, dead = set(), set(), set()
         runs = [
             (container, observed.latest(container["name"]))
@@ -94,7 +96,10 @@ class ProbeManager:
         return Probes(frozenset(dead), frozenset(awaiting), frozenset(unready))
 
     def keep_only_readiness(self) -> None:
-        """The pod terminates: nothing will be restarted, but it takes traffic only while it is ready."""
+        """Stop liveness and startup probes of a terminating pod.
+
+        Readiness continues, since it still controls traffic.
+        """
         self._is_terminating = True
         for (_, kind), task in self._probing.items():
             if kind != "readinessProbe":
@@ -146,7 +151,7 @@ class ProbeManager:
             await self._clock.sleep(period)
 
     async def _once(self, kind: str, container: JSONMapping, run: Container, address: str) -> bool:
-        """Probe and count; True when there is a verdict."""
+        """Run the probe once and count the result; return True if a threshold has been reached."""
         verdict = self._verdicts[run.id, kind]
         try:
             error = await self._attempt(container[kind], container, run, address)
@@ -170,7 +175,7 @@ class ProbeManager:
         return self._started.setdefault(run.id, asyncio.Event())
 
     async def _attempt(self, probe: JSONMapping, container: JSONMapping, run: Container, address: str) -> str:
-        """One try: the reason of its failure, or ""."""
+        """Run the probe's handler once; return the failure message, or "" on success."""
         seconds = probe.get("timeoutSeconds") or 1
         try:
             # the runtime itself ends a command in time; the margin is for its answer
@@ -199,7 +204,10 @@ class ProbeManager:
 
 @asynccontextmanager
 async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
-    """A timeout counted in steps, of which a stall of this process uses up only one: a busy node kills no healthy container."""
+    """A timeout counted in steps.
+
+    A stall of this process costs only one, so an overloaded node kills no healthy container.
+    """
     loop = asyncio.get_running_loop()
     timer: asyncio.Handle
 
@@ -219,7 +227,7 @@ async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
 
 
 def _expanded(command: list[str], container: JSONMapping) -> list[str]:
-    """As for the kubelet, ``$(NAME)`` knows only the values that stand in the spec."""
+    """Expand ``$(NAME)`` in a probe command, using only the spec's literal values, as the kubelet does."""
     stated = {variable["name"]: variable.get("value") or "" for variable in container.get("env") or ()}
     return [expand(word, stated) for word in command]
 
@@ -229,7 +237,7 @@ def _title(kind: str) -> str:
 
 
 def _remembered(pod: JSONMapping, run: Container, kind: str) -> bool | None:
-    """What the API says of this very run: None where it says nothing good."""
+    """Return the probe result that the pod status records for this container instance; None unless it passed."""
     status = pod.get("status") or {}
     for entry in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         if entry["name"] == run.name and str(entry.get("containerID") or "").endswith(f"://{run.id}"):

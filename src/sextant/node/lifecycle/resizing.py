@@ -1,6 +1,7 @@
-"""Resizing a pod in place. Upstream counterpart: kubelet's allocation manager and ``doPodResizeAction``.
+"""In-place pod resize. Upstream counterpart: kubelet's allocation manager and ``doPodResizeAction``.
 
-Promises: a pod runs with its old sizes until the node has room for the new; its group is never narrower than a container's.
+Promises: a pod keeps its old resources until the node has room for the new ones; the pod cgroup's limits are never
+below a container's.
 """
 
 import asyncio
@@ -17,7 +18,7 @@ from sextant.node.runtime_status import Container, Observed
 
 
 class PodResizer:
-    """Knows what one pod has of the node, which may be less or more than its spec says."""
+    """Tracks a pod's allocated resources, which may differ from its spec during a resize."""
 
     def __init__(self, services: PodServices, pod: JSONObject) -> None:
         self._services = services
@@ -31,11 +32,11 @@ class PodResizer:
         return with_sizes(pod, self._sizes)
 
     def reserved(self, pod: JSONObject) -> JSONObject:
-        """The pod as others must reckon with it."""
+        """Return the pod with the resources that admission of other pods must count."""
         return with_sizes(pod, self._reserved)
 
     def marked(self, observed: Observed) -> Observed:
-        """Runs that must restart for their new size look like those of a changed spec."""
+        """Mark containers that need a restart for their resize as having a changed spec."""
         containers = {
             name: tuple(replace(run, spec_hash="outgrown") if run.id in self._outgrown else run for run in runs)
             for name, runs in observed.containers.items()
@@ -49,7 +50,7 @@ class PodResizer:
         return [{"type": IN_PROGRESS, "status": "True", "observedGeneration": generation, **self._obstacle}]
 
     async def sync(self, pod: JSONObject, observed: Observed) -> bool:
-        """Go as far towards the spec as is possible now; returns whether sizes have changed."""
+        """Apply as much of the resize as is possible now; return whether any resources changed."""
         before, self._obstacle = self._sizes, {}
         if observed.is_empty and not (pod.get("status") or {}).get("startTime"):
             self._sizes = self._reserved = desired_sizes(pod)  # it has just been admitted with them

@@ -1,4 +1,4 @@
-"""What pod workers share: the runtime, volumes, images, the API, and facts about the node."""
+"""The dependencies that all pod workers share: runtime, volumes, images, API client and node information."""
 
 import asyncio
 import shutil
@@ -36,7 +36,7 @@ DELETE_SECONDS = 30.0
 
 @dataclass(slots=True)
 class PodServices:
-    """One per node agent."""
+    """The dependencies of the pod workers; there is one instance per node agent."""
 
     client: RestClient
     cri: CRIClient
@@ -57,7 +57,7 @@ class PodServices:
     neighbours: Callable[[JSONObject], list[JSONObject]]
     """The other pods that use the node."""
     isolate: Callable[[JSONObject], Awaitable[None]]
-    """Returns when the network policies hold for a pod's address."""
+    """Waits until network policies are enforced for a pod's IP."""
     devices: DeviceManager
     users: UserNamespaces
     seccomp_root: Path
@@ -66,7 +66,7 @@ class PodServices:
 
     @property
     def dns(self) -> DNSSettings:
-        """What a pod's resolv.conf is made of now."""
+        """Return the current inputs for a pod's resolv.conf."""
         return self.dns_settings()
 
     def event(
@@ -77,7 +77,7 @@ class PodServices:
         message: str,
         container: Mapping[str, Any] | None = None,
     ) -> None:
-        """Tell an event of the pod, or of one of its containers."""
+        """Record an Event for the pod or one of its containers."""
         meta = pod["metadata"]
         reference = {
             "apiVersion": "v1",
@@ -94,7 +94,7 @@ class PodServices:
         return self.users.applied(pod, sandbox_config(pod, attempt, self.dns, self.log_root, self.kubelet.pods_cgroup))
 
     async def runtime_handler(self, pod: JSONObject) -> str:
-        """The handler of the pod's RuntimeClass, "" for the default one; it has been seen to have what the pod needs."""
+        """Return the handler of the pod's RuntimeClass ("" for the default), checked to support the pod's features."""
         handler = ""
         if name := pod["spec"].get("runtimeClassName"):
             if (found := await self.objects.get("RuntimeClass", "", name)) is None:
@@ -115,7 +115,7 @@ class PodServices:
         return await self.volumes.make(Context(pod, self.node(), self.objects))
 
     def addressed(self, pod: JSONObject, observed: Observed) -> JSONObject:
-        """The pod with the addresses it has by now, for environment variables made of them."""
+        """Return the pod with its current IPs, for downward API variables."""
         addresses = observed.sandbox.addresses if observed.sandbox else ()
         if pod["spec"].get("hostNetwork"):
             addresses = (self.host_ip,)
@@ -125,7 +125,7 @@ class PodServices:
         return {**pod, "status": status}
 
     async def environment_source(self, pod: JSONObject, container: Mapping[str, Any]) -> Source:
-        """Fetch what the container's environment names; the result answers from memory."""
+        """Prefetch the objects that the container's environment references, and return an in-memory lookup."""
         found: dict[tuple[str, str], dict[str, str] | None] = {}
         for kind, name in _named_objects(container):
             obj = await self.objects.get(kind, pod["metadata"]["namespace"], name)
@@ -136,7 +136,7 @@ class PodServices:
         return lambda kind, name: found.get((kind, name))
 
     def service_variables(self, pod: JSONObject) -> dict[str, str]:
-        """Variables of the services in the pod's namespace, and of the API server always."""
+        """Return the Service environment variables of the pod's namespace, always including the API server's."""
         is_wanted = pod["spec"].get("enableServiceLinks", True)
         namespace = pod["metadata"]["namespace"]
         chosen = []
@@ -158,7 +158,7 @@ class PodServices:
         return [secret for secret in found if secret is not None]
 
     async def delete_pod(self, pod: JSONObject) -> None:
-        """Confirm the end of a pod: remove its API object."""
+        """Delete the Pod object after the pod has terminated."""
         meta = pod["metadata"]
         options = DeleteOptions(grace_seconds=0, uid=meta["uid"])
         try:
@@ -179,7 +179,7 @@ class PodServices:
 
 
 def field_path(pod: Mapping[str, Any], name: str) -> str:
-    """Where in the pod a container stands, as events refer to it."""
+    """Return the container's field path in the pod, as used in Events."""
     if any(container["name"] == name for container in app_containers(pod)):
         return f"spec.containers{{{name}}}"
     kind = (

@@ -1,8 +1,8 @@
-"""Ending all pods of a machine that is about to stop, from what the runtime knows of them: neither agent nor API is needed.
+"""Graceful node shutdown: terminates all pods using only the runtime's state, without the agent or the API server.
 
-Each pod ends as if it were deleted: hooks, the stop signal, its own grace period, sidecars last. Its records and logs stay,
-so that the next start finds out how it ended. Upstream counterparts: kubelet's ``nodeshutdown`` and the restoring of specs
-from a container's annotations.
+Each pod terminates as on deletion: preStop hooks, stop signal, grace period, sidecars last. Records and logs are kept,
+so the next start can report the exit status. Upstream counterparts: kubelet's ``nodeshutdown``, and its restoring of
+specs from container annotations.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
 from sextant.node.runtime_status import State
 
 LONGEST_SECONDS = 120
-"""However long a pod may take by its own word: the machine's user waits."""
+"""The cap on a pod's grace period at shutdown."""
 
 logger = logging.getLogger("sextant.node.shutdown")
 
@@ -40,12 +40,12 @@ logger = logging.getLogger("sextant.node.shutdown")
 async def end_pods(
     cri: CRIClient, clock: Clock, *, longest: int = LONGEST_SECONDS, tell: Callable[[str], None] = logger.info
 ) -> None:
-    """End every pod of the runtime, side by side; ``tell`` learns what went wrong, in a line each.
+    """Terminate all pods of the runtime concurrently; ``tell`` receives one line per problem.
 
-    From the first moment the runtime starts nothing new. Safe to repeat, and with an agent beside it that goes on.
+    The runtime is first told to start nothing new. Idempotent, and safe while an agent is running.
 
     Raises:
-        CRIError: a pod could not be ended.
+        CRIError: a pod could not be terminated.
 
     """
     try:
@@ -61,7 +61,7 @@ async def end_pods(
 
 @dataclass(frozen=True, slots=True)
 class _Means:
-    """What ending a pod takes; there is no API to write events to."""
+    """The dependencies of pod termination at shutdown, when there is no API server for Events."""
 
     cri: CRIClient
     clock: Clock
@@ -86,7 +86,7 @@ async def _end(pod: JSONObject, means: _Means) -> None:
 
 
 def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:
-    """What is needed of the pods to end them, out of the labels and annotations of what the runtime has. Pure."""
+    """Reconstruct enough of each pod to terminate it, from the runtime's labels and annotations. Pure."""
     pods = {uid: _skeleton(sandbox) for sandbox in sandboxes if (uid := (sandbox.get("labels") or {}).get(POD_UID))}
     for container in sorted(containers, key=_order):
         notes, pod = container.get("annotations") or {}, pods.get((container.get("labels") or {}).get(POD_UID) or "")

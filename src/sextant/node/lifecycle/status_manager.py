@@ -1,7 +1,7 @@
-"""Writing pods' statuses: the newest of each pod, in the background, again until the API server takes it.
+"""The status manager: writes each pod's latest status in the background, with retries.
 
-Promises: what is not different is not written; conditions that others own are left alone; an API server that is away
-delays reports and nothing else. Upstream counterpart: kubelet's status manager.
+Promises: unchanged statuses are not written; conditions owned by others are preserved; an unreachable API server delays
+only status updates. Upstream counterpart: kubelet's status manager.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ class _Entry:
 
 
 class StatusWriter:
-    """One per agent; ``run`` writes what ``set`` notes."""
+    """The pod status manager: ``set`` queues a status, and ``run`` writes it to the API server."""
 
     def __init__(self, client: RestClient, clock: Clock) -> None:
         self._client = client
@@ -56,7 +56,7 @@ class StatusWriter:
         self._writing = asyncio.Lock()
 
     def current(self, pod: JSONObject) -> JSONObject:
-        """The pod with its newest status: the node's own part as last noted, the parts of others as the API has them."""
+        """Return the pod with the node's latest status merged over the fields that others own."""
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is None:
             return pod
@@ -69,7 +69,7 @@ class StatusWriter:
         return {**pod, "status": status}
 
     def set(self, pod: JSONObject, status: JSONObject) -> None:
-        """Note the status to write; nothing happens when the API server has it already."""
+        """Queue a status update, unless the API server already has this status."""
         uid = pod["metadata"]["uid"]
         entry = self._entries.get(uid)
         if entry is not None and entry.status == status:
@@ -82,11 +82,11 @@ class StatusWriter:
         self._entries.pop(uid, None)
 
     async def flush(self, uid: str) -> None:
-        """Return when the API server has what is noted of a pod.
+        """Wait until the pod's queued status is written.
 
         Raises:
-            StatusError: it was refused.
-            TransportError: the API server was not reached.
+            StatusError: the API server rejected it.
+            TransportError: the API server is unreachable.
 
         """
         entry = self._entries.get(uid)
@@ -94,7 +94,7 @@ class StatusWriter:
             await self._write(entry)
 
     async def run(self) -> None:
-        """Write for ever."""
+        """Write queued statuses until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -133,7 +133,7 @@ class StatusWriter:
 
 
 def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
-    """A strategic merge patch that sets this node's part of a status: only its own conditions, all of the addresses."""
+    """Return a strategic merge patch for the kubelet-owned status: its own conditions, and all the addresses."""
     own = [
         {"reason": None, "message": None, **condition}  # null removes the text of the condition's previous state
         for condition in status.get("conditions") or ()

@@ -1,4 +1,4 @@
-"""Ending a pod: hooks, signals, their times and their order.
+"""Graceful pod termination: preStop hooks, signals, grace periods and container order.
 
 Upstream counterpart: kubelet's ``killContainersWithSyncResult`` and termination order of sidecars.
 """
@@ -19,7 +19,7 @@ MINIMUM_GRACE_SECONDS = 2
 
 
 class Means(Protocol):
-    """What it takes to end a pod."""
+    """The dependencies of pod termination."""
 
     @property
     def cri(self) -> CRIClient: ...
@@ -55,7 +55,7 @@ async def finished_before(work: Coroutine[Any, Any, None], event: asyncio.Event)
 
 
 class PodEnder:
-    """The end of one pod. ``hurried`` is set when its time has become shorter: the end then starts over with less."""
+    """Terminates one pod. ``hurried`` is set when the grace period is shortened, which restarts the termination."""
 
     def __init__(self, services: Means, pod: JSONObject) -> None:
         self.hurried = asyncio.Event()
@@ -66,7 +66,7 @@ class PodEnder:
         self._pre_stopped: set[str] = set()
 
     def update(self, pod: JSONObject) -> None:
-        """Take over a newer state of the pod; a shorter grace period counts at once."""
+        """Update the pod object. A shorter grace period takes effect immediately."""
         self._pod = pod
         grace = grace_seconds(pod)
         if self._is_ending:
@@ -75,7 +75,7 @@ class PodEnder:
             self._grace = grace
 
     def hurry(self, grace: int) -> None:
-        """Leave the pod at most ``grace`` seconds."""
+        """Shorten the grace period to at most ``grace`` seconds."""
         if grace < self._grace:
             self._grace = grace
             self.hurried.set()
@@ -102,7 +102,7 @@ class PodEnder:
         return lambda: self.stop_run(run, left() if self._grace else 0, observed)
 
     async def stop_run(self, run: Container, grace: int, observed: Observed) -> None:
-        """The preStop hook counts inside the grace period; at least two seconds are left for the signal."""
+        """Stop a container. The preStop hook counts against the grace period; the signal gets at least two seconds."""
         started = self._services.clock.monotonic()
         spec = next((container for container in every_container(self._pod) if container["name"] == run.name), {})
         hook = (spec.get("lifecycle") or {}).get("preStop")
@@ -117,7 +117,7 @@ class PodEnder:
     async def _pre_stop(
         self, hook: JSONObject, spec: JSONObject, run: Container, observed: Observed, grace: int
     ) -> None:
-        """A failing preStop hook is told and does not keep the container."""
+        """Run the preStop hook. A failure is reported and does not block termination."""
         address = observed.sandbox.addresses[0] if observed.sandbox and observed.sandbox.addresses else ""
         address = address or (self._pod.get("status") or {}).get("podIP", "")  # on the host's network
         services = self._services
@@ -127,7 +127,7 @@ class PodEnder:
 
 
 async def _together(calls: list[Callable[[], Awaitable[None]]]) -> None:
-    """All at once; the first failure is raised after the others have been cancelled."""
+    """Run the calls concurrently. The first failure cancels the rest and is raised."""
     try:
         async with asyncio.TaskGroup() as group:
             for call in calls:

@@ -13,13 +13,16 @@ FIRST = 1 << 30  # far above what /etc/subuid gives to users
 
 
 class UserNamespaces:
-    """A pod keeps its range, in a file as the kubelet writes it, for as long as its directory below ``root`` exists."""
+    """Allocates user namespace id ranges.
+
+    Each is stored, in the kubelet's format, in the pod's directory below ``root``.
+    """
 
     def __init__(self, root: Path) -> None:
         self._root = root
 
     def applied(self, pod: JSONObject, config: JSONObject) -> JSONObject:
-        """A sandbox's or container's config, put into the pod's user namespace if it has one."""
+        """Add the pod's user namespace, if it has one, to a sandbox or container config."""
         if pod["spec"].get("hostUsers") is False:
             maps = self._mappings(pod["metadata"]["uid"])
             options = {"mode": "POD", "uids": maps["uidMappings"], "gids": maps["gidMappings"]}

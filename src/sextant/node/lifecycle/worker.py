@@ -1,9 +1,8 @@
-"""One worker per pod UID: observe, plan, act, report; then sleep until something wakes it.
+"""Pod workers: one sync loop per pod UID, which observes, plans, acts, reports status and then sleeps.
 
-A worker has three lives: syncing, terminating, terminated. The API object is deleted only after the containers are dead,
-the sandbox is gone and the volumes are removed. A hung call for one pod stalls only that pod's worker. What may take long
-(pulls, hooks, probes) runs beside the worker; waiting for a container to end is cut short by a deletion.
-Upstream counterpart: kubelet's ``pod_workers`` and ``kuberuntime``.
+A worker is syncing, terminating or terminated. The Pod is deleted only after its containers, sandbox and volumes are
+gone. A hung call stalls only that pod's worker. Slow work (pulls, hooks, probes) runs in other tasks, and a deletion
+interrupts waiting for a container to stop. Upstream counterpart: kubelet's ``pod_workers`` and ``kuberuntime``.
 """
 
 import asyncio
@@ -53,9 +52,9 @@ logger = logging.getLogger("sextant.node.pod")
 
 
 class PodWorker:
-    """Brings one pod to what its spec says, and to its end when it is deleted.
+    """Syncs one pod to its spec, and terminates it when it is deleted.
 
-    ``predecessor`` is the worker of an older pod of the same name: that one ends first.
+    ``predecessor`` is the worker of an older pod with the same name, which must finish first.
     """
 
     def __init__(self, pod: JSONObject, services: PodServices, predecessor: "PodWorker | None" = None) -> None:
@@ -108,7 +107,7 @@ class PodWorker:
 
     @property
     def is_counted(self) -> bool:
-        """Whether the pod uses the node: it was let in, here or by an earlier agent, and is not over."""
+        """Whether the pod counts against the node's resources: it was admitted and has not terminated."""
         status = self._current().get("status") or {}
         return bool(self.is_admitted or status.get("startTime")) and status.get("phase") not in FINAL_PHASES
 
@@ -118,7 +117,7 @@ class PodWorker:
 
     @property
     def reserved(self) -> JSONObject:
-        """The pod with the sizes that the node has agreed to."""
+        """The pod with its allocated resources."""
         return self._resizer.reserved(self.pod)
 
     @property
@@ -140,7 +139,7 @@ class PodWorker:
         self.wake()
 
     def evict(self, reason: str, grace: int = EVICTION_GRACE_SECONDS, *, is_disruption: bool = False) -> None:
-        """End the pod for good, at once: it takes more of the node than it may."""
+        """Evict the pod: terminate it permanently, starting now."""
         if not self._eviction:
             self._eviction, self._eviction_grace, self._is_disruption = reason, grace, is_disruption
             self._ender.hurry(grace)
@@ -165,14 +164,14 @@ class PodWorker:
         return self._is_finished and (self._current().get("status") or {}).get("phase") in FINAL_PHASES
 
     def remove(self, last: JSONObject) -> None:
-        """The API object is gone: end what runs here, there is nobody to report to."""
+        """Terminate the pod without reporting status, since its API object is already deleted."""
         self.is_removed = True
         self.update(last)
         self._ender.hurry(0)
         self._ending.set()
 
     async def run(self) -> None:
-        """Work until the pod is gone."""
+        """Run the sync loop until the pod is removed."""
         if self._predecessor is not None:
             await self._predecessor.done.wait()
             self._predecessor = None
@@ -258,7 +257,7 @@ class PodWorker:
         self._report(observed, plan, probes)
 
     def _is_held_up(self, plan: Plan) -> bool:
-        """Whether all that is left to do waits for something: images, missing objects, a second try."""
+        """Whether all remaining actions are blocked on image pulls, missing objects or a retry delay."""
         is_only_starts = not plan.kill and not plan.create_sandbox
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
@@ -292,7 +291,7 @@ class PodWorker:
         )
 
     async def _admit(self, observed: Observed) -> bool:
-        """Whether the node takes the pod. One that it has run already is not asked again."""
+        """Run kubelet admission, unless the pod has already run on this node."""
         status = self._current().get("status") or {}
         is_new = (
             observed.is_empty and status.get("phase", "Pending") == "Pending" and not status.get("containerStatuses")
@@ -388,7 +387,7 @@ class PodWorker:
             await finished_before(self._ender.stop_run(run, 0 if run.is_superseded else grace, observed), self._ending)
 
     async def _refresh_volumes(self, observed: Observed) -> None:
-        """Changed ConfigMaps and Secrets and fresh tokens reach the running containers."""
+        """Update ConfigMap, Secret and token volumes of running containers."""
         now = self._services.clock.monotonic()
         if now - self._refreshed < REFRESH_SECONDS or not any(run.is_running for run in observed.runs()):
             return
@@ -399,7 +398,10 @@ class PodWorker:
             logger.info("pod %s: volumes were not refreshed: %s", self.label, error)
 
     async def _collect_garbage(self, observed: Observed) -> None:
-        """A failure is logged and tried again at the next sync: it must not hold up the pod's status."""
+        """Remove dead containers.
+
+        A failure is logged and retried at the next sync, so it cannot block status updates.
+        """
         runs, sandboxes = garbage(observed)
         try:
             await self._remove_runs(runs)
@@ -462,7 +464,7 @@ class PodWorker:
 
     # ------------------------------------------------------------------------------------------------------ terminating
     async def _end(self, observed: Observed, plan: Plan) -> None:
-        """Stop what runs, and meanwhile report changes of readiness: an endpoint's ``serving`` follows them."""
+        """Stop the containers while still reporting readiness, which drives the endpoint's ``serving`` condition."""
         if self.is_removed or not any(observed.running()):
             await self._ender.end(observed)
             return
@@ -496,7 +498,7 @@ class PodWorker:
                 return
 
     async def _terminate(self) -> None:
-        """The whole way out; every step may be repeated."""
+        """Terminate and clean up the pod. Every step is idempotent."""
         services = self._services
         observed = await self._observe()
         for run in observed.running():
@@ -530,7 +532,7 @@ class PodWorker:
 
 
 def _is_swap(done: Plan, after: Plan) -> bool:
-    """Whether containers were only stopped for their successors. Like the kubelet, the node does not report that gap."""
+    """Whether containers were stopped only to be replaced. Like the kubelet, the node reports no status in between."""
     starting = {start.name for start in after.start}
     return bool(done.kill) and not done.start and all(kill.name in starting and not kill.cause for kill in done.kill)
 

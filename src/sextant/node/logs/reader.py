@@ -19,7 +19,7 @@ TAIL_BLOCK = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class LogOptions:
-    """What of a log is wanted. ``tail_lines`` None means all; ``since`` is Unix time."""
+    """The options of a log request. ``tail_lines`` None means all lines; ``since`` is Unix time."""
 
     follow: bool = False
     timestamps: bool = False
@@ -30,7 +30,7 @@ class LogOptions:
 
 
 class LineFormatter:
-    """Stored lines as they are shown. A long line's pieces are joined; only its first has a timestamp."""
+    """Formats CRI log lines for output. Partial lines are joined, with a timestamp on the first part only."""
 
     def __init__(self, options: LogOptions) -> None:
         self._options = options
@@ -39,14 +39,14 @@ class LineFormatter:
 
     @property
     def is_complete(self) -> bool:
-        """Whether a tail that is not followed has all its lines: what was written meanwhile is no part of it."""
+        """Whether a tail without follow has all its lines. Lines written since the request are excluded."""
         return not self._options.follow and self._shown == self._options.tail_lines
 
     def format(self, lines: Iterable[bytes]) -> bytes:
         return b"".join(self._one(line) for line in lines)
 
     def _one(self, raw: bytes) -> bytes:
-        """One line; ``b""`` when it is not wanted or not a log line."""
+        """Format one line; return ``b""`` if it is filtered out or malformed."""
         options = self._options
         parts = raw.split(b" ", 3)
         if len(parts) < 3 or self.is_complete:
@@ -81,12 +81,12 @@ def rotated_files(path: Path) -> list[Path]:
 
 
 def rotation_of(path: Path) -> str:
-    """The name of a rotated file without the sign of its compression."""
+    """Return a rotated file's name without the compression suffix."""
     return path.name.removesuffix(".gz")
 
 
 def log_files(directory: Path, attempt: int) -> list[Path]:
-    """The files of one run, oldest first: rotated ones, then the current."""
+    """Return a container instance's log files, oldest first: the rotated ones, then the current one."""
     current = directory / f"{attempt}.log"
     return [*rotated_files(current), *([current] if current.exists() else [])]
 
@@ -105,9 +105,9 @@ def read_lines(path: Path) -> Iterator[bytes]:
 
 
 def tail_offset(path: Path, lines: int) -> tuple[int, int]:
-    """Where the last ``lines`` whole lines of a file begin, and how many there are up to that number.
+    """Return the offset of the last ``lines`` complete lines, and how many were found.
 
-    Pieces of a long line count as one line.
+    The parts of a split line count as one line.
     """
     if lines <= 0:
         return path.stat().st_size, 0
@@ -139,7 +139,7 @@ def _full_line_ends(data: bytes, is_start: bool) -> list[int]:
 
 
 def tail_text(directory: Path, attempt: int, options: LogOptions) -> bytes:
-    """The last lines of a run's log, whole, without following."""
+    """Return the last lines of a container instance's log."""
     past, offset = _tail_place(directory, attempt, options.tail_lines)
     formatter = LineFormatter(options)
     text = b"".join(formatter.format(lines) for lines in past)
@@ -152,7 +152,7 @@ def tail_text(directory: Path, attempt: int, options: LogOptions) -> bytes:
 async def stream_log(
     directory: Path, attempt: int, options: LogOptions, clock: Clock, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    """Pieces of the log as it is shown; with ``follow`` until the container has ended and everything has been read."""
+    """Yield the formatted log in chunks. With ``follow``, continue until the container exits and all is read."""
     left = options.limit_bytes
     async for piece in _pieces(directory, attempt, options, clock, is_running):
         if left is not None:
@@ -198,7 +198,7 @@ def _batches(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 def _tail_place(directory: Path, attempt: int, wanted: int | None) -> tuple[list[Iterable[bytes]], int]:
-    """The lines of rotated files to show first, and where in the current file to begin."""
+    """Return the tail's lines from rotated files, and its start offset in the current file."""
     current = directory / f"{attempt}.log"
     rotated = rotated_files(current)
     if wanted is None:
@@ -216,7 +216,7 @@ def _tail_place(directory: Path, attempt: int, wanted: int | None) -> tuple[list
 
 
 def _last_lines(lines: list[bytes], wanted: int) -> list[bytes]:
-    """The last ``wanted`` lines with the pieces before each; none wanted leaves those of a line cut by a rotation."""
+    """Return the last ``wanted`` lines with their partial entries. For 0, keep only a line split by rotation."""
     start = len(lines)
     while start > 0 and wanted >= 0:
         start -= 1
@@ -230,7 +230,7 @@ def _is_piece(line: bytes) -> bool:
 
 
 class Follower:
-    """Reads new whole lines of a log that grows and is rotated away under the reader, however often."""
+    """Follows a growing log file across rotations, returning complete lines."""
 
     def __init__(self, path: Path, offset: int = 0) -> None:
         self._path = path
@@ -263,7 +263,7 @@ class Follower:
         return everything
 
     def _advance(self) -> bool:
-        """Go on to the next file, if this one has been rotated and its writer has left it."""
+        """Switch to the next file, if this one was rotated and is no longer written to."""
         if not self._path.exists() or (not self._pending and not self._is_replaced()):
             return False
         if data := self._file.read(PIECE):  # written between our last read and the rotation

@@ -27,10 +27,10 @@ class LogRotator:
         self._max_files = max_files
 
     async def rotate(self, path: Path, reopen: Callable[[], Awaitable[None]]) -> bool:
-        """Rotate the log at ``path`` if it is too long; ``reopen`` makes its writer open the path anew.
+        """Rotate the log at ``path`` if it is too large; ``reopen`` makes the runtime reopen it.
 
         Raises:
-            CRIError: the writer goes on with the old file, which has its name back.
+            CRIError: reopening failed, and the rename was undone.
 
         """
         if not await asyncio.to_thread(self._is_long, path):
@@ -71,7 +71,7 @@ def _put_back(aside: Path, path: Path) -> None:
 
 
 def _compress(path: Path) -> None:
-    """Through a temporary file, so that a crash leaves either form whole."""
+    """Compress a rotated log through a temporary file, so that a crash leaves one complete copy."""
     target = path.with_name(f"{path.name}.gz")
     temporary = path.with_name(f"{path.name}.tmp")
     with path.open("rb") as source, gzip.open(temporary, "wb", compresslevel=6) as packed:

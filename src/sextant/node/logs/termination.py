@@ -1,4 +1,4 @@
-"""What a container says of its end: the file it wrote, or the tail of its log after a failure.
+"""Container termination messages: the message file, or the tail of the log after a failure.
 
 Upstream counterpart: kubelet's ``getTerminationMessage``.
 """
@@ -19,7 +19,7 @@ MAX_LOG_LINES = 80
 
 
 class TerminationMessages:
-    """The messages of one pod's runs. Each run's is read once."""
+    """The termination messages of one pod's containers, each read once and cached."""
 
     def __init__(self, pod_dir: Path, logs: Path) -> None:
         self._pod_dir = pod_dir
@@ -27,7 +27,7 @@ class TerminationMessages:
         self._known: dict[str, str] = {}
 
     def fill(self, pod: Mapping[str, Any], observed: Observed) -> Observed:
-        """The same state with a message in every ended run that left one."""
+        """Return the runtime status with termination messages added to the exited containers."""
         limit = min(MAX_FILE_BYTES, MAX_POD_BYTES // max(1, sum(1 for _ in every_container(pod))))
         specs = {container["name"]: container for container in every_container(pod)}
         filled = {
@@ -55,7 +55,7 @@ class TerminationMessages:
 
 
 def message_file(pod_dir: Path, container: str, attempt: int) -> Path:
-    """Where the run's ``terminationMessagePath`` lies on the node."""
+    """Return the host path of a container instance's ``terminationMessagePath``."""
     return pod_dir / "containers" / container / f"{attempt}.termination"
 
 

@@ -1,1 +1,1 @@
-"""The machine as a member of the cluster: its Node object and its heartbeat."""
+"""The Node object: registration, capacity and heartbeats."""

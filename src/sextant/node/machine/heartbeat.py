@@ -1,4 +1,4 @@
-"""Keeping the Node's status true: a look at the runtime every ten seconds, a write on change and every five minutes.
+"""Node status updates: polls the runtime every ten seconds, and writes on change or every five minutes.
 
 Upstream counterpart: kubelet's ``syncNodeStatus`` and runtime state.
 """
@@ -27,7 +27,7 @@ logger = logging.getLogger("sextant.node.nodestatus")
 
 
 class NodeHeartbeat:
-    """``network_problem`` says why services do not work on this node, "" while they do, None before that is known."""
+    """Updates the Node's status. ``network_problem`` says why Services are broken: "" if they work, None if unknown."""
 
     def __init__(
         self,
@@ -76,20 +76,20 @@ class NodeHeartbeat:
             self._woken.clear()
 
     async def refresh(self) -> None:
-        """Write the status if it says something new, or if the last time was long ago."""
+        """Write the status if it changed or the report interval has passed."""
         status = await self._status(await self.look())
         is_old = self._clock.monotonic() - self._written_at >= STATUS_SECONDS
         if is_old or signature(status) != self._written or await self._is_given_up():
             await self._write(status)
 
     async def _is_given_up(self) -> bool:
-        """Whether the control plane has declared the node's state unknown, as it does of one that was cut off."""
+        """Whether the control plane marked the Node's state Unknown, as it does after missed heartbeats."""
         await self._registration.refresh()
         conditions = (self._registration.node.get("status") or {}).get("conditions") or ()
         return any((condition["type"], condition["status"]) == ("Ready", "Unknown") for condition in conditions)
 
     async def look(self) -> Health:
-        """Ask the runtime how it is."""
+        """Query the runtime's health."""
         try:
             reply = await self._cri.status()
         except CRIError as error:

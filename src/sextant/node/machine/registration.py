@@ -1,7 +1,7 @@
-"""The Node object: what the machine has, whether it is well, and the lease that says it is alive.
+"""Node registration: the Node object, its status and its lease.
 
-Promises: the lease is renewed every ten seconds whatever else is slow; the status is written only when it changes or every
-five minutes. Upstream counterpart: kubelet's ``nodestatus`` and node lease controller.
+Promises: the lease is renewed every ten seconds, independently of other work; the status is written only on change or
+every five minutes. Upstream counterpart: kubelet's ``nodestatus`` and node lease controller.
 """
 
 import logging
@@ -53,7 +53,7 @@ logger = logging.getLogger("sextant.node.registration")
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What does not change while the agent runs. ``kubelet_address`` is where the API server finds the kubelet."""
+    """Static node information. ``kubelet_address`` is where the API server reaches the kubelet API."""
 
     name: str
     address: str
@@ -70,9 +70,9 @@ class NodeFacts:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """How the node is. ``problem`` and ``network_problem`` are "" when all is well; ``clamped`` tells what pods do without.
+    """The node's health. ``problem`` and ``network_problem`` are "" if healthy; ``clamped`` lists disabled features.
 
-    ``network_problem`` None: not known yet, the condition stays as it was.
+    A ``network_problem`` of None means unknown, and leaves the condition unchanged.
     """
 
     problem: str = ""
@@ -83,18 +83,18 @@ class Health:
     has_group_policy: bool = False
     pressures: frozenset[str] = frozenset()
     stuck_pods: str = ""
-    """Why pods cannot be started or stopped through no fault of theirs."""
+    """The node fault that prevents pods from starting or stopping, if any."""
 
 
 def signature(status: JSONObject) -> str:
-    """Equal for two statuses that need not both be written: without what changes all the time."""
+    """Return a fingerprint of a status for change detection, ignoring fields that always change."""
     images = sorted(name for image in status.get("images") or () for name in image["names"])
     kept = {key: value for key, value in status.items() if key != "images"}
     return orjson.dumps([kept, images], option=orjson.OPT_SORT_KEYS).decode()
 
 
 def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
-    """The Node to create: metadata and spec; the status is written apart."""
+    """Return the Node to create, with metadata and spec. The status is written separately."""
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     labels = {
         "kubernetes.io/hostname": facts.name,
@@ -122,7 +122,7 @@ def node_status(
     health: Health,
     resources: NodeCapacity | None = None,
 ) -> JSONObject:
-    """The whole status but the times of its conditions. ``runtime`` is the runtime's Version reply."""
+    """Return the Node's status without condition timestamps. ``runtime`` is the CRI Version response."""
     resources = resources or NodeCapacity(KubeletConfiguration(), facts.data_dir, None)
     return {
         "capacity": _quantities(resources.capacity()),
@@ -191,7 +191,7 @@ def _image(image: JSONObject) -> JSONObject:
 
 
 def is_disk_full(free: int, total: int) -> bool:
-    """Less than a tenth is free, as for the kubelet, and less than 5 GiB: a tenth of a large disk is plenty of room."""
+    """Whether less than 10% (the kubelet's threshold) and also less than 5 GiB is free."""
     return free < min(total / 10, 5 << 30)
 
 
@@ -204,7 +204,7 @@ def _pressures(pressures: Collection[str]) -> list[JSONObject]:
 
 
 def _own_conditions(health: Health) -> list[JSONObject]:
-    """Conditions of the project: True is good, as with Ready, but for what pods have to do without."""
+    """Return Sextant's own node conditions. True is healthy, except for the one that lists disabled features."""
     clamped = "; ".join(health.clamped)
     network = {
         "type": "ServiceNetworkReady",
@@ -254,11 +254,11 @@ class NodeRegistration:
             self.node = await self._client.patch(NODES, self.facts.name, patch)
 
     async def refresh(self) -> None:
-        """Learn what others have changed of the Node."""
+        """Reread the Node to pick up changes made by others."""
         self.node = await self._client.get(NODES, self.facts.name)
 
     async def write_status(self, status: JSONObject) -> None:
-        """Write the status over what the API has; heartbeat times move at every write."""
+        """Write the Node's status, updating the heartbeat timestamps."""
         live = await self._client.get(NODES, self.facts.name)
         now = rfc3339(self._clock.now())
         old = (live.get("status") or {}).get("conditions") or []
@@ -270,7 +270,7 @@ class NodeRegistration:
         self.node = await self._client.patch(NODES, self.facts.name, patch, subresource="status")
 
     async def keep_lease(self) -> None:
-        """Renew for ever; a server that does not answer costs one turn."""
+        """Renew the node lease until cancelled. A failed renewal is retried at the next interval."""
         while True:
             try:
                 async with timeout(self._clock, RENEW_SECONDS):
@@ -280,7 +280,7 @@ class NodeRegistration:
             await self._clock.sleep(RENEW_SECONDS)
 
     async def renew_lease(self) -> None:
-        """Say that the node is alive."""
+        """Renew the node's Lease."""
         stamp = rfc3339_micro(self._clock.now())
         try:
             await self._client.patch(LEASES, self.facts.name, {"spec": {"renewTime": stamp}}, LEASE_NAMESPACE)

@@ -1,6 +1,6 @@
-"""How a machine becomes a node: trust in the cluster's authority by its hash, then certificates by request.
+"""Kubelet TLS bootstrap: verifies the cluster CA by its pinned hash, then requests certificates through CSRs.
 
-Promises: the token is shown only to a server that the pinned authority vouches for; private keys never leave the machine.
+Promises: the bootstrap token is sent only to a server verified by the pinned CA; private keys never leave the host.
 Upstream counterparts: kubeadm's token discovery and kubelet's TLS bootstrap.
 """
 
@@ -30,11 +30,11 @@ _POLL_SECONDS = 0.2
 
 
 class EnrolmentError(SextantError):
-    """The cluster is not the one that was meant, or does not take this machine."""
+    """Joining failed: the cluster's CA does not match, or the cluster rejected this node."""
 
 
 class Credential(NamedTuple):
-    """Both in PEM."""
+    """A certificate and its private key, in PEM."""
 
     certificate: bytes
     key: bytes
@@ -46,7 +46,7 @@ def pin_of(authority: x509.Certificate) -> str:
 
 
 async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> bytes:
-    """Those of the authorities in ``cluster-info`` that have one of the hashes."""
+    """Return the CA certificates in ``cluster-info`` that match a pinned hash."""
     info = await untrusted.get(CONFIGMAPS, "cluster-info", "kube-public")
     try:
         cluster = yamlio.load(info["data"]["kubeconfig"].encode())["clusters"][0]["cluster"]
@@ -60,7 +60,7 @@ async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> by
 
 
 def certificate_request(key: ec.EllipticCurvePrivateKey, node: str, serving: str = "") -> JSONObject:
-    """The spec of a request: to serve at the address ``serving``, or else to call the API."""
+    """Return a CSR spec: a serving certificate for the address ``serving``, or else a client certificate."""
     subject = [
         x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes"),
         x509.NameAttribute(NameOID.COMMON_NAME, f"system:node:{node}"),
@@ -86,7 +86,7 @@ async def request_certificate(client: RestClient, node: str, serving: str = "") 
 
 
 async def claim_range(client: RestClient, node: str, address: str) -> str:
-    """Make the Node of the machine at ``address`` and return the pod range that it is given."""
+    """Create the Node for the host at ``address`` and return its allocated pod CIDR."""
     try:
         await client.create(NODES, {"metadata": {"name": node, "annotations": {ADDRESS_ANNOTATION: address}}})
     except StatusError as error:
@@ -100,7 +100,7 @@ async def claim_range(client: RestClient, node: str, address: str) -> str:
 
 
 def renewal_time(certificate: bytes) -> float:
-    """The Unix time at which four fifths of its life are over."""
+    """Return the Unix time at 80% of the certificate's lifetime."""
     parsed = x509.load_pem_x509_certificate(certificate)
     return 0.2 * parsed.not_valid_before_utc.timestamp() + 0.8 * parsed.not_valid_after_utc.timestamp()
 

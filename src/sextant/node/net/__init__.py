@@ -1,1 +1,1 @@
-"""The node's network: keeps packet rules and DNS in step with the API."""
+"""Node networking: keeps nftables rules and DNS in sync with the API."""

@@ -20,15 +20,15 @@ SocketMaker = Callable[[], socket.socket]
 
 
 def local_socket() -> socket.socket:
-    """A TCP socket of the process's own network."""
+    """Create a TCP socket in this process's network namespace."""
     return socket.socket(socket.AF_INET, socket.SOCK_STREAM)
 
 
 class PortForwarder:
-    """Every connection to ``host:port`` becomes one to ``target_host:target_port``; both are IPv4 addresses.
+    """Forwards TCP connections from ``host:port`` to ``target_host:target_port`` (both IPv4).
 
-    A socket stays in the network that it was made in: ``near`` and ``far`` make those of the two sides. ``per_peer`` bounds
-    the connections from one address.
+    ``near`` and ``far`` create the listening and the outgoing sockets, possibly in different network namespaces.
+    ``per_peer`` limits the connections per client address.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class PortForwarder:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Until the end of one direction, which is passed on as a half-close."""
+    """Copy one direction until EOF, and propagate it as a half-close."""
     while data := await reader.read(CHUNK):
         writer.write(data)
         await writer.drain()

@@ -1,4 +1,4 @@
-"""Services and DNS on this node: rules kept in step with the API, names answered, the API server reachable from pods."""
+"""The node's Service networking: proxy rules, cluster DNS, and API server access from pods."""
 
 import asyncio
 import logging
@@ -53,7 +53,7 @@ class NodeNetworkConfig:
 
 
 class NodeNetwork:
-    """Keeps one nftables table, the DNS server and the way to the API server."""
+    """Runs the Service proxy's nftables table, the DNS server and the forwarder to the API server."""
 
     def __init__(
         self,
@@ -82,13 +82,13 @@ class NodeNetwork:
 
     @property
     def problem(self) -> str | None:
-        """Why services do not work on this node, "" while they do, None before the first try."""
+        """Why Services do not work on this node: "" if they do, None before the first sync."""
         return self._problem
 
     async def start(self, host: Host) -> None:
-        """Return when DNS answers and the rules of everything present are set, or when it is known why not.
+        """Start DNS and wait for the first rule sync to succeed or fail.
 
-        A node whose services do not work runs pods all the same; it says so, and tries again.
+        After a failure the node still runs pods, reports the problem and retries.
         """
         if not self._config.is_enabled:
             return
@@ -98,7 +98,7 @@ class NodeNetwork:
         host.spawn(guard("services", self._follow, host.clock, Backoff(0.5, 10.0), logger), name="services")
 
     async def stop(self) -> None:
-        """Rules stay: pods go on talking while the agent restarts."""
+        """Stop, leaving the rules in place so that pod traffic continues during an agent restart."""
         await self._dns.stop()
         await self._api.stop()
 
@@ -116,7 +116,7 @@ class NodeNetwork:
         return True
 
     async def _listen(self) -> None:
-        """Forwarding on, a way out for node-made packets to service addresses, DNS and the API server on the bridge."""
+        """Enable IP forwarding, route the host's Service traffic, and serve DNS and the API on the bridge."""
         if self._is_listening:
             return
         assert self._host is not None
@@ -170,13 +170,13 @@ class NodeNetwork:
         self._flows = flows
 
     def _answered_here(self, port: ServicePort) -> ServicePort:
-        """Each node is its own pods' name server, unless pods have been made that."""
+        """Point the DNS Service at this node's own server, unless pods back that Service."""
         if self._config.dns_address not in port.addresses or len(port.endpoints) != 1 or port.endpoints[0].node:
             return port
         return replace(port, endpoints=(replace(port.endpoints[0], address=self._config.gateway),))
 
     async def _left_table(self) -> Table | None:
-        """The table of an agent before this one, None when there is none that can be read."""
+        """Read the nftables table that a previous agent left; None if there is no readable one."""
         try:
             listing = await output_of("nft", "--json", "--terse", "list", "table", "ip", TABLE)
             return table_from_listing(orjson.loads(listing))
@@ -214,12 +214,12 @@ class NodeNetwork:
 
 
 def _resolvers() -> Sequence[str]:
-    """The host's resolvers of now: a laptop changes its network."""
+    """Return the host's current resolvers, which change when a laptop switches networks."""
     return read_resolv_conf().servers
 
 
 def _switch_on(names: Iterable[str]) -> None:
-    """Set kernel switches to 1, where the kernel has them; one that is on already needs no right to write."""
+    """Set the sysctls that exist to 1. Those already set are not written, so they need no permission."""
     for name in names:
         place = Path("/proc/sys") / name
         if place.exists() and place.read_text().strip() != "1":
@@ -231,7 +231,7 @@ def _links() -> set[str]:
 
 
 async def remove_rules(bridge: str = "") -> None:
-    """Take the rules of services and policies off this node, the tunnel, and ``bridge`` if it is still there."""
+    """Remove the Service and NetworkPolicy rules, the tunnel, and ``bridge`` if it exists."""
     for link in _links() & {tunnel.LINK, bridge}:
         await output_of("ip", "link", "delete", link)
     await output_of("nft", "-f", "-", stdin=(removal() + policyrules.REMOVAL + tunnel.REMOVAL).encode())

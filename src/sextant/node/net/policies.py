@@ -1,7 +1,7 @@
-"""Keeping the rules of network policies in step with the API.
+"""NetworkPolicy enforcement: keeps the nftables rules in sync with the API.
 
-Promises: no container starts before the policies that are known hold for its pod; rules stay while the agent restarts. Other
-nodes' pods are only watched once there is a policy.
+Promises: a container starts only after the known policies are enforced for its pod; rules persist across agent
+restarts. Other nodes' pods are watched only once a policy exists.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ logger = logging.getLogger("sextant.node.policies")
 
 
 class PolicyEnforcer:
-    """Does nothing until started."""
+    """The NetworkPolicy controller of one node. It is inactive until started."""
 
     def __init__(self, client: RestClient, node_name: str, bridge: str) -> None:
         self._node_name = node_name
@@ -52,7 +52,7 @@ class PolicyEnforcer:
             logger.warning("network policies are not enforced until this node may list them: %s", error)
 
     async def isolate(self, pod: JSONObject) -> None:
-        """Return when the rules know the pod's address.
+        """Wait until the policy rules include the pod's IP.
 
         Raises:
             OSError: a policy selects pods of its namespace, and the rules cannot be set.

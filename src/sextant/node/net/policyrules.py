@@ -1,7 +1,7 @@
-"""Network policies as an nftables table. Pure.
+"""NetworkPolicies compiled to an nftables table. Pure.
 
-A pod that some policy selects has a chain for that direction, which drops what none of its policies accepts. Replies, and
-traffic between a pod and its own node, always pass. Addresses of services have been translated by then.
+A selected pod has a chain per direction that drops whatever no policy allows. Replies, and traffic between a pod and
+its own node, are always allowed. The rules see Service addresses after DNAT.
 """
 
 import contextlib
@@ -24,7 +24,7 @@ _SIDES = {"Egress": ("saddr", "daddr", "to"), "Ingress": ("daddr", "saddr", "fro
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """What policies can see of a pod. ``ports`` are the named ones by name and protocol."""
+    """The pod attributes that NetworkPolicies match. ``ports`` holds the named ports by name and protocol."""
 
     address: IPv4Network
     namespace: str
@@ -34,7 +34,7 @@ class Member:
 
 
 def member_of(pod: JSONObject) -> Member | None:
-    """None for a pod without an address of its own."""
+    """Return a pod's policy attributes, or None if it has no IP of its own."""
     status, spec = pod.get("status") or {}, pod["spec"]
     addresses = _networks([status.get("podIP", "")])
     if not addresses or spec.get("hostNetwork") or status.get("phase") in FINAL_PHASES:
@@ -65,7 +65,7 @@ class Cluster:
 
 
 def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str) -> str:
-    """The text for ``nft -f`` that replaces the table at once; no table where no pod of ``node`` is selected."""
+    """Return the ``nft -f`` script that atomically replaces the table, or removes it if no local pod is selected."""
     chains: dict[str, list[str]] = {}
     jumps: dict[str, dict[IPv4Network, list[str]]] = {way: {} for way in _SIDES}
     for number, policy in enumerate(policies):
@@ -127,7 +127,7 @@ def _ports(rule: JSONObject, targets: Sequence[Member]) -> Iterator[str]:
 
 
 def _networks(texts: Iterable[str]) -> list[IPv4Network]:
-    """Those that are IPv4; nothing else gets into a rule."""
+    """Return the valid IPv4 CIDRs; nothing else may be interpolated into a rule."""
     found = []
     for text in texts:
         with contextlib.suppress(ValueError):

@@ -1,6 +1,6 @@
-"""The way between the pod networks of several nodes: VXLAN, with routes and neighbours taken from the Nodes.
+"""The VXLAN overlay between nodes' pod networks, with routes and neighbour entries derived from the Nodes.
 
-Promises: only the machines of known nodes are listened to. Does not: encrypt. Upstream counterpart: flannel's vxlan backend.
+Promises: only packets from known nodes are accepted. Does not: encrypt. Upstream counterpart: flannel's vxlan backend.
 """
 
 import asyncio
@@ -25,11 +25,11 @@ _TABLE = "ip sextant_tunnel"
 REMOVAL = f"table {_TABLE}\ndelete table {_TABLE}\n"
 _HEADER_BYTES = 50
 _CLUSTER_PREFIX = 15
-"""All pod ranges lie in one network of this size: a node cannot draw other traffic to itself."""
+"""The prefix length of the cluster CIDR. Pod CIDRs must lie within it, so a node cannot attract other traffic."""
 
 
 def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network, IPv4Address]:
-    """The other machines by their pod ranges; of two that overlap the older counts."""
+    """Return the other nodes' addresses by pod CIDR. If two CIDRs overlap, the older node wins."""
     peers: dict[IPv4Network, IPv4Address] = {}
     for node in sorted(nodes, key=lambda node: node["metadata"].get("creationTimestamp", "")):
         with contextlib.suppress(ValueError):  # a node without a tunnel, or without a range yet
@@ -41,7 +41,7 @@ def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network,
 
 
 class Tunnel:
-    """Of the machine at ``address`` whose pods have ``pod_cidr``. It stays while the agent restarts."""
+    """The VXLAN device of the node at ``address`` with ``pod_cidr``. It persists across agent restarts."""
 
     def __init__(self, address: str, pod_cidr: str, nodes: SharedInformer, clock: Clock | None = None) -> None:
         self._address = address
@@ -114,5 +114,5 @@ async def _batch(program: str, lines: list[str]) -> None:
 
 
 def _mac(pods: IPv4Network) -> str:
-    """Every node can compute every other's."""
+    """Derive a node's tunnel MAC from its pod CIDR, so that all nodes can compute it."""
     return (b"\x02\x53" + pods.network_address.packed).hex(":")

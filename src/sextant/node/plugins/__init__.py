@@ -1,1 +1,1 @@
-"""Programs that extend a node over unix sockets, as they extend a kubelet: device plug-ins and CSI drivers."""
+"""Kubelet plug-ins over Unix sockets: device plug-ins and CSI drivers."""

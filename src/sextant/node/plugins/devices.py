@@ -1,7 +1,7 @@
-"""Device plug-ins: their resources in the node's capacity, their devices in containers.
+"""The device manager: advertises device plug-ins' resources and allocates their devices to containers.
 
-Promises: a device belongs to one pod at a time, and a container keeps its devices, across restarts of it and of the agent.
-Upstream counterpart: kubelet's device manager.
+Promises: a device is allocated to one pod at a time, and allocations survive container and agent restarts. Upstream
+counterpart: kubelet's device manager.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ logger = logging.getLogger("sextant.node.devices")
 
 
 class DeviceError(SextantError):
-    """A container cannot have its devices now."""
+    """Devices cannot currently be allocated to a container."""
 
 
 @dataclass(slots=True)
@@ -59,7 +59,7 @@ class DeviceManager:
         self._allocating = asyncio.Lock()
 
     async def serve(self, host: Host) -> None:
-        """Take registrations until cancelled."""
+        """Serve plug-in registrations until cancelled."""
         self._host = host
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o750)
         for socket in filter(Path.is_socket, self._directory.iterdir()):
@@ -115,10 +115,10 @@ class DeviceManager:
         self._on_change()
 
     async def equip(self, pod: JSONObject, container: JSONObject, config: JSONObject) -> None:
-        """Add to a CRI ContainerConfig what the plug-ins say of the container's devices.
+        """Allocate the container's devices and add the plug-ins' responses to its CRI ContainerConfig.
 
         Raises:
-            DeviceError: too few are free and healthy, or a plug-in fails.
+            DeviceError: too few devices are free and healthy, or a plug-in failed.
 
         """
         for name, text in ((container.get("resources") or {}).get("limits") or {}).items():

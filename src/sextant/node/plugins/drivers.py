@@ -1,4 +1,4 @@
-"""The CSI drivers that have registered here, and what the API is told of them. Upstream counterpart: ``nodeinfomanager``."""
+"""The node's registered CSI drivers and its CSINode object. Upstream counterpart: ``nodeinfomanager``."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,7 +16,7 @@ from sextant.node.plugins.protocols import CSI_NODE, call
 
 @dataclass(frozen=True, slots=True)
 class Driver:
-    """A driver's node service."""
+    """A registered CSI driver's Node service."""
 
     socket: Path
     capabilities: frozenset[str]

@@ -19,7 +19,7 @@ logger = logging.getLogger("sextant.node.plugins")
 
 
 class PluginHandler(Protocol):
-    """Who takes the plug-ins of one type."""
+    """The registration handler for one type of kubelet plug-in."""
 
     async def register(self, name: str, endpoint: Path, versions: list[str]) -> None: ...
 
@@ -27,7 +27,7 @@ class PluginHandler(Protocol):
 
 
 class PluginWatcher:
-    """A registration that fails is told to the plug-in, and tried again."""
+    """Watches for plug-in sockets and registers them. A failure is reported to the plug-in and retried."""
 
     def __init__(self, directory: Path, handlers: Mapping[str, PluginHandler], clock: Clock) -> None:
         self._directory = directory

@@ -1,1 +1,1 @@
-"""What a pod's spec means on this node, as pure functions: admission, the next actions, CRI configs, status."""
+"""Pure functions over a pod's spec: admission, sync actions, CRI configs and status."""

@@ -1,9 +1,8 @@
-"""What to do next for one pod: a pure function of the pod, the observed state, the probes and the time.
+"""Computing a pod's next sync actions from its spec, runtime status, probe results and the time.
 
-Nothing here remembers anything: after a restart of the agent the same state gives the same actions. Invariants, tested by
-property: no app container before every init container is done, never two runs of one container at once, a finished pod
-is never started again, and repeated application comes to rest.
-Upstream counterpart: kubelet's ``computePodActions``.
+The computation is stateless, so it gives the same actions after an agent restart. Property-tested invariants: app
+containers start only after all init containers are done, a container never has two running instances, a finished pod
+never restarts, and repeated syncs converge. Upstream counterpart: kubelet's ``computePodActions``.
 """
 
 from dataclasses import dataclass, field
@@ -29,7 +28,7 @@ LOST_EXIT_CODE = 137
 
 @dataclass(frozen=True, slots=True)
 class Probes:
-    """What probes and hooks say now, by container id. A container without a probe is in none of the sets."""
+    """Current probe and hook results, as sets of container ids. A container without probes is in none."""
 
     failed_liveness: frozenset[str] = frozenset()
     awaiting_startup: frozenset[str] = frozenset()
@@ -43,7 +42,7 @@ NO_PROBES = Probes()
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A run to start. ``replaces`` is a run that was created but never started, to be removed first."""
+    """A container instance to start. ``replaces`` is a created but never started instance to remove first."""
 
     name: str
     attempt: int
@@ -53,7 +52,10 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """``cause`` names a probe whose own grace period counts. ``is_outdated``: the run makes way for one of a changed spec."""
+    """A container to kill.
+
+    ``cause`` names the probe whose grace period applies; ``is_outdated`` means its spec changed.
+    """
 
     id: str
     name: str
@@ -64,10 +66,13 @@ class Kill:
 
 @dataclass(slots=True)
 class Plan:
-    """Steps in their order: kills, then the sandbox, then starts. ``waiting`` tells the back-off of containers held back.
+    """A pod's sync actions, applied in order: kills, sandbox, starts.
 
-    ``finish`` means the pod has ended: its remaining containers and its sandbox are to be stopped for good. ``failure`` is
-    then the reason and message, where the node itself ended it. ``deadline`` is how long the pod may go on, if bounded.
+    ``waiting`` holds the back-off of delayed containers.
+
+    ``finish`` means that the pod has terminated, so its containers and sandbox are stopped permanently. ``failure`` is
+    the reason and message if the node itself failed the pod. ``deadline`` is the pod's remaining active time, if
+    limited.
     """
 
     kill: list[Kill] = field(default_factory=list)
@@ -85,7 +90,7 @@ class Plan:
 
 
 def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, started: float | None = None) -> Plan:
-    """The plan for a pod that shall run (not one that is being deleted). ``started`` is when the node took it on."""
+    """Compute the sync actions of a pod that is not being deleted. ``started`` is the pod's start time."""
     if _is_final(pod) or has_ended(pod, observed):
         return Plan(finish=True)
     left = _time_left(pod, now, started)
@@ -103,7 +108,7 @@ def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, st
 
 
 def has_ended(pod: JSONMapping, observed: Observed) -> bool:
-    """Whether every app container ended for good, or an init container failed for good."""
+    """Whether all app containers exited, or an init container failed, with no restart due."""
     for init in init_containers(pod):
         run = observed.latest(init["name"])
         if not is_sidecar(init) and run is not None and run.has_failed and not _restarts(pod, init, run):
@@ -112,7 +117,7 @@ def has_ended(pod: JSONMapping, observed: Observed) -> bool:
 
 
 def lost_exit_code(pod: JSONMapping, name: str) -> int | None:
-    """How the run ended that the API knows of a container and the runtime may have forgotten; None if it knows of none."""
+    """Return a container's last exit code from the pod status, in case the runtime lost it; None if unknown."""
     for container_status in (pod.get("status") or {}).get("containerStatuses") or ():
         if container_status["name"] == name and container_status.get("containerID"):
             state = container_status.get("state") or {}
@@ -123,7 +128,7 @@ def lost_exit_code(pod: JSONMapping, name: str) -> int | None:
 
 
 def is_done(pod: JSONMapping, container: JSONMapping, run: Container | None) -> bool:
-    """Whether a container has run and is not to run again, even where only the API remembers."""
+    """Whether a container has exited and will not restart, even if only the pod status records that."""
     if run is not None:
         return run.is_over and not _restarts(pod, container, run)
     code = lost_exit_code(pod, container["name"])
@@ -131,14 +136,14 @@ def is_done(pod: JSONMapping, container: JSONMapping, run: Container | None) -> 
 
 
 def backoff_seconds(run: Container) -> float:
-    """How long after its end a run may be followed by the next: 0, 10, 20 … 300 s; 0 again after ten good minutes."""
+    """Return the CrashLoopBackOff delay: 0, 10, 20 … 300 s. It resets after ten minutes of running."""
     if run.streak == 0 or _was_good(run):
         return 0.0
     return float(min(FIRST_BACKOFF_SECONDS * 2.0 ** min(run.streak - 1, 16), MAX_BACKOFF_SECONDS))
 
 
 def garbage(observed: Observed) -> tuple[list[Container], list[str]]:
-    """Dead runs beyond the one kept for ``logs --previous``, and ids of old sandboxes that hold no kept run."""
+    """Return the dead containers and old sandbox ids to remove. One instance is kept for ``logs --previous``."""
     runs: list[Container] = []
     for name in observed.containers:
         past = observed.containers[name][1:]
@@ -150,7 +155,7 @@ def garbage(observed: Observed) -> tuple[list[Container], list[str]]:
 
 
 def next_run(last: Container) -> tuple[int, int]:
-    """The attempt number and the streak of the run that follows ``last``."""
+    """Return the attempt number and consecutive restart count of the instance after ``last``."""
     return last.attempt + 1, 1 if _was_good(last) else last.streak + 1
 
 
@@ -177,12 +182,12 @@ def _restarts(pod: JSONMapping, container: JSONMapping, run: Container) -> bool:
 
 
 def _is_outdated(container: JSONMapping, run: Container) -> bool:
-    """Whether the pod says by now that another image shall run."""
+    """Whether the container's image in the spec has changed since this instance started."""
     return bool(run.spec_hash) and run.spec_hash != container_hash(container)
 
 
 def _new_sandbox(pod: JSONMapping, observed: Observed) -> Plan:
-    """A dead sandbox takes everything with it: all containers go, init containers run again."""
+    """Plan to recreate a dead sandbox: all containers are killed, and init containers run again."""
     attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
     plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
     plan.kill = [Kill(run.id, run.name, "pod sandbox is gone") for run in observed.running()]
@@ -199,12 +204,12 @@ def _new_sandbox(pod: JSONMapping, observed: Observed) -> Plan:
 
 
 def _has_post_start(container: JSONMapping) -> bool:
-    """Whether the next container waits: one after another is started as long as hooks run."""
+    """Whether the container has a postStart hook, which delays the start of the next container."""
     return "postStart" in (container.get("lifecycle") or {})
 
 
 def _start(pod: JSONMapping, name: str, last: Container | None) -> Start:
-    """The first run in a sandbox has no back-off behind it: restarts of the machine are not the container's crashes."""
+    """Plan a container's start. The first one in a sandbox has no back-off, since a reboot is not a crash."""
     if last is None:
         return Start(name, _lost_runs(pod, name))
     if last.state is State.CREATED:
@@ -213,7 +218,7 @@ def _start(pod: JSONMapping, name: str, last: Container | None) -> Start:
 
 
 def _lost_runs(pod: JSONMapping, name: str) -> int:
-    """How many runs the API knows of a container that the runtime knows nothing of, as after its state was wiped."""
+    """Return how many instances the pod status records for a container that the runtime has lost."""
     status = pod.get("status") or {}
     for key in ("initContainerStatuses", "containerStatuses"):
         for entry in status.get(key) or ():
@@ -224,7 +229,7 @@ def _lost_runs(pod: JSONMapping, name: str) -> int:
 
 @dataclass(slots=True)
 class _Planner:
-    """The plan of a pod whose sandbox is well."""
+    """Computes the sync actions of a pod whose sandbox is ready."""
 
     pod: JSONMapping
     observed: Observed
@@ -247,7 +252,7 @@ class _Planner:
                 break
 
     def _ephemeral(self) -> None:
-        """These wait for nothing: an init container that hangs can be debugged too."""
+        """Start ephemeral containers without waiting, so that a hung init container can be debugged."""
         for container in ephemeral_containers(self.pod):
             last = self.observed.latest(container["name"])
             if last is None or last.state is State.CREATED:
@@ -318,6 +323,6 @@ class _Planner:
             self.plan.start.append(Start(run.name, *next_run(run)))
 
     def _current(self, name: str) -> Container | None:
-        """The newest run, if it belongs to the newest sandbox."""
+        """Return the container's newest instance, if it is in the newest sandbox."""
         run, sandbox = self.observed.latest(name), self.observed.sandbox
         return run if run is not None and sandbox is not None and run.sandbox_id == sandbox.id else None

@@ -1,4 +1,4 @@
-"""What the node checks itself before it runs a pod: the scheduler may have decided on old news, or not at all. Pure.
+"""Kubelet admission: rechecks a pod, since the scheduler may have used stale data or been bypassed. Pure.
 
 Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
 """
@@ -24,14 +24,14 @@ _SAFE_SYSCTLS = (
 
 @dataclass(frozen=True, slots=True)
 class Rejection:
-    """Why a pod may not run here: the reason and message of its Failed status."""
+    """An admission rejection: the reason and message of the pod's Failed status."""
 
     reason: str
     message: str
 
 
 def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) -> Rejection | None:
-    """Whether the pod may run beside ``others``, the node's pods that are not over."""
+    """Return a rejection if the pod does not fit beside ``others``, the node's active pods; else None."""
     if (pod["spec"].get("os") or {}).get("name", "linux") != "linux":
         return _rejected("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS")
     if not matches_node(pod["spec"], node):
@@ -44,7 +44,7 @@ def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) ->
 
 
 def forbidden_sysctl(pod: JSONMapping, allowed_unsafe: Sequence[str]) -> Rejection | None:
-    """``allowed_unsafe`` are names, or patterns such as ``net.core.*``."""
+    """Reject a pod with a forbidden sysctl. ``allowed_unsafe`` holds names or patterns such as ``net.core.*``."""
     for sysctl in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
         name = dotted(sysctl["name"])
         if not any(fnmatchcase(name, dotted(pattern)) for pattern in (*_SAFE_SYSCTLS, *allowed_unsafe)):
@@ -69,7 +69,7 @@ def lacking(pod: JSONMapping, others: Sequence[JSONMapping], node: JSONMapping) 
 
 
 def host_ports(pod: JSONMapping) -> set[tuple[str, str, int]]:
-    """(address, protocol, port) of everything the pod takes on the host."""
+    """Return the pod's host ports as (address, protocol, port)."""
     spec = pod["spec"]
     return {
         (port.get("hostIP") or "0.0.0.0", port.get("protocol") or "TCP", port["hostPort"])  # noqa: S104 - a wildcard to compare
@@ -120,7 +120,7 @@ def _holds(requirement: JSONMapping, labels: Mapping[str, str]) -> bool:
 
 
 def _number(text: str | None) -> float:
-    """A label as a number; one that is none is greater and less than nothing."""
+    """Parse a label value as a number. If it is not one, every comparison with the result is false."""
     return int(text) if text is not None and text.lstrip("-").isdigit() else float("nan")
 
 

@@ -1,4 +1,4 @@
-"""The status of one container as the API shows it: a pure function of its spec, its runs and what keeps it from running.
+"""Computing a container's API status from its spec, its runtime instances and its start errors. Pure.
 
 Upstream counterpart: kubelet's ``convertToAPIContainerStatuses``.
 """
@@ -19,7 +19,7 @@ LOST_REASON = "ContainerStatusUnknown"
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Why a container is not there: a reason of the API (``ErrImagePull``, ``CreateContainerConfigError``) and a text."""
+    """A container's waiting reason (such as ``ErrImagePull`` or ``CreateContainerConfigError``) and message."""
 
     reason: str
     message: str
@@ -27,7 +27,7 @@ class Trouble:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """Everything the status is made of. ``is_ending`` says that nothing of the pod will be started any more."""
+    """The inputs of a pod's status. ``is_ending`` means that no more containers will be started."""
 
     observed: Observed
     plan: Plan = field(default_factory=Plan)
@@ -38,13 +38,13 @@ class View:
     is_ending: bool = False
     runtime_name: str = "containerd"
     resize: Sequence[JSONObject] = ()
-    """The conditions of a resize that is not done."""
+    """The pod conditions of an unfinished resize."""
 
 
 def container_statuses(
     pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: View, *, is_init: bool = False
 ) -> list[JSONObject]:
-    """The list for ``key`` of a pod's status."""
+    """Return the container statuses for the pod status field ``key``."""
     known = {entry["name"]: entry for entry in (pod.get("status") or {}).get(key) or ()}
     return [
         _ContainerView(pod, container, view, known.get(container["name"]) or {}, is_init).status()
@@ -53,7 +53,7 @@ def container_statuses(
 
 
 def is_initialized(pod: Mapping[str, Any], observed: Observed) -> bool:
-    """Whether the init containers have done their part."""
+    """Whether the pod's init containers have completed."""
     if any(observed.latest(container["name"]) is not None for container in app_containers(pod)):
         return True
     return all(
@@ -100,7 +100,7 @@ class _ContainerView:
         return status
 
     def _given(self, run: Container) -> JSONObject:
-        """What the run has of the machine: resources, mounts, and the user that its image or the pod chose."""
+        """Return the status fields for the container's actual resources, volume mounts and user."""
         resources = self.spec.get("resources") or {}
         given: JSONObject = {"resources": resources}
         if resources.get("requests"):
@@ -112,12 +112,12 @@ class _ContainerView:
         return given
 
     def _image(self, run: Container | None) -> str:
-        """The name that the pod asked for; an image is looked up by its id, which nobody would recognize."""
+        """Return the image name from the spec, since the runtime reports only the image id."""
         named = self.spec.get("image") or ""
         return run.image if run is not None and run.image and not run.image.startswith("sha256:") else named
 
     def _lost(self) -> JSONObject:
-        """The API knows of a run that the runtime does not: what had ended stays so, what ran has ended unseen."""
+        """Return the state of a container that the runtime lost: terminated, keeping any known result."""
         is_over = has_ended_for_good(self.pod) or pod_has_ended(self.pod, self.view)
         state = self.old.get("state") or {}
         if "terminated" in state and is_over:
@@ -208,12 +208,12 @@ def _mount_status(mount: JSONObject, run: Container) -> JSONObject:
 
 
 def has_ended_for_good(pod: Mapping[str, Any]) -> bool:
-    """Whether the API says that the pod is over."""
+    """Whether the pod's status has a terminal phase."""
     return (pod.get("status") or {}).get("phase") in {"Succeeded", "Failed"}
 
 
 def pod_has_ended(pod: Mapping[str, Any], view: View) -> bool:
-    """Whether nothing of the pod runs or will run: the moment its phase becomes final."""
+    """Whether no container is running or will run, so that the pod's phase becomes terminal."""
     if any(view.observed.running()):
         return False
     return view.is_ending or view.plan.failure is not None or has_ended(pod, view.observed)

@@ -56,10 +56,10 @@ def pod_labels(pod: Mapping[str, Any]) -> dict[str, str]:
 def sandbox_config(
     pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs: Path, pods_cgroup: str = PODS_CGROUP
 ) -> JSONObject:
-    """A PodSandboxConfig.
+    """Build a CRI PodSandboxConfig.
 
     Raises:
-        CRIError: the pod's full name is longer than the kernel takes.
+        CRIError: the pod's FQDN exceeds the kernel's host name limit.
 
     """
     meta, spec = pod["metadata"], pod["spec"]
@@ -91,7 +91,7 @@ def hostname(pod: Mapping[str, Any]) -> str:
 
 
 def host_domain(pod: Mapping[str, Any], domain: str) -> str:
-    """The domain below which the pod's name is found, "" for a pod without a subdomain."""
+    """Return the pod's DNS domain, or "" if it has no subdomain."""
     spec = pod["spec"]
     if spec.get("hostnameOverride") or not spec.get("subdomain"):
         return ""
@@ -99,7 +99,7 @@ def host_domain(pod: Mapping[str, Any], domain: str) -> str:
 
 
 def kernel_hostname(pod: Mapping[str, Any], domain: str) -> str:
-    """What ``hostname`` prints in the pod: the short name, or the full one where that is asked for."""
+    """Return the pod's kernel host name: the short name, or the FQDN with ``setHostnameAsFQDN``."""
     own = host_domain(pod, domain)
     if not own or not pod["spec"].get("setHostnameAsFQDN"):
         return hostname(pod)
@@ -111,12 +111,12 @@ def kernel_hostname(pod: Mapping[str, Any], domain: str) -> str:
 
 
 def quality_of_service(pod: Mapping[str, Any]) -> str:
-    """The class that the API server gave the pod."""
+    """Return the pod's QoS class, as set by the API server."""
     return str((pod.get("status") or {}).get("qosClass") or "BestEffort")
 
 
 def cgroup_parent(pod: Mapping[str, Any], pods_cgroup: str = PODS_CGROUP) -> str:
-    """Guaranteed pods sit directly under kubepods, others under their class."""
+    """Return the pod's cgroup: directly under kubepods if Guaranteed, else under its QoS class."""
     quality = quality_of_service(pod).lower()
     middle = "" if quality == "guaranteed" else f"/{quality}"
     return f"{pods_cgroup}{middle}/pod{pod['metadata']['uid']}"
@@ -134,10 +134,10 @@ def container_config(
     target_id: str = "",
     is_unified: bool = False,
 ) -> JSONObject:
-    """A ContainerConfig.
+    """Build a CRI ContainerConfig.
 
-    ``image`` is the id the image resolved to, ``memory_capacity`` the node's bytes, ``target_id`` the container whose
-    processes an ephemeral container sees. ``is_unified`` tells that the node has control groups of version 2.
+    ``image`` is the resolved image id, ``memory_capacity`` the node's memory in bytes, and ``target_id`` an ephemeral
+    container's target. ``is_unified`` means cgroup v2.
     """
     name, attempt = container["name"], start.attempt
     labels = {**pod_labels(pod), cri.CONTAINER_NAME: name}
@@ -169,7 +169,7 @@ def container_config(
 
 
 def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
-    """What ``shutdown`` needs of the spec."""
+    """Return the annotations that let ``shutdown`` terminate the container without its spec."""
     notes = {}
     if (grace := pod["spec"].get("terminationGracePeriodSeconds")) is not None:
         notes[cri.GRACE_SECONDS] = str(grace)
@@ -187,9 +187,9 @@ def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[
 
 
 def linux_resources(pod: Mapping[str, Any], container: Mapping[str, Any], memory_capacity: int) -> JSONObject:
-    """Shares from the CPU request, quota from the CPU limit, memory limit, and the OOM score of the pod's class.
+    """Return CPU shares from the request, CPU quota and memory from the limits, and the QoS class's OOM score.
 
-    A container without a limit gets that of the pod: programs size themselves by what their own group shows.
+    A container without a limit inherits the pod's, since programs size themselves by their own cgroup.
     """
     whole = (pod["spec"].get("resources") or {}).get("limits") or {}
     resources = container.get("resources") or {}
@@ -265,7 +265,7 @@ def _groups(pod_level: Mapping[str, Any]) -> list[int]:
 
 
 def _with_annotated_profile(pod: Mapping[str, Any], container: Mapping[str, Any]) -> Mapping[str, Any]:
-    """AppArmor's annotation, which came before the field, as that field."""
+    """Convert the deprecated AppArmor annotation to the ``appArmorProfile`` field."""
     annotations = pod["metadata"].get("annotations") or {}
     if not (text := annotations.get(f"container.apparmor.security.beta.kubernetes.io/{container['name']}")):
         return container
@@ -275,7 +275,7 @@ def _with_annotated_profile(pod: Mapping[str, Any], container: Mapping[str, Any]
 
 
 def _container_security(spec: Mapping[str, Any], container: Mapping[str, Any], target_id: str) -> JSONObject:
-    """The container's own settings over the pod's."""
+    """Return the effective security context: the container's settings override the pod's."""
     pod_level, own = spec.get("securityContext") or {}, container.get("securityContext") or {}
     merged = {**pod_level, **own}
     capabilities = own.get("capabilities") or {}

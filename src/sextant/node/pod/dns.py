@@ -1,4 +1,4 @@
-"""What a pod's resolv.conf says. Pure. Upstream counterpart: kubelet's ``network/dns``."""
+"""Computing a pod's resolv.conf. Pure. Upstream counterpart: kubelet's ``network/dns``."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ MAX_NAME_BYTES = 253
 
 @dataclass(frozen=True, slots=True)
 class DNSSettings:
-    """What a pod's resolv.conf is made of: the cluster's server and domain, and the host's own settings."""
+    """The inputs of a pod's resolv.conf: the cluster's DNS server and domain, and the host's settings."""
 
     server: str
     domain: str
@@ -25,12 +25,12 @@ class DNSSettings:
 
 
 def dns_config(pod: Mapping[str, Any], dns: DNSSettings) -> JSONObject:
-    """A CRI DNSConfig by the pod's policy, its own dnsConfig merged in, within the limits of resolvers."""
+    """Build a CRI DNSConfig from the pod's dnsPolicy and dnsConfig, truncated to resolver limits."""
     return _formed(pod, dns)[0]
 
 
 def dns_problems(pod: Mapping[str, Any], dns: DNSSettings) -> list[str]:
-    """What of the wanted settings was left out, as events tell it."""
+    """Return event messages for the DNS settings that had to be dropped."""
     return _formed(pod, dns)[1]
 
 
@@ -62,14 +62,14 @@ def _by_policy(pod: Mapping[str, Any], dns: DNSSettings) -> tuple[list[str], lis
 
 
 def _merged_options(present: Iterable[str], own: Iterable[Mapping[str, Any]]) -> list[str]:
-    """An option of the pod replaces the one of that name."""
+    """Merge resolver options; the pod's override those of the same name."""
     options = {name: value for name, _, value in (option.partition(":") for option in present)}
     options |= {option["name"]: option.get("value") or "" for option in own}
     return [f"{name}:{value}" if value else name for name, value in options.items()]
 
 
 def _fitting(searches: list[str]) -> list[str]:
-    """The first domains that resolvers take: some end a program that has a longer name in its list."""
+    """Truncate the search domains to resolver limits. Some resolvers abort on an overlong name."""
     kept = [search for search in searches[:MAX_SEARCHES] if len(search) <= MAX_NAME_BYTES]
     while len(" ".join(kept)) > MAX_SEARCH_BYTES:
         kept.pop()

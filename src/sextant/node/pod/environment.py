@@ -14,7 +14,7 @@ _REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
 
 
 class EnvironmentSourceError(Exception):
-    """A ConfigMap, Secret, key or field that the container names is not there; tried again later."""
+    """A ConfigMap, Secret, key or field that the container references is missing. The start is retried."""
 
 
 # (kind, name) -> the data of that object, or None where it does not exist.

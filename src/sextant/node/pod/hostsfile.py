@@ -1,4 +1,4 @@
-"""The ``/etc/hosts`` that a pod's containers share. Pure but for writing it. Upstream: kubelet's ``ensureHostsFile``."""
+"""Generating a pod's ``/etc/hosts``. Upstream: kubelet's ``ensureHostsFile``."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -21,7 +21,7 @@ _LOOPBACK = (
 
 
 def hosts_text(pod: Mapping[str, Any], addresses: Sequence[str], domain: str, host_file: str = "") -> str:
-    """The file's text; a pod on the host's network has the host's file, its own aliases added."""
+    """Return the hosts file. A host-network pod gets the host's file plus its ``hostAliases``."""
     spec = pod["spec"]
     lines = [_HOST_HEADER, host_file.rstrip("\n")] if spec.get("hostNetwork") else [*_LOOPBACK]
     if not spec.get("hostNetwork"):

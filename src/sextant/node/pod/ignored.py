@@ -9,7 +9,7 @@ _BANDWIDTH = {"kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth
 
 
 def ignored_fields(pod: JSONMapping) -> Iterator[str]:
-    """Yield the path of every field that the pod sets in vain."""
+    """Yield the path of every unimplemented field that the pod sets."""
     spec = pod["spec"]
     for key in sorted(_BANDWIDTH & (pod["metadata"].get("annotations") or {}).keys()):
         yield f"metadata.annotations[{key}] (unless it runs the CNI plug-in bandwidth)"

@@ -31,9 +31,9 @@ def credentials_for(image: str, secrets: Iterable[JSONObject]) -> JSONObject | N
 
 
 def every_credential(image: str, secrets: Iterable[JSONObject]) -> list[JSONObject]:
-    """The CRI AuthConfig of every entry that fits the image, to be tried in turn: longer paths first, then as given.
+    """Return a CRI AuthConfig for each entry that matches the image, longest path first.
 
-    A server's name may have wild cards, ``*.azurecr.io``, each for (a part of) one label.
+    A server name may contain wildcards, such as ``*.azurecr.io``; each matches within one DNS label.
     """
     host, path = repository_of(image)
     found: list[tuple[int, JSONObject]] = []
@@ -51,14 +51,14 @@ def every_credential(image: str, secrets: Iterable[JSONObject]) -> list[JSONObje
 
 
 def _matches(pattern: str, host: str) -> bool:
-    """Whether a name with wild cards is that of the host, its port included."""
+    """Whether a wildcard pattern matches the host, including its port."""
     (name, _, port), (own, _, own_port) = pattern.partition(":"), host.partition(":")
     labels, parts = name.split("."), own.split(".")
     return port == own_port and len(labels) == len(parts) and all(map(fnmatchcase, parts, labels))
 
 
 def _entries(secrets: Iterable[JSONObject]) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """What can be read of the secrets; one that is not JSON has no entries."""
+    """Yield the registry entries of the pull secrets, skipping secrets that are not valid JSON."""
     for secret in secrets:
         data = secret.get("data") or {}
         try:

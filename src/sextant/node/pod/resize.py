@@ -1,4 +1,4 @@
-"""The sizes of a pod and its containers, and what a change of them asks for. Pure."""
+"""In-place resize: comparing the resources of a pod and its containers. Pure."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -8,7 +8,7 @@ from sextant.node.pod.resources import amount
 from sextant.node.pod.spec import app_containers, init_containers
 
 Sizes = dict[str, JSONObject]
-"""``resources`` by container; those of the pod as a whole stand under ``WHOLE``."""
+"""``resources`` by container name; pod-level resources are under ``WHOLE``."""
 
 WHOLE = ""
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
@@ -23,7 +23,7 @@ def desired_sizes(pod: Mapping[str, Any]) -> Sizes:
 
 
 def reported_sizes(pod: Mapping[str, Any]) -> Sizes:
-    """What an earlier agent has said that the pod has; what the spec says where it has not."""
+    """Return the allocated resources recorded in the pod's status, falling back to the spec."""
     status = pod.get("status") or {}
     told = [{**status, "name": WHOLE}, *status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
     return desired_sizes(pod) | {
@@ -41,7 +41,7 @@ def with_sizes(pod: JSONObject, sizes: Sizes) -> JSONObject:
 
 
 def needs_restart(container: Mapping[str, Any], before: JSONObject) -> bool:
-    """Whether a resource has changed that the container cannot adapt to while it runs."""
+    """Whether a changed resource requires a container restart."""
     after = container.get("resources") or {}
     fixed = [
         resize_policy["resourceName"]

@@ -10,15 +10,16 @@ Amounts = dict[str, int]
 
 
 def amount(resource: str, text: str | float) -> int:
-    """CPU in thousandths, everything else rounded up to whole units."""
+    """Parse a quantity: CPU in millicores, other resources rounded up to whole units."""
     quantity = Quantity.parse(text)
     return quantity.milli_value() if resource == "cpu" else quantity.value()
 
 
 def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
-    """A pod's requests or limits: containers and sidecars together, or an init container with the sidecars before it.
+    """Return a pod's effective requests or limits.
 
-    A limit exists only if every container has one, init containers too.
+    That is the larger of the sum of containers and sidecars, and any init container plus the sidecars before it. A
+    limit exists only if every container, including init containers, has one.
     """
     apps = [_stated(container, which) for container in spec["containers"]]
     side: list[Amounts] = []

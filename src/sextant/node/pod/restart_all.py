@@ -1,6 +1,6 @@
-"""The restart rule ``RestartAllContainers``: a pod begins again in its sandbox, init containers first. Pure.
+"""The ``RestartAllContainers`` rule: restarts a pod within its sandbox, init containers first. Pure.
 
-Every run carries the number of its round, so that an agent that restarts in the middle comes to the same plan.
+Each container instance records its round, the number of such restarts, so the plan survives an agent restart.
 """
 
 from dataclasses import replace
@@ -12,7 +12,7 @@ from sextant.node.runtime_status import Container, Observed, State
 
 
 def current_round(pod: JSONMapping, observed: Observed) -> int:
-    """The round that a run would belong to if it started now."""
+    """Return the restart round for a container instance that starts now."""
     runs = [(container, run) for container in _members(pod) if (run := observed.latest(container["name"])) is not None]
     newest = max((run.round for _, run in runs), default=0)
     causes = [
@@ -29,7 +29,7 @@ def current_round(pod: JSONMapping, observed: Observed) -> int:
 
 
 def with_rounds(pod: JSONMapping, observed: Observed) -> Observed:
-    """With the runs of earlier rounds marked as superseded."""
+    """Return the runtime status with instances from earlier restart rounds marked as superseded."""
     return _marked(pod, observed, current_round(pod, observed)) if _has_rule(pod) else observed
 
 

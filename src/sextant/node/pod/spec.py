@@ -1,4 +1,4 @@
-"""Reading a pod's spec: its containers in order, which of them are sidecars, what restarts them. Pure."""
+"""Pod spec helpers: container order, sidecars and restart policies. Pure."""
 
 import hashlib
 from collections.abc import Iterator
@@ -40,7 +40,7 @@ def find_container(pod: JSONMapping, name: str) -> dict[str, Any]:
 
 
 def is_sidecar(init: JSONMapping) -> bool:
-    """Whether an init container goes on beside the app containers."""
+    """Whether an init container is a sidecar, which keeps running alongside the app containers."""
     return bool(init.get("restartPolicy") == "Always")
 
 
@@ -49,13 +49,13 @@ def sidecars(pod: JSONMapping) -> list[dict[str, Any]]:
 
 
 def container_hash(container: JSONMapping) -> str:
-    """Changes when the container must run anew: only its image may change while a pod lives."""
+    """Return a hash that changes when the container must be recreated. Only the image is mutable."""
     kept = {"name": container["name"], "image": container.get("image", "")}
     return hashlib.sha256(orjson.dumps(kept, option=orjson.OPT_SORT_KEYS)).hexdigest()[:16]
 
 
 def rule_action(container: JSONMapping, exit_code: int) -> str:
-    """What the first of its restart rules says that matches; "" if none does."""
+    """Return the action of the first matching restart rule, or ""."""
     for rule in container.get("restartPolicyRules") or ():
         codes = rule.get("exitCodes") or {}
         if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):
@@ -64,9 +64,9 @@ def rule_action(container: JSONMapping, exit_code: int) -> str:
 
 
 def restarts_after(pod: JSONMapping, container: JSONMapping, exit_code: int) -> bool:
-    """Whether a run that ended with ``exit_code`` is to be followed by another.
+    """Whether a container that exited with ``exit_code`` should restart.
 
-    A container's own rules come before its own policy, and that before the pod's.
+    Its restart rules take precedence over its restart policy, and that over the pod's.
     """
     if rule_action(container, exit_code) in ("Restart", RESTART_ALL):
         return True
@@ -75,7 +75,7 @@ def restarts_after(pod: JSONMapping, container: JSONMapping, exit_code: int) -> 
 
 
 def grace_seconds(pod: JSONMapping) -> int:
-    """The time the pod's containers have to end: that of its deletion, else that of its spec."""
+    """Return the termination grace period: the deletion's if set, else the spec's."""
     for stated in (
         pod["metadata"].get("deletionGracePeriodSeconds"),
         pod["spec"].get("terminationGracePeriodSeconds"),

@@ -1,7 +1,7 @@
-"""The status of a pod as the API server shall see it: a pure function of the pod, the observed state and the plan.
+"""Computing a pod's API status from its spec, runtime status and sync actions. Pure.
 
-Promises: a final phase stays final and comes only when nothing runs any more; a condition's time moves only when its
-status does. Upstream counterpart: kubelet's ``generateAPIPodStatus``.
+Promises: a terminal phase is set only when nothing is running, and never changes; a condition's transition time changes
+only with its status. Upstream counterpart: kubelet's ``generateAPIPodStatus``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -48,7 +48,7 @@ def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
 
 
 def _addresses(view: View, old: Mapping[str, Any]) -> JSONObject:
-    """The pod keeps its last address when its sandbox has gone."""
+    """Return the pod's IP fields, keeping the last IP after the sandbox is gone."""
     found: JSONObject = {}
     if view.host_ip:
         found |= {"hostIP": view.host_ip, "hostIPs": [{"ip": view.host_ip}]}
@@ -67,7 +67,7 @@ def failed_status(pod: Mapping[str, Any], reason: str, message: str, now: float)
 
 
 def merge_conditions(old: Iterable[JSONObject], wanted: Iterable[JSONObject], now: str) -> list[JSONObject]:
-    """``wanted`` over ``old``: unknown types are kept, times are kept while the status is the same."""
+    """Merge ``wanted`` into ``old``, keeping other condition types, and timestamps of unchanged conditions."""
     merged = {condition["type"]: condition for condition in old}
     for condition in wanted:
         before = merged.get(condition["type"])
@@ -147,7 +147,7 @@ def _why_unready(phase: str, unready: list[str]) -> dict[str, str]:
 
 
 def _failing_gates(pod: Mapping[str, Any]) -> list[str]:
-    """A text for every readiness gate whose condition, set by somebody else, is not True."""
+    """Return a message for each readiness gate whose condition is not True."""
     conditions = {
         condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()
     }

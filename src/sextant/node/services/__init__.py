@@ -1,4 +1,4 @@
-"""Service addresses on this node: the model, and nftables rules made of it.
+"""The Service proxy: a model of Service ports, and the nftables rules generated from it.
 
 Upstream counterpart: kube-proxy in nftables mode.
 """

@@ -1,4 +1,4 @@
-"""Which UDP flows the kernel must forget: it would go on sending them where no endpoint is any more. Pure.
+"""Finding stale UDP conntrack entries, which would keep sending traffic to removed endpoints. Pure.
 
 Upstream counterpart: kube-proxy's ``conntrack`` clean-up.
 """
@@ -11,7 +11,7 @@ from sextant.node.services.model import ServicePort
 
 
 class ServedFlows:
-    """Where the datagrams to every UDP service may go now."""
+    """The current endpoints of every UDP Service port."""
 
     def __init__(self, ports: Iterable[ServicePort]) -> None:
         self._by_address: dict[tuple[str, int], AbstractSet[str]] = {}
@@ -33,9 +33,9 @@ class ServedFlows:
         return self._by_address, self._by_node_port
 
     def is_stale(self, flow: Flow, own_addresses: Collection[str], before: "ServedFlows") -> bool:
-        """Whether a flow to a service, of now or ``before``, does not end at one of its endpoints.
+        """Whether a flow to a current or former (``before``) Service is not directed to one of its endpoints.
 
-        ``own_addresses`` are the machine's.
+        ``own_addresses`` are the node's IPs.
         """
         endpoints = self.endpoints_for(flow, own_addresses)
         if endpoints is None:
@@ -43,6 +43,6 @@ class ServedFlows:
         return flow.server not in endpoints
 
     def endpoints_for(self, flow: Flow, own_addresses: Collection[str]) -> AbstractSet[str] | None:
-        """Where a flow may end, None if it is to no service."""
+        """Return the valid endpoints for a flow, or None if it is not addressed to a Service."""
         found = self._by_address.get((flow.destination, flow.port))
         return self._by_node_port.get(flow.port) if found is None and flow.destination in own_addresses else found

@@ -1,4 +1,4 @@
-"""Services and their ready endpoints, joined: what both the packet rules and DNS are made of. Pure."""
+"""Services joined with their ready endpoints: the input of both the proxy rules and DNS. Pure."""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -21,10 +21,10 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class ServicePort:
-    """One port of one service with the endpoints that may take traffic now.
+    """One Service port, with the endpoints that can currently receive traffic.
 
-    ``affinity_seconds`` 0 means none. ``local_only`` keeps traffic from outside on endpoints of the node it arrived at.
-    ``elsewhere`` are other nodes' endpoints that ``internalTrafficPolicy: Local`` leaves to the node port alone.
+    ``affinity_seconds`` 0 means no session affinity. ``local_only`` is ``externalTrafficPolicy: Local``. ``elsewhere``
+    holds other nodes' endpoints, which only the node port uses under ``internalTrafficPolicy: Local``.
     """
 
     namespace: str
@@ -68,7 +68,7 @@ def addresses_of(service: JSONMapping) -> tuple[str, ...]:
 
 
 def is_ipv4(text: str) -> bool:
-    """Whether this is an address and nothing more: it goes into packet rules as it is."""
+    """Whether the text is exactly an IPv4 address, and so is safe to interpolate into a rule."""
     try:
         IPv4Address(text)
     except AddressValueError:
@@ -79,7 +79,7 @@ def is_ipv4(text: str) -> bool:
 def endpoints_of(
     slices: Iterable[JSONMapping], port_name: str, protocol: str, wanted: Callable[[JSONMapping], bool] | None = None
 ) -> Iterator[Endpoint]:
-    """Ready endpoints of a named port, or those ``wanted``; a name may stand for another number in another slice."""
+    """Yield a named port's ready (or ``wanted``) endpoints. The port number may differ between EndpointSlices."""
     is_wanted = wanted or takes_traffic
     for endpoint_slice in slices:
         for port in endpoint_slice.get("ports") or ():
@@ -94,12 +94,12 @@ def endpoints_of(
 
 
 def takes_traffic(endpoint: JSONMapping) -> bool:
-    """Ready; an endpoint that does not say counts as ready."""
+    """Whether an endpoint is ready. A missing condition counts as ready."""
     return (endpoint.get("conditions") or {}).get("ready") is not False
 
 
 def serves_to_the_end(endpoint: JSONMapping) -> bool:
-    """Terminating, but still serving: better than nothing while no endpoint is ready."""
+    """Whether an endpoint is terminating but still serving: the fallback when none is ready."""
     conditions = endpoint.get("conditions") or {}
     return bool(conditions.get("serving") and conditions.get("terminating"))
 

@@ -1,11 +1,10 @@
-"""The nftables rules of all services. Pure.
+"""The nftables rules for all Services. Pure.
 
-A packet to a service address jumps by one map look-up to the service's chain, there by a random number to an endpoint's
-chain, and is rewritten. A pod that reaches itself through the service is masqueraded (hairpin); so is what enters by a
-node port. Addresses without endpoints are refused at once instead of timing out.
+One map lookup sends a packet to its Service's chain, which picks a random endpoint chain that applies DNAT. Hairpin and
+NodePort traffic is masqueraded. Services without endpoints reject packets instead of timing out.
 
-A change is sent as one transaction that touches only what is different: the sets that remember which client belongs to
-which endpoint (session affinity) live on as long as their endpoint does, even across a restart of the agent.
+Updates are incremental and atomic. Session affinity sets therefore last as long as their endpoint, even across an agent
+restart.
 """
 
 import hashlib
@@ -28,9 +27,11 @@ _UNKNOWN = ("?",)
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """What the table holds. Chains are lists of rules, a base chain's first line is its hook; elements are by map or set.
+    """An nftables table's contents.
 
-    ``is_partial`` marks a table read from the kernel: its chains and sets are known by name only.
+    Chains are lists of rules, led by the hook in a base chain; elements are keyed by map or set.
+
+    ``is_partial`` marks a table read from the kernel, of which only chain and set names are known.
     """
 
     chains: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -58,7 +59,7 @@ def table_of(ports: Sequence[ServicePort], *, service_cidr: str, node_name: str 
 
 
 def table_from_listing(listing: Mapping[str, Any]) -> Table:
-    """What ``nft --json --terse list table`` says of a table that an earlier agent has left."""
+    """Parse ``nft --json --terse list table`` for a table that a previous agent left."""
     chains: dict[str, Sequence[str]] = {}
     sticky: dict[str, int] = {}
     for entry in listing.get("nftables") or ():
@@ -70,9 +71,9 @@ def table_from_listing(listing: Mapping[str, Any]) -> Table:
 
 
 def transaction(old: Table | None, new: Table) -> str:
-    """The text for ``nft -f -`` that makes ``new`` out of ``old``; None as ``old`` replaces whatever is there.
+    """Return the ``nft -f -`` script that turns ``old`` into ``new``; if ``old`` is None, replace the table.
 
-    The order is: let go of references, change, then delete what nothing refers to any more.
+    The script first drops references, then applies changes, then deletes unreferenced objects.
     """
     if old is None:
         parts = [f"table ip {TABLE}", f"delete table ip {TABLE}", f"table ip {TABLE} {{", *_declarations(new), "}"]
@@ -97,13 +98,13 @@ def transaction(old: Table | None, new: Table) -> str:
 
 
 def removal() -> str:
-    """The text that leaves nothing behind; valid whether or not the table exists."""
+    """Return a script that deletes the table, whether or not it exists."""
     return f"table ip {TABLE}\ndelete table ip {TABLE}\n"
 
 
 # ------------------------------------------------------------------------------------------------------------- the text
 def _declarations(table: Table, known: Iterable[str] = ()) -> list[str]:
-    """Maps, sets and chains in nft's words. Of a known base chain the hook is left out: it cannot be said twice."""
+    """Return nft declarations of maps, sets and chains. An existing base chain's hook cannot be redeclared."""
     lines = [f"  {text}" for text in MAPS.values()]
     for name, seconds in table.sticky.items():
         lines.append(f"  set {name} {{ type ipv4_addr; flags dynamic,timeout; timeout {seconds}s; }}")
@@ -165,7 +166,7 @@ def _outside(port: ServicePort, node_name: str) -> Sequence[Endpoint]:
 
 
 def _entry(port: ServicePort, outside: Sequence[Endpoint]) -> list[str]:
-    """Traffic from outside: masqueraded, so that replies come back through this node, unless it stays local."""
+    """Return the rules for external traffic. Unless it stays local, it is masqueraded so replies return this way."""
     if port.local_only:
         return _balance(port, outside)
     choice = _balance(port, outside) if port.elsewhere else [f"goto {_chain(port)}"]

@@ -1,4 +1,4 @@
-"""What dashboards ask of containers: ``/metrics/cadvisor`` with the names and labels that they know.
+"""The ``/metrics/cadvisor`` endpoint: container metrics with cAdvisor's names and labels.
 
 Upstream counterpart: cAdvisor's ``metrics`` as the kubelet serves them.
 """
@@ -25,7 +25,7 @@ _NETWORK = {
 
 @dataclass(frozen=True, slots=True)
 class Throttling:
-    """How often a group was held back at its quota."""
+    """A cgroup's CPU throttling counters."""
 
     periods: int = 0
     throttled: int = 0
@@ -33,7 +33,7 @@ class Throttling:
 
 
 def read_throttling(tree: CgroupTree | None, path: str) -> Throttling | None:
-    """The counters of a group; None where there is none, or no quota."""
+    """Read a cgroup's CPU throttling counters; None if the cgroup is missing or has no quota."""
     if tree is None:
         return None
     place = (tree.root if tree.version == 2 else tree.root / "cpu") / path.lstrip("/") / "cpu.stat"

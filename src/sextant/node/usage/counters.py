@@ -17,7 +17,7 @@ _PACKETS: Final = {
 
 
 class Reading(NamedTuple):
-    """One sample, with the labels that it has beside the container's."""
+    """One sample, with its labels in addition to the container's."""
 
     metric: str
     value: int
@@ -41,7 +41,7 @@ def block_io(tree: CgroupTree, path: str) -> Iterator[Reading]:
 
 
 def packets(tree: CgroupTree, path: str, interface: str) -> Iterator[Reading]:
-    """Read an interface as a process of the group sees it."""
+    """Read an interface's packet counters through a process of the cgroup."""
     for pid in tree.pids(path)[:1]:
         for name, *columns in _rows(Path(f"/proc/{pid}/net/dev")):
             if name == f"{interface}:":

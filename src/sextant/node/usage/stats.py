@@ -21,7 +21,7 @@ NANO = 1e9
 
 @dataclass(frozen=True, slots=True)
 class NodeUsage:
-    """The machine's own counters."""
+    """Node-level resource usage."""
 
     cpu_ns: int
     memory_total: int
@@ -31,7 +31,7 @@ class NodeUsage:
 
 
 def read_node_usage(place: Path, proc: Path = Path("/proc")) -> NodeUsage:
-    """What the kernel says now; ``place`` lies on the disk that counts."""
+    """Read the node's current usage; ``place`` is a path on the file system to measure."""
     ticks = os.sysconf("SC_CLK_TCK")
     stat = {line.split()[0]: line.split()[1:] for line in (proc / "stat").read_text().splitlines() if line}
     user, nice, system, _, _, irq, soft = (int(word) for word in stat["cpu"][:7])
@@ -135,7 +135,7 @@ def _time(nanoseconds: Any) -> str:
 
 # ----------------------------------------------------------------------------------------------------------- as metrics
 def resource_metrics(document: JSONObject, starts: Mapping[tuple[str, str, str], float]) -> str:
-    """The same numbers in Prometheus' text format. ``starts`` are Unix times by namespace, pod and container."""
+    """Render ``/metrics/resource`` from a Summary. ``starts`` holds Unix times by namespace, pod and container."""
     lines = Samples()
     node = document["node"]
     lines.add("node_cpu_usage_seconds_total", "counter", node["cpu"]["usageCoreNanoSeconds"] / NANO)
@@ -159,7 +159,7 @@ def resource_metrics(document: JSONObject, starts: Mapping[tuple[str, str, str],
 
 
 class Samples:
-    """Samples gathered by metric: the format wants those of one metric together."""
+    """Samples grouped by metric family, as the text format requires."""
 
     def __init__(self) -> None:
         self._kinds: dict[str, str] = {}

@@ -1,7 +1,7 @@
-"""A pod's volumes on this node: made before its containers, refreshed while they run, removed after them.
+"""Pod volumes: set up before the containers start, refreshed while they run, and removed afterwards.
 
-emptyDir, hostPath, configMap, secret, downwardAPI and projected (with bound service-account tokens); claims that are bound to
-volumes on this machine's disk. Volumes that the node itself keeps are directories below its data directory.
-Promises: a reader of a configMap, secret or projected volume never sees a half-written set; removing a pod's volumes never
-follows a link out of the pod's directory.
+Supports emptyDir, hostPath, configMap, secret, downwardAPI and projected volumes (with bound service account tokens),
+and claims bound to local or CSI volumes. Volumes that the node provisions are directories in its data directory.
+Promises: configMap, secret and projected volumes are updated atomically; removal never follows a symbolic link out of
+the pod's directory.
 """

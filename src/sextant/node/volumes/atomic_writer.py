@@ -12,7 +12,7 @@ DATA_LINK = "..data"
 
 @dataclass(frozen=True, slots=True)
 class PayloadFile:
-    """``owner`` None leaves the file to the agent's own user."""
+    """A file to write into a volume. If ``owner`` is None, the agent's user owns it."""
 
     data: bytes
     mode: int
@@ -20,11 +20,11 @@ class PayloadFile:
 
 
 class PayloadPathError(ValueError):
-    """A file of a volume may not have this path."""
+    """A volume file's path is not allowed."""
 
 
 def check_path(path: str) -> None:
-    """Relative, without ``..``, not starting with two dots."""
+    """Require a relative path that has no ``..`` component and does not start with two dots."""
     parts = path.split("/")
     if not path or path.startswith("/") or ".." in parts or parts[0].startswith(".."):
         raise PayloadPathError(f"invalid path {path!r}: must be relative and must not contain or start with '..'")
@@ -56,7 +56,7 @@ def write_payload(target: Path, files: Mapping[str, PayloadFile], group: int | N
 
 
 def _drop_old_sets(target: Path, current: str) -> None:
-    """The set before, and what a crash left half-written."""
+    """Remove earlier data directories, including any left incomplete by a crash."""
     for path in target.iterdir():
         if path.name.startswith("..") and path.name != current and path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)

@@ -1,7 +1,7 @@
-"""Certificates that signers issue to pods: keys are made here, requested, and renewed in time.
+"""Pod certificates: generates keys, requests certificates with PodCertificateRequests, and renews them.
 
-A request goes through the API as a PodCertificateRequest. A denied one is final for its pod. Keys live in memory and in the pod's
-volumes only; after a restart of the agent new ones are requested. Upstream counterpart: kubelet's ``podcertificate``.
+A denial is final for the pod. Keys exist only in memory and in the pod's volumes, so new certificates are requested
+after an agent restart. Upstream counterpart: kubelet's ``podcertificate``.
 """
 
 import base64
@@ -50,7 +50,7 @@ class _Request:
 
 @dataclass(slots=True)
 class _Record:
-    """One projected source of one pod."""
+    """The certificate state of one projected volume source."""
 
     bundle: Bundle | None = None
     renew_at: float = 0.0
@@ -67,11 +67,11 @@ class PodCertificates:
         self._records: dict[tuple[str, str, int], _Record] = {}
 
     async def bundle(self, pod: Mapping[str, Any], node: Mapping[str, Any], place: tuple[str, int]) -> Bundle:
-        """Key and certificates for the source at ``place`` (volume, index); a renewal goes on beside the old ones.
+        """Return the key and chain for the source at ``place`` (volume, index). The old ones are served during renewal.
 
         Raises:
-            NotYetError: the signer has not issued it yet.
-            VolumeSourceError: it has refused, for good.
+            NotYetError: the signer has not issued the certificate yet.
+            VolumeSourceError: the signer denied the request.
 
         """
         record = self._records.setdefault((pod["metadata"]["uid"], *place), _Record())
@@ -121,7 +121,7 @@ class PodCertificates:
         return _Request(made["metadata"]["name"], pem)
 
     async def _look(self, pod: Mapping[str, Any], record: _Record, request: _Request) -> None:
-        """Take up what the signer has said; a request that somebody deleted is made anew."""
+        """Check the request for the signer's response, and recreate it if it was deleted."""
         namespace = pod["metadata"]["namespace"]
         try:
             status = (await self._client.get(REQUESTS, request.name, namespace)).get("status") or {}
@@ -149,13 +149,13 @@ def _projection(pod: Mapping[str, Any], place: tuple[str, int]) -> Mapping[str, 
 
 
 def _signed_request(key: PrivateKey) -> bytes:
-    """A request without any names: it only shows that the key is held here."""
+    """Return a CSR without names, as proof of possession of the key."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     algorithm = None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
     return builder.sign(key, algorithm).public_bytes(serialization.Encoding.DER)
 
 
 def _clean(chain: str) -> bytes:
-    """The certificates without what stands between them."""
+    """Return a PEM chain without any text between the certificates."""
     found = x509.load_pem_x509_certificates(chain.encode())
     return b"".join(certificate.public_bytes(serialization.Encoding.PEM) for certificate in found)

@@ -1,4 +1,4 @@
-"""Persistent volumes on this node: where the volume that a claim is bound to is mounted from."""
+"""Resolving PersistentVolumeClaims to host paths on this node."""
 
 import os
 import stat
@@ -14,14 +14,14 @@ class ClaimError(NotYetError):
 
 
 def claim_name(volume: JSONMapping, pod: JSONMapping) -> str:
-    """The claim that a pod's volume names or was given, "" for volumes without one."""
+    """Return the name of a volume's PVC, explicit or generated; "" if it has none."""
     if "ephemeral" in volume:
         return f"{pod['metadata']['name']}-{volume['name']}"
     return str((volume.get("persistentVolumeClaim") or {}).get("claimName") or "")
 
 
 def read_only_claims(pod: JSONMapping) -> set[str]:
-    """The names of the pod's volumes that no container may write, whatever its mounts say."""
+    """Return the names of the pod's volumes that are read-only, whatever the volumeMounts say."""
     volumes = pod["spec"].get("volumes") or ()
     return {
         volume["name"]
@@ -70,19 +70,22 @@ def _check_usable(volume: JSONMapping, node: JSONMapping) -> None:
 
 
 def persistent_directory(data_dir: Path) -> Path:
-    """Where a node keeps the volumes of its own."""
+    """Return the directory of the volumes that this node provisions."""
     return data_dir / "volumes"
 
 
 def is_provisioned(volume: JSONMapping, own: Path) -> bool:
-    """Whether a volume was made in a directory like ``own``. Its path is immutable, while data directories move. Pure."""
+    """Whether a node provisioned the volume in a directory like ``own``.
+
+    The data directory may have moved since. Pure.
+    """
     metadata, path = volume["metadata"], Path((volume["spec"].get("local") or {}).get("path") or "")
     provisioner = (metadata.get("annotations") or {}).get("pv.kubernetes.io/provisioned-by")
     return provisioner == "sextant.dev/local" and path.parts[-3:] == (own / metadata["name"]).parts[-3:]
 
 
 def local_place(volume: JSONMapping, own: Path) -> Path:
-    """The directory or file of a ``local`` volume; one of the node's own, below ``own``, is made."""
+    """Return a ``local`` volume's path. A volume that this node provisions is created below ``own``."""
     name, place = volume["metadata"]["name"], Path(volume["spec"]["local"]["path"])
     if is_provisioned(volume, own) and (own / name).is_dir():
         place = own / name  # a restored cluster has its own copy, and must not write to the original's
@@ -105,10 +108,10 @@ _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")
 
 
 def give_to_group(place: Path, group: int) -> None:
-    """Let a pod's ``fsGroup`` read and write all that is there, and own what is added.
+    """Apply ``fsGroup``: make all files group-readable and writable, and let new files inherit the group.
 
-    As with ``fsGroupChangePolicy: OnRootMismatch``, a place whose root is the group's already is left alone. Links are not
-    followed: containers can put them there.
+    As with ``fsGroupChangePolicy: OnRootMismatch``, nothing changes if the root already matches. Symbolic links, which
+    containers can create, are not followed.
     """
     root = place.stat()
     if os.geteuid() != 0 or (root.st_gid == group and root.st_mode & 0o2070 == 0o2070):

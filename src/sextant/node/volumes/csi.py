@@ -1,7 +1,7 @@
-"""Volumes of CSI drivers: staged once for the node, published for each pod.
+"""CSI volumes: staged once per node and published for each pod.
 
-Promises: what a driver may have mounted is noted on disk before it is asked; a pod's directory stays until the driver has
-taken its volumes back. Upstream counterpart: pkg/volume/csi.
+Promises: each mount is recorded on disk before the driver is called; a pod's directory is kept until its volumes are
+unpublished. Upstream counterpart: pkg/volume/csi.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ _MODES = {
 
 
 class CSIVolumes:
-    """For the pods below ``pods``."""
+    """Stages and publishes CSI volumes for the pod directories below ``pods``."""
 
     def __init__(self, pods: Path, drivers: Mapping[str, Driver]) -> None:
         # drivers in containers know the node's directory by the kubelet's name, where that is a link to it
@@ -41,7 +41,7 @@ class CSIVolumes:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def publish(self, spec: JSONMapping, context: Context, *, read_only: bool = False) -> Path:
-        """Mount the ``csi`` of a persistent volume's spec, or of a pod's own volume; returns where."""
+        """Publish a persistent or inline CSI volume and return its target path."""
         source, uid = spec["csi"], context.pod["metadata"]["uid"]
         target = self._pods / str(uid) / _IN_POD / context.volume / "mount"
         policy = (await context.objects.get("CSIDriver", "", source["driver"]) or {}).get("spec") or {}
@@ -76,10 +76,10 @@ class CSIVolumes:
         return target
 
     async def unpublish(self, uid: str) -> None:
-        """Give back all volumes of a pod.
+        """Unpublish all of a pod's CSI volumes.
 
         Raises:
-            OSError: a driver is not there, or refuses.
+            OSError: a driver is missing or fails.
 
         """
         for file in list((self._pods / uid / _IN_POD).glob(f"*/{_NOTE}")):
@@ -125,7 +125,7 @@ def _remove_empty(*directories: Path) -> None:
 
 
 async def _request(spec: JSONMapping, context: Context, policy: JSONMapping, driver: Driver) -> JSONObject:
-    """What staging and publishing have in common."""
+    """Return the fields shared by the stage and publish requests."""
     source = spec["csi"]
     handle = source.get("volumeHandle")
     life = "Persistent" if handle else "Ephemeral"
@@ -188,7 +188,7 @@ def _group(context: Context) -> int | None:
 
 
 def _is_group_ours(spec: JSONMapping, policy: JSONMapping, driver: Driver) -> bool:
-    """Whether it is for the node to give the files to the pod's ``fsGroup``."""
+    """Whether the node, rather than the driver, must apply the pod's ``fsGroup``."""
     rule = policy.get("fsGroupPolicy")
     if "VOLUME_MOUNT_GROUP" in driver.capabilities or rule == "None":
         return False

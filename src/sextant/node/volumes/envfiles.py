@@ -1,6 +1,6 @@
-"""Variables out of a file that an init container has written: ``valueFrom.fileKeyRef``.
+"""``valueFrom.fileKeyRef``: environment variables from a file that an init container wrote.
 
-The format is that part of a shell's in which nothing is expanded: lines ``NAME='value'``, and comments.
+The format is a subset of shell syntax without expansion: ``NAME='value'`` lines and comments.
 """
 
 import os

@@ -42,7 +42,7 @@ _HOST_PATH_CHECKS = {
 
 
 class VolumeManager:
-    """Volumes of all pods below ``root``/<pod uid>/volumes; persistent ones of the node's own beside ``root``."""
+    """The volume manager. Pod volumes are in ``root``/<pod uid>/volumes, and node-provisioned ones next to ``root``."""
 
     def __init__(self, root: Path, drivers: Mapping[str, Driver] = MappingProxyType({})) -> None:
         self._root = root
@@ -118,7 +118,7 @@ class VolumeManager:
         return place
 
     async def remove(self, uid: str) -> None:
-        """Unmount and delete everything of a pod; safe when there is nothing."""
+        """Unmount and delete all of a pod's volumes. Idempotent."""
         self._claims = {key: claim for key, claim in self._claims.items() if key[0] != uid}
         if (parts := self.pod_dir(uid) / "volume-subpaths").exists():  # they would keep a driver's disk in use
             await asyncio.to_thread(unmount_below, parts)
@@ -126,11 +126,11 @@ class VolumeManager:
         await asyncio.to_thread(_remove_tree, self.pod_dir(uid))
 
     def claims(self) -> set[tuple[str, str, Path]]:
-        """The claims that pods use here: namespace, name, and where the volume is."""
+        """Return the namespace, name and host path of each PVC in use."""
         return set(self._claims.values())
 
     def known_uids(self) -> set[str]:
-        """Pods that have something here, for cleaning up after those long gone."""
+        """Return the UIDs of pods with a directory here, for orphan clean-up."""
         return {path.name for path in self._root.iterdir()} if self._root.is_dir() else set()
 
 
@@ -187,7 +187,7 @@ def _image_mount(wanted: Mapping[str, Any], image: JSONObject, env: Mapping[str,
 
 
 def _part(wanted: Mapping[str, Any], env: Mapping[str, str]) -> str:
-    """The part of its volume that a volumeMount shows; "" for all of it."""
+    """Return a volumeMount's expanded subPath, or "" for the whole volume."""
     if not (expression := wanted.get("subPathExpr")):
         return wanted.get("subPath") or ""
     part = expand(expression, env)
@@ -197,7 +197,7 @@ def _part(wanted: Mapping[str, Any], env: Mapping[str, str]) -> str:
 
 
 def _source(wanted: Mapping[str, Any], volumes: Mapping[str, Path], env: Mapping[str, str], place: Path) -> Path:
-    """What a volumeMount mounts: the volume, or a part of it mounted at ``place``."""
+    """Return a volumeMount's host path: the volume, or its subPath bind-mounted at ``place``."""
     if wanted["name"] not in volumes:
         raise VolumeSourceError(f"volume {wanted['name']!r} is not defined")
     host = volumes[wanted["name"]]
@@ -229,7 +229,7 @@ def _memory_bound(context: Context) -> int:
 
 
 def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None, memory_bound: int = 0) -> None:
-    """A directory open to every user of the pod; in memory as a tmpfs."""
+    """Create an emptyDir writable by all of the pod's users; a tmpfs if its medium is Memory."""
     is_memory = source.get("medium") == "Memory"
     if place.is_dir() and (not is_memory or place.is_mount()):
         return
@@ -248,7 +248,7 @@ def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None, memory
 
 
 def unmount_below(root: Path) -> None:
-    """Take away every mount below a directory; its files stay."""
+    """Unmount everything below a directory, without deleting files."""
     for place in mounts_below(root):
         subprocess.run(["umount", "--lazy", place], capture_output=True, check=False, timeout=30)  # noqa: S603, S607
 

@@ -1,7 +1,7 @@
-"""Objects that pods name: ConfigMaps, Secrets, claims, tokens. While the API server is away, what was last seen still serves.
+"""A cache of the ConfigMaps, Secrets, claims and tokens that pods reference.
 
-Promises: a container of a running pod can be restarted without the API server. Upstream counterpart: kubelet's configmap
-and secret managers.
+Promises: the last known version is served while the API server is unreachable, so containers can still restart.
+Upstream counterpart: kubelet's configmap and secret managers.
 """
 
 import logging
@@ -46,7 +46,7 @@ logger = logging.getLogger("sextant.node.objects")
 
 
 class ObjectStore:
-    """Reads with a memory."""
+    """Reads API objects, falling back to the last known version if the API server is unreachable."""
 
     def __init__(self, client: RestClient, clock: Clock) -> None:
         self._client = client

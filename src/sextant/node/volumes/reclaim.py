@@ -1,4 +1,4 @@
-"""Deletes the data of this node's own volumes when the cluster has released them, and then the volumes."""
+"""Reclaiming released node-provisioned volumes: deletes the data, then the PersistentVolume."""
 
 import asyncio
 import shutil
@@ -16,7 +16,7 @@ from sextant.node.volumes.claims import is_provisioned
 
 
 class VolumeReclaimer:
-    """``own`` is the directory that the node offers for volumes; nothing outside of it is ever touched."""
+    """Deletes released volumes in ``own``, the node's provisioning directory, and never anything outside it."""
 
     def __init__(self, client: RestClient, node: str, own: Path) -> None:
         self._client, self._node, self._own = client, node, own
@@ -26,7 +26,7 @@ class VolumeReclaimer:
         self._runner.watch(self._informer, when=self._remember)
 
     def _remember(self, old: JSONObject | None, new: JSONObject | None) -> bool:
-        """A volume that was deleted before its claim goes as soon as it is released, before its data."""
+        """Track a PV deleted before its claim: the object disappears on release, before its data is deleted."""
         if new is None and old is not None:
             self._gone[old["metadata"]["name"]] = old
         return True
@@ -56,7 +56,7 @@ class VolumeReclaimer:
 
 
 def is_to_go(volume: JSONObject, node: str, own: Path) -> bool:
-    """Whether a volume is this node's to delete: made for a claim that is gone, not to be retained. Pure."""
+    """Whether this node must delete the volume: its own, released by its claim, and not retained. Pure."""
     return (
         is_provisioned(volume, own)
         and annotations(volume).get("volume.kubernetes.io/selected-node") == node

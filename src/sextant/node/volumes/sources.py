@@ -18,15 +18,15 @@ DEFAULT_TOKEN_SECONDS = 3607
 
 
 class VolumeSourceError(Exception):
-    """What a volume names does not exist (yet); the pod waits and the mount is tried again."""
+    """An object that a volume references is missing. The pod waits, and the mount is retried."""
 
 
 class NotYetError(VolumeSourceError):
-    """What a volume needs is on its way: that is no news until it takes long."""
+    """A volume's content is still pending. This is reported only if it takes long."""
 
 
 class Objects(Protocol):
-    """Where the objects that volumes name come from."""
+    """The source of the API objects that volumes reference."""
 
     async def get(self, kind: str, namespace: str, name: str) -> JSONMapping | None: ...
 
@@ -39,13 +39,13 @@ class Objects(Protocol):
         ...
 
     async def token(self, pod: JSONMapping, audience: str, seconds: int) -> str:
-        """A token of the pod's service account, bound to the pod, good for at least a fifth of its life."""
+        """Return a service account token bound to the pod, with at least 20% of its lifetime left."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """One pod's view of the cluster while its volumes are made. ``volume`` is the name of the one that is made now."""
+    """The context for setting up a pod's volumes. ``volume`` names the current one."""
 
     pod: JSONMapping
     node: JSONMapping
@@ -76,7 +76,7 @@ def object_data(kind: str, obj: JSONMapping) -> dict[str, bytes]:
 
 
 async def _keyed(kind: str, name: str, source: JSONMapping, mode: int, context: Context) -> Files:
-    """The chosen keys of an object, or all of them."""
+    """Return the files for the selected keys of a ConfigMap or Secret, or for all keys."""
     is_optional = bool(source.get("optional"))
     obj = await context.objects.get(kind, context.namespace, name)
     if obj is None:
@@ -145,7 +145,7 @@ _OWNED = ("serviceAccountToken", "clusterTrustBundle", "podCertificate")
 
 
 async def _trust_anchors(wanted: JSONMapping, context: Context) -> bytes:
-    """The anchors of one bundle, or of those of a signer."""
+    """Return the trust anchors of one ClusterTrustBundle, or of a signer's bundles."""
     is_optional = bool(wanted.get("optional"))
     if name := wanted.get("name"):
         bundle = await context.objects.get("ClusterTrustBundle", "", name)
@@ -170,7 +170,7 @@ async def _certificate(wanted: JSONMapping, index: int, context: Context) -> dic
 
 
 def _owned_file(data: bytes, mode: int, pod: JSONMapping, user: int | None) -> PayloadFile:
-    """Closed to others where it is known who must read it: the one user of all containers, or the pod's group."""
+    """Return a file restricted to the pod's single user or its fsGroup, if either is known."""
     spec = pod["spec"]
     pod_level = spec.get("securityContext") or {}
     contexts = [

@@ -1,7 +1,7 @@
-"""Parts of volumes as mounts of their own: found without ever following a link out of the volume.
+"""Safe subPath mounts, which cannot escape the volume through symbolic links.
 
-The part is opened component by component below the volume's directory, and what was opened is bind-mounted: a container
-that swaps a link for a directory meanwhile gains nothing. Upstream counterpart: ``k8s.io/mount-utils/subpath``.
+The path is opened one component at a time below the volume, and the open descriptor is bind-mounted, so a container
+cannot race the check by swapping in a link. Upstream counterpart: ``k8s.io/mount-utils/subpath``.
 """
 
 import errno
@@ -15,22 +15,22 @@ COMMAND_SECONDS = 30
 
 
 class SubPathError(Exception):
-    """The part cannot be had: it leads out of the volume, or the file system refuses."""
+    """The subPath escapes the volume or cannot be opened."""
 
 
 def check_sub_path(sub: str) -> None:
-    """Raises ``SubPathError`` for what cannot be a part of a volume."""
+    """Raise ``SubPathError`` if the subPath is invalid."""
     if sub.startswith("/") or ".." in Path(sub).parts:
         raise SubPathError(f"subPath {sub!r} must be relative and must not contain '..'")
 
 
 def open_beneath(volume: Path, sub: str, *, create: bool = True) -> int:
-    """Open a part of the volume, with ``create`` made as a directory when missing; the caller closes the descriptor.
+    """Open a subPath, creating it as a directory if ``create`` is set. The caller closes the descriptor.
 
-    Links inside the volume are followed once, to names inside it; below those names nothing is followed.
+    Symbolic links are resolved once, within the volume; the resolved path is then opened without following any.
 
     Raises:
-        SubPathError: the part leads out of the volume, or a link appeared on the way.
+        SubPathError: the path escapes the volume, or a link appeared meanwhile.
 
     """
     check_sub_path(sub)
@@ -73,7 +73,7 @@ def _open_part(parent: int, name: str, mode: int | None, sub: str) -> int:
 
 
 def _make_directory(parent: int, name: str, mode: int) -> None:
-    """With exactly ``mode``, whatever the umask: who may write to the volume may write to its parts."""
+    """Create a directory with exactly ``mode``, ignoring the umask, so that it is as writable as the volume."""
     os.mkdir(name, mode, dir_fd=parent)
     made = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     try:
@@ -83,7 +83,7 @@ def _make_directory(parent: int, name: str, mode: int) -> None:
 
 
 def bind(volume: Path, sub: str, place: Path) -> Path:
-    """Mount a part of a volume at ``place`` and return it; without the right to mount, the checked path itself."""
+    """Bind-mount a subPath at ``place`` and return it. Without mount privileges, return the validated path."""
     part = open_beneath(volume, sub)
     try:
         if os.geteuid() != 0:
@@ -97,7 +97,7 @@ def bind(volume: Path, sub: str, place: Path) -> Path:
 
 
 def _make_place(place: Path, *, is_directory: bool) -> None:
-    """An empty mount point of the right kind; what an earlier run left is taken away."""
+    """Create an empty file or directory as the mount point, removing what an earlier container left."""
     place.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
     while os.path.lexists(place) and str(place.resolve()) in mounts_below(place.parent):
         _run("umount", "--lazy", str(place))

@@ -1,4 +1,4 @@
-"""Service-account tokens of pods: requested bound to the pod, kept, and renewed at four fifths of their life."""
+"""Pod-bound service account tokens, cached and renewed at 80% of their lifetime."""
 
 import logging
 from collections.abc import Mapping
@@ -35,7 +35,7 @@ class TokenCache:
         self._tokens: dict[tuple[str, str, int], _Token] = {}
 
     async def token(self, pod: Mapping[str, Any], audience: str, seconds: int) -> str:
-        """A token of the pod's account that is good for a while."""
+        """Return a valid token for the pod's service account, from the cache if possible."""
         key = (pod["metadata"]["uid"], audience, seconds)
         known = self._tokens.get(key)
         if known is None or self._clock.now() >= known.renew_at:
@@ -45,7 +45,7 @@ class TokenCache:
     async def _renewed(
         self, key: tuple[str, str, int], known: _Token | None, pod: Mapping[str, Any], audience: str, seconds: int
     ) -> _Token:
-        """A fresh token; the old one while the API server gives none and it is still good."""
+        """Request a new token. If that fails, keep using the old one until it expires."""
         try:
             async with timeout(self._clock, REQUEST_SECONDS):
                 fresh = await self._request(pod, audience, seconds)

@@ -13,7 +13,7 @@ _LINE = 64
 
 
 def anchors(bundles: Iterable[Mapping[str, Any]]) -> bytes:
-    """Every certificate of the bundles once, as PEM, whatever form and company they came in."""
+    """Return the bundles' certificates as normalised, deduplicated PEM."""
     found: set[bytes] = set()
     for bundle in bundles:
         for body in _BLOCK.findall((bundle.get("spec") or {}).get("trustBundle") or ""):
@@ -33,10 +33,10 @@ def _pem(data: bytes) -> bytes:
 def selected(
     bundles: Iterable[Mapping[str, Any]], signer: str, selector: dict[str, Any] | None
 ) -> list[Mapping[str, Any]]:
-    """The signer's bundles that the selector names: all for an empty one, none where there is no selector.
+    """Return the signer's bundles that match the selector: all for an empty selector, none for a missing one.
 
     Raises:
-        SelectorError: the selector makes no sense.
+        SelectorError: the selector is invalid.
 
     """
     wanted = selector_from_label_selector(selector)

@@ -26,7 +26,7 @@ class Differ:
         self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
 
     async def apply(self, blob: Path, target: Path, diff_id: str, download: Download | None = None) -> JSONObject:
-        """Fill the empty ``target`` in overlayfs form; returns its ``size`` and the directories that were only ``implied``.
+        """Unpack into the empty ``target`` for overlayfs; return its ``size`` and ``implied`` directories.
 
         Raises:
             ImageError: the layer is damaged, or does not have the digest ``diff_id`` when uncompressed.

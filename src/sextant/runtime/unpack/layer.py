@@ -48,7 +48,7 @@ class UnpackLimits:
 
 @dataclass(slots=True)
 class Applied:
-    """What a layer made: its size, and the directories it only implied, whose attributes belong to lower layers."""
+    """An applied layer's size, and its implicit directories, which inherit lower layers' attributes."""
 
     entries: int = 0
     size: int = 0
@@ -282,7 +282,7 @@ class LayerApplier:
 
 
 def clean_path(name: str, limit: int) -> str:
-    """Return where ``name`` leads from the image's root, above which nothing is: ``/a``, ``../a`` and ``b/../a`` are ``a``."""
+    """Normalise ``name`` within the image root: ``/a``, ``../a`` and ``b/../a`` all become ``a``."""
     if "\0" in name:
         raise ImageError(f"layer: the path {name!r} is none")
     path = posixpath.normpath(f"/{name}").lstrip("/")
