@@ -6,14 +6,33 @@ Upstream counterpart: the canary chain of kube-proxy's ``iptables.Monitor``.
 import asyncio
 import contextlib
 import logging
+import socket
+import struct
 from collections.abc import Callable
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.programs import ProgramError, output_of
 
 CHECK_SECONDS = 20.0
+GLANCE_SECONDS = 2.0
+"""Between looks by netlink, which start no process. ``nft`` confirms a loss, and looks where netlink cannot."""
+_NETLINK_NETFILTER, _NEW_TABLE, _GET_TABLE, _REQUEST, _TABLE_NAME = 12, 0xA00, 0xA01, 1, 1
+_FAMILIES = {"inet": 1, "ip": 2, "bridge": 7, "ip6": 10}
 
 logger = logging.getLogger("sextant.nftables")
+
+
+def is_in_kernel(table: str) -> bool:
+    """Return whether the kernel says that it has ``table``, a family and a name; False if it cannot be asked."""
+    family, _, name = table.partition(" ")
+    attribute = struct.pack("=HH", len(name) + 5, _TABLE_NAME) + name.encode().ljust(len(name) // 4 * 4 + 4, b"\0")
+    body = struct.pack("=BBH", _FAMILIES[family], 0, 0) + attribute
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER) as link:
+            link.send(struct.pack("=IHHII", 16 + len(body), _GET_TABLE, _REQUEST, 0, 0) + body)
+            return bool(struct.unpack_from("=IH", link.recv(4096))[1] == _NEW_TABLE)
+    except OSError:
+        return False
 
 
 async def is_lost(table: str, nft: str = "nft") -> bool:
@@ -37,15 +56,20 @@ class TableWatch:
         self._clock = clock
         self._is_expected = is_expected
         self._due = clock.monotonic() + CHECK_SECONDS
+        self._glance_due, self._is_there = 0.0, False
 
     async def lost_before(self, changed: asyncio.Event) -> bool:
         """Wait until the table is lost (True) or ``changed`` is set (False)."""
         while True:
-            if (left := self._due - self._clock.monotonic()) > 0:
+            if (left := min(self._due, self._glance_due) - self._clock.monotonic()) > 0:
                 with contextlib.suppress(TimeoutError):
                     async with timeout(self._clock, left):
                         await changed.wait()
                     return False
-            self._due = self._clock.monotonic() + CHECK_SECONDS
-            if self._is_expected() and await is_lost(self._table):
+            now, was_there = self._clock.monotonic(), self._is_there
+            self._glance_due, self._is_there = now + GLANCE_SECONDS, is_in_kernel(self._table)
+            if now < self._due and (self._is_there or not was_there):
+                continue
+            self._due = now + CHECK_SECONDS
+            if self._is_expected() and not self._is_there and await is_lost(self._table):
                 return True

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from sextant.foundation import programs
+from sextant.foundation import nftables, programs
 from sextant.foundation.clock import VirtualClock
 from sextant.node.net import network, policies, policyrules, tunnel
 from sextant.runtime.net import bridge
@@ -84,6 +84,17 @@ async def test_policies(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> No
     enforcer._policies, enforcer._cluster = informer({}), AsyncMock()
     machine.spawn(enforcer._follow())
     await machine.assert_restored()
+
+
+async def test_a_loss_that_netlink_shows_is_mended_at_once(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(nftables, "is_in_kernel", lambda table: f"table {table}" in machine.tables)
+    way: Any = tunnel.Tunnel("192.0.2.1", "10.88.0.0/24", informer(), machine.clock)
+    way._make_link = way._route = AsyncMock()
+    machine.spawn(way.run())
+    await machine.clock.advance(5)
+    machine.tables.clear()
+    await machine.clock.advance(2)
+    assert machine.tables
 
 
 async def test_the_tunnel(machine: Machine) -> None:

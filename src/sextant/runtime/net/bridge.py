@@ -13,7 +13,7 @@ from typing import Any
 from sextant.foundation.clock import Clock
 from sextant.foundation.conntrack import Flow, forget_flows, local_addresses
 from sextant.foundation.files import write_atomic
-from sextant.foundation.nftables import CHECK_SECONDS, is_lost
+from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel, is_lost
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
 from sextant.runtime.net.hostfirewall import let_through, take_back
@@ -78,7 +78,11 @@ class BridgeNetwork:
     async def keep_open(self, clock: Clock) -> None:
         """Keep the firewall rules in place, as Docker may start later or the firewall may be reloaded."""
         while True:
-            await clock.sleep(CHECK_SECONDS)
+            was_there = is_in_kernel(f"ip {self.table}")
+            for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
+                await clock.sleep(GLANCE_SECONDS)
+                if was_there and not is_in_kernel(f"ip {self.table}"):
+                    break
             await self._restore_rules()
             if not self.problem:
                 await self.pass_firewall()
