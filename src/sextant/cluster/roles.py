@@ -63,7 +63,7 @@ POLICIES: Final = (
 PIPELINES: Final = (
     f"{_DEFINE} | {' '.join(f'{plural}.tekton.dev' for plural in _TEKTON)}",
     f"get create | tekton.dev | {' '.join(_TEKTON)}",  # what a bundle holds is validated by a dry run
-    "list watch patch | tekton.dev | pipelineruns taskruns",
+    "list watch patch delete | tekton.dev | pipelineruns taskruns",
     "update | tekton.dev | pipelineruns/status pipelineruns/finalizers taskruns/status taskruns/finalizers",
     f"{_READ} create patch delete | core | pods",
     "get | core | pods/log serviceaccounts",

@@ -15,6 +15,8 @@ class Source(Struct, frozen=True, forbid_unknown_fields=True):
     deadline_ms: Annotated[float, Meta(gt=0)] = 100
     queue: Annotated[int, Meta(gt=0)] = 8
     results: str = os.devnull
+    results_max_bytes: Annotated[int, Meta(ge=0)] = 100 << 20
+    """At this size the file becomes ``NAME.1``, replacing the one before; 0 lets it grow."""
 
 
 class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):

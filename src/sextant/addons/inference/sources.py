@@ -5,6 +5,8 @@ import contextlib
 import os
 import signal
 from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import BinaryIO
 
 import orjson
 
@@ -15,18 +17,41 @@ from sextant.addons.inference.frames import FrameQueue
 from sextant.addons.inference.tensors import TensorType, from_raw
 
 
+class ResultsFile:
+    """An append-only file that is rotated by size. Pipes, devices and links are only written to."""
+
+    def __init__(self, path: Path, max_bytes: int) -> None:
+        self._path = path
+        self._file = self._open()
+        self._max_bytes = max_bytes if path.is_file() and not path.is_symlink() else 0
+
+    def _open(self) -> BinaryIO:
+        return os.fdopen(os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb")
+
+    def write(self, line: bytes) -> None:
+        self._file.write(line)
+        self._file.flush()
+        if 0 < self._max_bytes <= os.fstat(self._file.fileno()).st_size:
+            self._file.close()
+            with contextlib.suppress(FileNotFoundError):  # its reader has taken it away
+                self._path.replace(f"{self._path}.1")
+            self._file = self._open()
+
+    def close(self) -> None:
+        self._file.close()
+
+
 async def run_source(source: Source, catalogue: Catalogue) -> None:
     """Feed the model until the program ends; raise if it fails or ends within a frame."""
     declared = frame_type(source, catalogue)
     dtype, count = declared.layout()
     size = count * dtype.itemsize
-    with os.fdopen(os.open(source.results, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb") as results:
+    with contextlib.closing(ResultsFile(Path(source.results), source.results_max_bytes)) as results:
 
         def deliver(number: int, prediction: Prediction) -> None:
             outputs = {name: tensor.tolist() for name, tensor in prediction.outputs.items()}
             line = {"frame": number, "time": catalogue.clock.now(), "version": prediction.version, "outputs": outputs}
             results.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
-            results.flush()
 
         frames = FrameQueue(
             catalogue, source.model, deliver, size=source.queue, deadline_seconds=source.deadline_ms / 1000

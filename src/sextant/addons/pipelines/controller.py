@@ -12,6 +12,7 @@ from sextant.addons.pipelines.cluster import BY_OWNER, Cluster, ResolverNamespac
 from sextant.addons.pipelines.model.kinds import KINDS, MANAGED_BY, MANAGER, PIPELINERUNS, TASKRUNS, definition
 from sextant.addons.pipelines.model.runs import owner_of
 from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRuns
+from sextant.addons.pipelines.pruner import prune
 from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
 from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
 from sextant.client.cache.informer import SharedInformer
@@ -43,6 +44,9 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         str, Meta(description="Comma-separated namespaces that the cluster resolver may read; all by default.")
     ] = ""
     blocked_namespaces: Annotated[str, Meta(description="Comma-separated namespaces that it may not read.")] = ""
+    keep_runs: Annotated[
+        int, Meta(description="Finished runs of each kind that a namespace keeps; 100 by default, 0 for all.", ge=0)
+    ] = 100
 
 
 class Pipelines:
@@ -69,6 +73,8 @@ class Pipelines:
             host.spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
         host.spawn(cluster.events.run(), name="pipelines.events")
+        if self._config.keep_runs:
+            host.spawn(prune(cluster, self._config.keep_runs), name="pipelines.pruner")
         for runner in self._runners():
             host.spawn(runner.run(), name=f"pipelines.{runner.name}")
 

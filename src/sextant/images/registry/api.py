@@ -54,6 +54,9 @@ class DistributionAPI:
         self._uploads = uploads
         self._audit = audit
         self._changing = threading.Lock()
+        self._unused: set[str] = (
+            set()
+        )  # the blobs that the last collection found unused, and nobody has asked for since
         self._routes: dict[tuple[str, str], Callable[[_Call], Awaitable[Response]]] = {
             ("GET", "manifests"): self._get_manifest,
             ("PUT", "manifests"): self._put_manifest,
@@ -82,6 +85,22 @@ class DistributionAPI:
         if self._node and method != "GET" and found[1].startswith(PREFIX):
             raise ProtocolError(403, "DENIED", f"the images below {PREFIX} are the node's, and can only be pulled")
         return await self._routes[method, found[2]](_Call(request, user, self._storage.repository(found[1]), found[3]))
+
+    def collect_garbage(self, keep: int) -> None:
+        """Delete all but the last ``keep`` manifests that each tag has left, and blobs that were unused last time too.
+
+        Blocks. The delay spares the blobs of a push whose manifest is still to come.
+        """
+        with self._changing:
+            for repository in map(self._storage.repository, self._storage.names()):
+                for digest in repository.superseded(keep):
+                    self._audit.append("expire", {"repository": repository.name, "digest": digest})
+                    repository.delete_manifest(digest)
+                repository.trim_histories(keep)
+            unused = self._storage.unused_blobs()
+            doomed = unused & self._unused
+            self._unused = unused - doomed
+            self._storage.delete_blobs(doomed)
 
     def _source(self, call: _Call) -> StoredRepository | NodeRepository:
         name = call.repository.name
@@ -122,7 +141,12 @@ class DistributionAPI:
             )
         await asyncio.to_thread(call.repository.check_complete, manifest)
         record = call.record(entry.digest, tag) | ({"subject": subject} if subject else {})
-        await self._change("push", record, lambda: call.repository.put_manifest(data, entry, subject, tag))
+
+        def put() -> None:
+            call.repository.check_complete(manifest)  # again: a collection may have come between
+            call.repository.put_manifest(data, entry, subject, tag)
+
+        await self._change("push", record, put)
         headers = [("location", f"/v2/{call.repository.name}/manifests/{entry.digest}"), (_DIGEST, entry.digest)]
         return Response(201, headers + ([("oci-subject", subject)] if subject else []))
 
@@ -132,6 +156,7 @@ class DistributionAPI:
         return Response(202)
 
     async def _get_blob(self, call: _Call) -> Response:
+        self._unused.discard(call.target)
         path = self._source(call).blob(call.target)
         size = path.stat().st_size
         span = _span(call.request.headers.get("range"), size)
@@ -183,6 +208,7 @@ class DistributionAPI:
         return Response(204)
 
     async def _add_blob(self, call: _Call, digest: str) -> Response:
+        self._unused.discard(digest)
         await self._change("push-blob", call.record(digest), lambda: call.repository.link_blob(digest))
         return Response(201, [("location", f"/v2/{call.repository.name}/blobs/{digest}"), (_DIGEST, digest)])
 

@@ -1,5 +1,6 @@
 """The registry system: configuration, listener and access control."""
 
+import asyncio
 import os
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
@@ -11,6 +12,7 @@ from msgspec import Meta
 
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
+from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Deps, Factory
 from sextant.images.registry.api import DistributionAPI
 from sextant.images.registry.audit import FILE_NAME, AuditLog
@@ -29,6 +31,7 @@ from sextant.wire.tls import ServerTLS
 
 _ALWAYS = [("docker-distribution-api-version", "registry/2.0"), ("x-content-type-options", "nosniff")]
 _READS = ("GET", "HEAD")
+COLLECT_SECONDS = 3600.0
 
 
 class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -47,6 +50,10 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         str, Meta(description="A node's runtime directory: blobs that both have are stored once.")
     ] = ""
     serve_node_images: Annotated[bool, Meta(description="Serve that node's images too, below node/.")] = False
+    keep_untagged: Annotated[
+        int,
+        Meta(description="How many former manifests of each tag are kept; 10 by default, 0 collects nothing.", ge=0),
+    ] = 10
 
 
 class RegistryServer:
@@ -89,9 +96,19 @@ class RegistryServer:
             stack.callback(lambda: host.logger.info("the audit log ends at %s", self._audit.head))
             stack.push_async_callback(server.stop)
             self._stack = stack.pop_all()
+        if config.keep_untagged and not config.read_only:
+            host.spawn(self._collect(host), name="garbage collection")
         name = f"[{config.host}]" if ":" in config.host else config.host
         self.address = f"{name}:{server.addresses[0][1]}"
         host.logger.info("serving %s at %s; the audit log goes on from %s", directory, self.address, self._audit.head)
+
+    async def _collect(self, host: Host) -> None:
+        while True:
+            await host.clock.sleep(COLLECT_SECONDS)
+            try:
+                await asyncio.to_thread(self._api.collect_garbage, self._config.keep_untagged)
+            except (OSError, SextantError, ProtocolError) as error:
+                host.logger.warning("garbage collection failed: %s", error)
 
     async def stop(self) -> None:
         await self._stack.aclose()

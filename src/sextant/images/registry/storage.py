@@ -3,6 +3,7 @@
 Content is written before its links and removed after them, so a crash leaves at most unreferenced blobs.
 """
 
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Self
 
@@ -11,7 +12,15 @@ import orjson
 from sextant.foundation.files import LockFile, fsync_dir, make_dir, write_atomic
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
-from sextant.images.oci.manifest import Descriptor, Index, Manifest, describe_referrer, parse_descriptor, parse_manifest
+from sextant.images.oci.manifest import (
+    INDEX_TYPES,
+    Descriptor,
+    Index,
+    Manifest,
+    describe_referrer,
+    parse_descriptor,
+    parse_manifest,
+)
 from sextant.images.oci.reference import is_digest, is_path, is_tag
 from sextant.images.registry.errors import ProtocolError
 
@@ -51,16 +60,30 @@ class Storage:
     def names(self) -> list[str]:
         return sorted(name.replace("+", "/") for name in _names(self._repositories))
 
-    def collect_garbage(self, *, dry_run: bool = False) -> tuple[int, int]:
+    def collect_garbage(self, *, dry_run: bool = False, delete_untagged: bool = False) -> tuple[int, int]:
         """Remove the blobs that no manifest names; return their number and bytes."""
         repositories = [self.repository(name) for name in self.names()]
-        garbage = set(self.content.digests()).difference(*(repository.used_digests() for repository in repositories))
+        doomed = {repository: repository.untagged() if delete_untagged else [] for repository in repositories}
+        garbage = self.unused_blobs(doomed)
         size = sum(self.content.path(digest).stat().st_size for digest in garbage)
-        for digest in () if dry_run else garbage:
+        if not dry_run:
+            for repository, manifests in doomed.items():
+                for digest in manifests:
+                    repository.delete_manifest(digest)
+            self.delete_blobs(garbage)
+        return len(garbage), size
+
+    def unused_blobs(self, doomed: "Mapping[StoredRepository, Collection[str]] | None" = None) -> set[str]:
+        """Return the blobs that no manifest names; ``doomed`` lists for every repository manifests that do not count."""
+        doomed = {self.repository(name): () for name in self.names()} if doomed is None else doomed
+        return set(self.content.digests()).difference(*(found.used_digests(gone) for found, gone in doomed.items()))
+
+    def delete_blobs(self, digests: Collection[str]) -> None:
+        repositories = [self.repository(name) for name in self.names()]
+        for digest in digests:
             for repository in repositories:
                 repository.unlink_blob(digest)
             self.content.delete(digest)
-        return len(garbage), size
 
 
 class StoredRepository:
@@ -125,6 +148,7 @@ class StoredRepository:
         if subject:
             _write(self._entry("referrers", subject) / record.name, b"")
         if tag:
+            self._remember(tag, entry.digest)
             _write(self._directory / "tags" / tag, entry.digest.encode())
 
     def delete_manifest(self, target: str) -> None:
@@ -140,8 +164,59 @@ class StoredRepository:
             _remove(self._entry("referrers", subject) / record.name)
         _remove(record)
 
-    def used_digests(self) -> set[str]:
-        manifests = set(filter(is_digest, (f"sha256:{name}" for name in _names(self._directory / "manifests"))))
+    def _remember(self, tag: str, successor: str) -> None:
+        """Add the manifest that ``tag`` is about to leave to the tag's history."""
+        if (file := self._directory / "tags" / tag).exists() and (former := file.read_text()) != successor:
+            history = [*(digest for digest in self._history(tag) if digest not in (former, successor)), former]
+            _write(self._directory / "history" / tag, "\n".join(history).encode())
+
+    def _history(self, tag: str) -> list[str]:
+        file = self._directory / "history" / tag
+        return file.read_text().split() if file.exists() else []
+
+    def untagged(self) -> list[str]:
+        """Return the manifests that no tag leads to, each before its parts."""
+        return self._unreachable(self._manifests(), set())
+
+    def superseded(self, keep: int) -> list[str]:
+        """Return the manifests that a tag left more than ``keep`` moves ago, with what only they lead to."""
+        histories = [self._history(tag) for tag in filter(is_tag, _names(self._directory / "history"))]
+        if not (expired := {digest for history in histories for digest in history[:-keep]}):
+            return []
+        candidates = self._reachable(expired)
+        recent = {digest for history in histories for digest in history[-keep:]}
+        return self._unreachable(candidates, recent | (self._manifests() - candidates))
+
+    def trim_histories(self, keep: int) -> None:
+        for tag in filter(is_tag, _names(self._directory / "history")):
+            if len(history := self._history(tag)) > keep:
+                _write(self._directory / "history" / tag, "\n".join(history[-keep:]).encode())
+
+    def _unreachable(self, candidates: set[str], roots: set[str]) -> list[str]:
+        present = self._manifests()
+        tagged = {self.manifest(tag).digest for tag in self.tags() if _signed_by(tag) not in present}
+        doomed = candidates - self._reachable(roots | tagged)
+        return sorted(doomed, key=lambda digest: self.manifest(digest).media_type not in INDEX_TYPES)
+
+    def _reachable(self, roots: set[str]) -> set[str]:
+        """Return ``roots`` with the members of indexes, and with referrers and cosign's tagged signatures."""
+        present, signatures = self._manifests(), [tag for tag in self.tags() if _signed_by(tag)]
+        found, pending = set[str](), list(roots)
+        while pending:
+            if (digest := pending.pop()) in found or digest not in present:
+                continue
+            found.add(digest)
+            if isinstance(manifest := parse_manifest(self._content.read(digest)), Index):
+                pending += [member.digest for member in manifest.manifests]
+            pending += [referrer.digest for referrer in self.referrers(digest)]
+            pending += [self.manifest(tag).digest for tag in signatures if _signed_by(tag) == digest]
+        return found
+
+    def _manifests(self) -> set[str]:
+        return set(filter(is_digest, (f"sha256:{name}" for name in _names(self._directory / "manifests"))))
+
+    def used_digests(self, without: Collection[str] = ()) -> set[str]:
+        manifests = self._manifests().difference(without)
         return manifests | {
             part.digest for manifest in manifests for part in _parts(parse_manifest(self._content.read(manifest)))
         }
@@ -150,6 +225,12 @@ class StoredRepository:
         if not is_digest(digest):
             raise ProtocolError(400, "DIGEST_INVALID", f"{digest!r} is not sha256:<64 hex digits>")
         return self._directory / kind / digest.removeprefix("sha256:")
+
+
+def _signed_by(tag: str) -> str:
+    """Return the digest that a tag such as ``sha256-HEX.sig`` is attached to, else ""."""
+    digest = tag.partition(".")[0].replace("-", ":", 1)
+    return digest if is_digest(digest) else ""
 
 
 def _parts(manifest: Index | Manifest) -> tuple[Descriptor, ...]:

@@ -33,13 +33,14 @@ def audit(directory: Path, head: str | None) -> None:
 @registry.command("garbage-collect")
 @_directory_argument
 @click.option("-d", "--dry-run", is_flag=True, help="Only count.")
-def garbage_collect(directory: Path, dry_run: bool) -> None:
+@click.option("-m", "--delete-untagged", is_flag=True, help="First delete the manifests that no tag leads to.")
+def garbage_collect(directory: Path, dry_run: bool, delete_untagged: bool = False) -> None:
     """Remove the blobs that no manifest names. The registry must be stopped."""
     from sextant.images.registry.storage import Storage
 
     _audit_log(directory)
     with Storage(directory) as storage:
-        count, size = storage.collect_garbage(dry_run=dry_run)
+        count, size = storage.collect_garbage(dry_run=dry_run, delete_untagged=delete_untagged)
     click.echo(f"{count} blobs of {size} bytes {'would be ' if dry_run else ''}removed")
 
 

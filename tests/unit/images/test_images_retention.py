@@ -1,0 +1,72 @@
+"""A registry stays bounded: untagged manifests are collected, and the audit log rotates without breaking its chain."""
+
+import errno
+import os
+
+import pytest
+
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.lifecycle import running
+from sextant.images.registry.audit import MAX_FILES, AuditLog, BrokenChainError, rotated_logs, verify_log
+from sextant.images.registry.server import RegistryConfig, RegistryServer
+from sextant.images.registry.storage import Storage
+from tests.support.registries import KEY, Served, serving, sextant
+
+
+def blobs(served):
+    return {f"sha256:{path.name}" for path in (served.directory / "blobs/sha256").iterdir()}
+
+
+@pytest.mark.parametrize("form", ["referrers", "tag"])
+async def test_untagged_manifests_are_deleted_with_their_signatures(tmp_path, form):
+    async with serving(tmp_path) as served:
+        await served.push("app:1", "kept", KEY, form)
+        kept = blobs(served)
+        for text in ("one", "two", "kept"):
+            await served.push("app:1", text, KEY if text != "kept" else None, form)
+    assert await sextant("registry", "garbage-collect", served.directory) == "0 blobs of 0 bytes removed"
+    foretold = await sextant("registry", "garbage-collect", "--delete-untagged", "--dry-run", served.directory)
+    done = await sextant("registry", "garbage-collect", "--delete-untagged", served.directory)
+    assert (foretold.replace("would be ", ""), blobs(served)) == (done, kept)
+
+
+async def test_a_running_registry_keeps_the_last_manifests_of_each_tag(tmp_path):
+    server = RegistryServer(RegistryConfig(str(tmp_path / "registry"), port=0))
+    async with running({"registry": server}):
+        served = Served(server.address, tmp_path)
+        await served.push("app:release", "0")
+        pushed = [(await served.push("app:latest", str(number))).digest for number in range(5)]
+        server._api.collect_garbage(2)
+        assert set(pushed) <= blobs(served), "blobs get a period of grace"
+        server._api.collect_garbage(2)
+        assert [digest in blobs(served) for digest in pushed] == [True, False, True, True, True]
+    assert not Storage(served.directory).unused_blobs()
+
+
+def test_the_audit_chain_is_verifiable_across_rotations(tmp_path):
+    path = tmp_path / "audit.jsonl"
+    for _ in range(3):
+        log = AuditLog(path, VirtualClock(), max_bytes=500)
+        for _ in range(10):
+            log.append("pull", {}, durable=False)
+        log.close()
+    assert (len(rotated_logs(path)), verify_log(path)[1]) == (MAX_FILES - 1, log.head)
+    rotated_logs(path)[1].unlink()
+    with pytest.raises(BrokenChainError, match="the chain breaks at line 1"):
+        verify_log(path)
+
+
+def test_pulls_go_on_and_are_counted_on_a_full_disk(tmp_path, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    log = AuditLog(tmp_path / "audit.jsonl", VirtualClock())
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", full)
+        log.append("pull", {}, durable=False)
+        with pytest.raises(OSError, match="No space"):
+            log.append("push", {})
+    log.append("push", {})
+    log.close()
+    assert '"unrecorded":1' in (tmp_path / "audit.jsonl").read_text()
+    assert verify_log(tmp_path / "audit.jsonl") == (1, log.head)

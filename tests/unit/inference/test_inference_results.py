@@ -1,0 +1,15 @@
+"""A source's results file is bounded."""
+
+from contextlib import closing
+
+from sextant.addons.inference.sources import ResultsFile
+
+
+def test_results_are_rotated_by_size_but_links_are_left_alone(tmp_path):
+    (tmp_path / "link").symlink_to("target")
+    for name in ("results", "link"):
+        with closing(ResultsFile(tmp_path / name, 4)) as results:
+            for line in (b"1\n", b"2\n", b"3\n", b"4\n", b"5\n"):
+                results.write(line)
+    found = {file.name: "".join(file.read_text().split()) for file in tmp_path.iterdir()}
+    assert found == {"results": "5", "results.1": "34", "link": "12345", "target": "12345"}
