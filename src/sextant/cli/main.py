@@ -27,9 +27,11 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "token": ("token:token", "Make and revoke the tokens that let machines join."),
         "join": ("join:join", "Make this machine a node of a cluster that runs elsewhere."),
         "kubeconfig": ("kubeconfig:kubeconfig", "Print the path of the cluster's kubeconfig."),
-        "backup": ("backup:backup", "Write the stopped cluster's state to one file."),
+        "backup": ("backup:backup", "Write the cluster's state to one file."),
         "restore": ("backup:restore", "Make a cluster of what 'backup' wrote."),
         "forget": ("backup:forget", "Delete the stopped cluster and everything in it."),
+        "service": ("service:service", "Start the cluster at boot, with systemd."),
+        "certs": ("certs:certs", "Show when certificates expire, and rotate their authority."),
         "doctor": ("doctor:doctor", "Say what this machine can and cannot run."),
     },
     "Resources (kubectl's words)": {

@@ -4,10 +4,12 @@ Controllers, the scheduler and the node work the same with either.
 """
 
 import os
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
-from sextant.client.kubeconfig import ClientConfig
+from cryptography import x509
+
+from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.wire.http.client import HttpClient
@@ -15,7 +17,7 @@ from sextant.wire.http.messages import Transport
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.limits import ClientLimits
-from sextant.wire.tls import ClientTLS
+from sextant.wire.tls import ClientTLS, TLSSource
 
 _LIMITS = ClientLimits(idle_connections=128)
 """Keep many idle connections: group commit completes writes in bursts, and the next burst would need new handshakes."""
@@ -52,15 +54,7 @@ def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = ()) -
 
 def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None) -> RestClient:
     """Return a client for a kubeconfig context. Without ``proxy-url``, the environment's proxy settings apply."""
-    tls = None
-    if config.server.startswith("https://"):
-        tls = ClientTLS(
-            ca_data=config.ca_data,
-            cert_data=config.cert_data,
-            key_data=config.key_data,
-            insecure=config.insecure,
-            server_name=config.server_name or None,
-        )
+    tls = _following(config) if config.server.startswith("https://") else None
     has_token = bool(config.token or config.token_file)
     used_clock = clock or SystemClock()
     proxy = config.proxy_url or proxy_for(Origin.parse(config.server), os.environ)
@@ -71,3 +65,34 @@ def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock |
         clock=used_clock,
         headers=config.headers(),
     )
+
+
+def _tls(config: ClientConfig) -> ClientTLS:
+    return ClientTLS(
+        ca_data=config.ca_data,
+        cert_data=config.cert_data,
+        key_data=config.key_data,
+        insecure=config.insecure,
+        server_name=config.server_name or None,
+    )
+
+
+def _following(config: ClientConfig) -> ClientTLS:
+    """Return TLS settings that take over renewed certificates from the kubeconfig, as client-go does with files."""
+    tls = _tls(config)
+    if config.source is None or config.cert_data is None:
+        return tls
+    file, cluster, user = config.source
+
+    def read() -> ClientTLS:
+        fresh = load_file(file).client_config(cluster=cluster, user=user)
+        if fresh.server != config.server or fresh.cert_data is None or _subject(fresh) != _subject(config):
+            return tls  # the file is about another cluster or user now, or the caller has chosen its own
+        authority = fresh.ca_data if config.ca_data else None
+        return replace(tls, ca_data=authority, cert_data=fresh.cert_data, key_data=fresh.key_data)
+
+    return replace(tls, source=TLSSource(file, read))
+
+
+def _subject(config: ClientConfig) -> x509.Name:
+    return x509.load_pem_x509_certificate(config.cert_data or b"").subject

@@ -10,7 +10,7 @@ import base64
 import binascii
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -50,6 +50,8 @@ class ClientConfig:
     impersonate_uid: str = ""
     impersonate_extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
     proxy_url: str = ""
+    source: tuple[Path, str, str] | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """The file, cluster and user that this was read from: renewed certificates are looked for there."""
 
     def current_token(self) -> str:
         """Return the bearer token. A token file is reread on each call, because it is rotated in place.
@@ -92,6 +94,8 @@ class Kubeconfig:
     current_context: str = ""
     preferences: JSONObject = field(default_factory=dict)
     extensions: list[JSONObject] = field(default_factory=list)
+    file: Path | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Where it was read, if from one file."""
 
     @classmethod
     def from_document(cls, document: Mapping[str, Any], base: Path | None = None) -> "Kubeconfig":
@@ -147,7 +151,8 @@ class Kubeconfig:
         found = _named(self.clusters, "cluster", cluster_name)
         user_name = user or entry.get("user", "")
         identity = _named(self.users, "user", user_name) if user_name else {}
-        return _resolve(found, identity, entry.get("namespace") or "default")
+        resolved = _resolve(found, identity, entry.get("namespace") or "default")
+        return replace(resolved, source=(self.file, cluster_name, user_name)) if self.file else resolved
 
 
 def single_user(server: str, user: str, ca: bytes, certificate: bytes, key: bytes, name: str = "sextant") -> Kubeconfig:
@@ -174,9 +179,10 @@ def default_paths(environ: Mapping[str, str] | None = None) -> list[Path]:
 def load(paths: Iterable[Path] | None = None) -> Kubeconfig:
     """Read and merge files from left to right; missing ones are skipped, as kubectl does."""
     merged = Kubeconfig()
-    for path in default_paths() if paths is None else paths:
-        if path.is_file():
-            merged.merge(load_file(path))
+    files = [path for path in (default_paths() if paths is None else paths) if path.is_file()]
+    for path in files:
+        merged.merge(load_file(path))
+    merged.file = files[0].absolute() if len(files) == 1 else None
     return merged
 
 
@@ -201,7 +207,9 @@ def load_file(path: Path) -> Kubeconfig:
             isinstance(item, dict) and isinstance(item.get(entry) or {}, dict) for item in items
         ):
             raise KubeconfigError(f'error loading config file "{path}": {section}: want a list of "name" and "{entry}"')
-    return Kubeconfig.from_document(document, path.absolute().parent)
+    config = Kubeconfig.from_document(document, path.absolute().parent)
+    config.file = path.absolute() if path.is_file() else None
+    return config
 
 
 def in_cluster(environ: Mapping[str, str] | None = None, folder: Path = SERVICE_ACCOUNT_DIR) -> ClientConfig:

@@ -1,11 +1,11 @@
 """Running components in the foreground until a signal, for every ``sextant run`` command."""
 
 import asyncio
+import faulthandler
 import gc
 import logging
 import os
 import signal
-import socket
 import sys
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from sextant.cluster.installed import installed
+from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.assembly import assemble
 from sextant.foundation.clock import SystemClock
@@ -21,11 +22,14 @@ from sextant.foundation.errors import SextantError, flatten, one_sentence
 from sextant.foundation.lifecycle import running
 from sextant.foundation.memory import give_back_when_quiet
 from sextant.foundation.registry import Registry
+from sextant.foundation.tasks import TaskSet
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
 
 logger = logging.getLogger("sextant.run")
 
 Stage = Callable[[], Mapping[str, Any]]
+Chore = Callable[[Mapping[str, Any]], Coroutine[Any, Any, None]]
+"""Background work that runs for as long as the systems serve, and is given them by name."""
 
 SWITCH_SECONDS = 0.0005
 """How long a busy thread keeps the interpreter from another: the store's writer asks for it several times a commit."""
@@ -55,6 +59,7 @@ def serve(
     *,
     log_format: str = "text",
     level: str = "info",
+    chores: Sequence[Chore] = (),
 ) -> int:
     """Run systems until SIGTERM or SIGINT and return the exit code.
 
@@ -65,7 +70,7 @@ def serve(
     sys.setswitchinterval(SWITCH_SECONDS)
     try:
         registry = installed()
-        return run_loop(_serve(registry, stages, {"registry": registry, **(provided or {})}))
+        return run_loop(_serve(registry, stages, {"registry": registry, **(provided or {})}, chores))
     except Exception as error:
         if _is_unforeseen(error):
             logger.exception("an unexpected error ends the process")
@@ -83,44 +88,40 @@ def _is_unforeseen(error: Exception) -> bool:
     return any(not isinstance(leaf, SextantError | OSError) for leaf in flatten(error))
 
 
-async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str, Any]) -> int:
-    stop = asyncio.Event()
+async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str, Any], chores: Sequence[Chore]) -> int:
+    stop, notifier, clock = asyncio.Event(), Notifier.from_environment(), SystemClock()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with AsyncExitStack() as stack:
+        tasks = TaskSet(lambda error: logger.error("a background task has failed", exc_info=error))
+        stack.push_async_callback(tasks.cancel)
+        if notifier.watchdog_seconds:
+            faulthandler.register(DUMP_SIGNAL)
+            tasks.spawn(notifier.ping_watchdog(clock), name="watchdog")
         if url := os.environ.get(ENDPOINT_VARIABLE):
             from sextant.wire.otlp import SpanExporter
 
             await stack.enter_async_context(running({"tracing": SpanExporter(url)}))
         for stage in stages:
             assembly = assemble(registry, "system", stage(), present)
-            await stack.enter_async_context(running(assembly.components, assembly.requires, clock=SystemClock()))
+            await stack.enter_async_context(running(assembly.components, assembly.requires, clock=clock))
             present.update(assembly.components)
             logger.info("ready: %s", ", ".join(assembly.components))
-        tell_systemd("READY=1")
+        notifier.send("READY=1")
         # What start-up made lives as long as the process: the collector need not look at it again.
         gc.collect()
         gc.freeze()
-        async with asyncio.TaskGroup() as group:
-            # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
-            holds_objects = present.keys() & {"apiserver", "controllers", "scheduler"}
-            tidying = group.create_task(give_back_when_quiet(SystemClock())) if holds_objects else None
-            await stop.wait()
-            if tidying is not None:
-                tidying.cancel()
+        # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
+        if present.keys() & {"apiserver", "controllers", "scheduler"}:
+            tasks.spawn(give_back_when_quiet(clock), name="memory")
+        for chore in chores:
+            tasks.spawn(chore(present), name="chore")
+        await stop.wait()
         logger.info("stopping")
-        tell_systemd("STOPPING=1")
+        notifier.send("STOPPING=1")
     return exit_codes.OK
 
 
 def tell_systemd(state: str) -> None:
-    """Tell a service manager that waits for it how far this process is: sd_notify(3)."""
-    address = os.environ.get("NOTIFY_SOCKET", "")
-    if not address:
-        return
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-            channel.sendto(state.encode(), "\0" + address[1:] if address.startswith("@") else address)
-    except OSError as error:
-        # the variable may have come from a manager that is not this process's own
-        logger.warning("nobody could be told %s at %s: %s", state, address, error)
+    """Send one sd_notify(3) message to the service manager that the environment names."""
+    Notifier(os.environ.get("NOTIFY_SOCKET", "")).send(state)

@@ -12,7 +12,7 @@ import msgspec
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.errors import SextantError
-from sextant.foundation.files import LockHeldError, write_atomic
+from sextant.foundation.files import LockHeldError, write_if_changed
 
 DEFAULT_PORT = 6443
 LOOPBACK = "127.0.0.1"
@@ -80,7 +80,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
 
 def save_settings(layout: Layout, settings: ClusterSettings) -> None:
-    write_atomic(layout.cluster_file, msgspec.json.encode(settings), mode=0o600)
+    write_if_changed(layout.cluster_file, msgspec.json.encode(settings))
 
 
 def load_settings(layout: Layout) -> ClusterSettings | None:
@@ -154,6 +154,6 @@ class SupervisorLock:
                 )
             select.select([], [], [], _LOCK_PAUSE_SECONDS)  # somebody only asks who holds it
             waited += _LOCK_PAUSE_SECONDS
-        os.ftruncate(self._fd, 0)
-        os.pwrite(self._fd, str(os.getpid()).encode(), 0)
+        # In this order the file keeps its block, which a full disk would not give back.
+        os.ftruncate(self._fd, os.pwrite(self._fd, f"{os.getpid():<10}".encode(), 0))
         return True

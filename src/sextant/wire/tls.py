@@ -4,6 +4,7 @@ A server requests a client certificate but also serves clients without one. A pr
 aborts the handshake for an expired or untrusted one, whereas Go's servers can respond 401.
 """
 
+import logging
 import ssl
 import tempfile
 from collections.abc import Callable, Sequence
@@ -14,7 +15,10 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from sextant.foundation.errors import SextantError
 from sextant.wire.identity import TLSIdentity
+
+logger = logging.getLogger("sextant.wire.tls")
 
 ALPN = ["http/1.1"]
 H2_ALPN = ["h2", "http/1.1"]
@@ -52,7 +56,7 @@ class ServerTLS:
     def stamp(self) -> Stamp:
         """Return a fingerprint that changes when one of the files is replaced."""
         files = [self.cert_file, self.key_file, *([self.client_ca_file] if self.client_ca_file else [])]
-        return tuple((s.st_mtime_ns, s.st_size, s.st_ino) for s in (Path(file).stat() for file in files))
+        return _stamp([Path(file) for file in files])
 
 
 class ReloadingContext:
@@ -80,6 +84,14 @@ class ReloadingContext:
 
 
 @dataclass(frozen=True, slots=True)
+class TLSSource:
+    """The file that a client's PEM data came from, such as a kubeconfig, and how to read it again."""
+
+    file: Path
+    read: Callable[[], "ClientTLS"]
+
+
+@dataclass(frozen=True, slots=True)
 class ClientTLS:
     """Client TLS settings: server verification and the client certificate, each as PEM data or files.
 
@@ -98,6 +110,7 @@ class ClientTLS:
     server_uri: str | None = None
     only_tls13: bool = False
     adjust: Callable[[ssl.SSLContext], None] | None = None
+    source: "TLSSource | None" = field(default=None, compare=False, kw_only=True)
 
     def context(self, alpn: Sequence[str] = ALPN) -> ssl.SSLContext:
         for file in filter(None, (self.ca_file, self.cert_file, self.key_file)):
@@ -124,6 +137,33 @@ class ClientTLS:
         if self.adjust is not None:
             self.adjust(context)
         return context
+
+
+class ReloadingClientContext:
+    """A client's context for its next connection, made again when its certificate files or its source have changed."""
+
+    def __init__(self, tls: ClientTLS, alpn: Sequence[str] = ALPN) -> None:
+        self._tls, self._alpn, self._source = tls, alpn, tls.source
+        self._files = [Path(file) for file in (tls.ca_file, tls.cert_file, tls.key_file) if file]
+        self._stamp = _stamp(self._files)
+        self._source_stamp: Stamp = ()
+        self._context = tls.context(alpn)
+
+    def current(self) -> ssl.SSLContext:
+        """Files that cannot be loaded, as in the middle of their renewal, leave the last good context in use."""
+        try:
+            stamp, source_stamp = _stamp(self._files), _stamp([self._source.file] if self._source else [])
+            tls = self._source.read() if self._source and source_stamp != self._source_stamp else self._tls
+            if (stamp, tls) != (self._stamp, self._tls):
+                self._context = tls.context(self._alpn)
+            self._tls, self._stamp, self._source_stamp = tls, stamp, source_stamp
+        except (OSError, ValueError, SextantError) as error:
+            logger.debug("client certificates were not loaded again: %s", error)
+        return self._context
+
+
+def _stamp(files: Sequence[Path]) -> Stamp:
+    return tuple((status.st_mtime_ns, status.st_size, status.st_ino) for status in (file.stat() for file in files))
 
 
 def _lowest(*, only_tls13: bool) -> ssl.TLSVersion:

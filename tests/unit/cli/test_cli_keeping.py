@@ -47,12 +47,15 @@ def test_what_is_backed_up_comes_back(cli, layout, tmp_path):
     assert (again.code, "there is a cluster in" in again.err) == (1, True)
 
 
-def test_a_running_cluster_is_neither_copied_nor_forgotten(cli, layout, tmp_path):
+def test_a_running_cluster_is_not_forgotten_nor_copied_without_its_control_plane(cli, layout, tmp_path):
     assert SupervisorLock(layout.supervisor_lock).acquire()
-    for words in (["backup", tmp_path / "b.tar"], ["forget", "--yes"]):
+    for words, said in (
+        (["backup", tmp_path / "b.tar"], "gave no snapshot"),
+        (["forget", "--yes"], "runs: stop it with '"),
+    ):
         result = cli(*words, "--data-dir", layout.root)
         assert result.code == 1
-        assert "runs: stop it with '" in result.err
+        assert said in result.err
     assert (layout.store / "1.log").exists()
 
 

@@ -13,8 +13,9 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.node.cleanup.sweep import Sweeper
 from sextant.node.cri import POD_UID, CRIError
 from sextant.node.kubeletconfig import KubeletConfiguration
-from sextant.node.logs.reader import Follower, LogOptions, rotated_files, stream_log, tail_text
+from sextant.node.logs.reader import Follower, LogOptions, log_files, rotated_files, stream_log, tail_text
 from sextant.node.logs.rotation import MAX_BYTES, LogRotator
+from sextant.runtime.monitor.log import STDOUT, Log
 
 STAMP = "2026-01-01T00:00:{:02d}.000000000Z"
 
@@ -210,3 +211,13 @@ async def test_a_failed_rotation_leaves_the_log_as_it_was(tmp_path: Path) -> Non
         await LogRotator(VirtualClock(), max_bytes=10).rotate(path, refuse)
     assert path.read_text() == line("x") * 10
     assert not rotated_files(path)
+
+
+def test_a_burst_of_output_is_bounded_by_the_runtime(tmp_path):
+    log = Log(str(tmp_path / "0.log"), max_bytes=100, max_files=3)
+    for number in range(50):
+        log.feed(STDOUT, b"%d\n" % number)
+    log.close()
+    files = log_files(tmp_path, 0)
+    kept = [int(line.split()[-1]) for file in files for line in file.read_text().splitlines()]
+    assert (len(files), kept) == (3, list(range(kept[0], 50)))

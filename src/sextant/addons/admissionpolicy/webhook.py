@@ -29,6 +29,10 @@ class _Review(msgspec.Struct):
     request: JSONObject
 
 
+_VALID = timedelta(days=7300)
+"""Half of it lies in the past: a clock that is set back must not make admission fail."""
+
+
 class Webhook:
     """A component. Once started, ``url`` and ``ca_bundle`` are what a webhook configuration needs."""
 
@@ -44,7 +48,12 @@ class Webhook:
         keys = Path(self._closing.enter_context(TemporaryDirectory(prefix="sextant-policies-")))
         certificate, key = keys / "tls.crt", keys / "tls.key"
         make_certificate(
-            certificate, key, ["127.0.0.1"], host.clock.now() - 60, owner="policies", valid=timedelta(days=3650)
+            certificate,
+            key,
+            ["127.0.0.1"],
+            host.clock.now() - _VALID.total_seconds() / 2,
+            owner="policies",
+            valid=_VALID,
         )
         tls = ServerTLS(str(certificate), str(key))
         self.ca_bundle = base64.b64encode(certificate.read_bytes()).decode()

@@ -86,8 +86,15 @@ def load_pair(certificate_pem: bytes, key_pem: bytes) -> KeyPair:
 
 def new_authority(common_name: str, now: float) -> KeyPair:
     """Create a self-signed CA that may sign only leaf certificates."""
-    key = new_key()
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+    return _authority(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]), new_key(), now, None)
+
+
+def renewed_authority(former: KeyPair, now: float) -> KeyPair:
+    """Extend an authority's life. Key, name and beginning stay, so whoever trusts either certificate trusts all leaves."""
+    return _authority(former.certificate.subject, former.key, now, former.certificate.not_valid_before_utc)
+
+
+def _authority(name: x509.Name, key: ec.EllipticCurvePrivateKey, now: float, since: datetime | None) -> KeyPair:
     usage = x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
@@ -100,14 +107,21 @@ def new_authority(common_name: str, now: float) -> KeyPair:
         decipher_only=False,
     )
     builder = (
-        _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME_SECONDS)
+        _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME_SECONDS, since)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
     )
     return KeyPair(builder.sign(key, hashes.SHA256()), key)
 
 
-def issue(authority: KeyPair, subject: Subject, now: float, lifetime_seconds: float = LEAF_LIFETIME_SECONDS) -> KeyPair:
+def issue(
+    authority: KeyPair,
+    subject: Subject,
+    now: float,
+    lifetime_seconds: float = LEAF_LIFETIME_SECONDS,
+    *,
+    since: datetime | None = None,
+) -> KeyPair:
     """Issue a leaf certificate with a new key. It never expires later than its CA."""
     key = new_key()
     left = authority.certificate.not_valid_after_utc.timestamp() - now
@@ -120,6 +134,7 @@ def issue(authority: KeyPair, subject: Subject, now: float, lifetime_seconds: fl
             key.public_key(),
             now,
             min(lifetime_seconds, left),
+            since,
         )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_leaf_usage(), critical=True)
@@ -134,11 +149,26 @@ def issue(authority: KeyPair, subject: Subject, now: float, lifetime_seconds: fl
     return KeyPair(builder.sign(authority.key, hashes.SHA256()), key)
 
 
+def renewal_time(leaf: x509.Certificate) -> float:
+    """Return when a fifth of a leaf's life is left. The time by which it was backdated does not count as life."""
+    begin, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
+    return end - min(end - begin, LEAF_LIFETIME_SECONDS) / 5
+
+
+def clock_problem(authority: x509.Certificate, now: float) -> str:
+    """Return a complaint if ``now`` lies before the authority was made, as on a board without a battery; else ""."""
+    if now >= (begin := authority.not_valid_before_utc).timestamp():
+        return ""
+    return (
+        f"the clock is behind: it says {datetime.fromtimestamp(now, UTC):%Y-%m-%d %H:%M} UTC, but the cluster was made "
+        f"on {begin:%Y-%m-%d %H:%M} UTC; it starts when the time is set"
+    )
+
+
 def is_current(pair: KeyPair, authority: KeyPair, subject: Subject, now: float) -> bool:
     """Whether ``pair`` matches ``subject``, is signed by ``authority`` and has a fifth of its lifetime left."""
     certificate = pair.certificate
-    begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-    if now < begin or now > end - (end - begin) / 5:
+    if not certificate.not_valid_before_utc.timestamp() <= now <= renewal_time(certificate):
         return False
     try:
         certificate.verify_directly_issued_by(authority.certificate)
@@ -166,7 +196,12 @@ def _names_of(certificate: x509.Certificate) -> set[str]:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, public_key: ec.EllipticCurvePublicKey, now: float, lifetime: float
+    subject: x509.Name,
+    issuer: x509.Name,
+    public_key: ec.EllipticCurvePublicKey,
+    now: float,
+    lifetime: float,
+    since: datetime | None = None,
 ) -> x509.CertificateBuilder:
     begin = datetime.fromtimestamp(now, UTC).replace(microsecond=0)
     return (
@@ -175,7 +210,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(public_key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begin - timedelta(seconds=CLOCK_SKEW_SECONDS))
+        .not_valid_before(since or begin - timedelta(seconds=CLOCK_SKEW_SECONDS))
         .not_valid_after(begin + timedelta(seconds=int(lifetime)))
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
     )

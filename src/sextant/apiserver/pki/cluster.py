@@ -1,6 +1,7 @@
 """The directory of a cluster's keys and certificates."""
 
 import logging
+import math
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sextant.apiserver.pki.certificates import (
     KeyPair,
     Subject,
+    clock_problem,
     is_current,
     issue,
     load_pair,
@@ -19,8 +21,11 @@ from sextant.apiserver.pki.certificates import (
     new_key,
     private_key_pem,
     public_key_pem,
+    renewal_time,
+    renewed_authority,
 )
 from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 
 SERVICE_ADDRESS = "10.96.0.1"
@@ -45,6 +50,10 @@ _RENEW_AUTHORITY_SECONDS = 365 * 86400
 _log = logging.getLogger("sextant.apiserver.pki")
 
 
+class ClockBehindError(SextantError):
+    """The clock says a time before the cluster was made. No certificate is touched."""
+
+
 @dataclass(frozen=True, slots=True)
 class PairFiles:
     """The paths of a certificate and its key."""
@@ -60,6 +69,8 @@ class ClusterPKI:
         self._directory = directory
         self._clock = clock
         self._authority: KeyPair | None = None
+        self.next_renewal = math.inf
+        """When the first of the certificates that were asked for is due, as a Unix time."""
 
     @property
     def ca_file(self) -> Path:
@@ -96,7 +107,7 @@ class ClusterPKI:
 
         """
         if self._authority is None:
-            self._authority = self._load_or_make_authority()
+            self._authority = self._load_or_make_authority("ca", "kubernetes")
         return self._authority
 
     def ca_bundle(self) -> bytes:
@@ -105,12 +116,8 @@ class ClusterPKI:
 
     def front_proxy_authority(self) -> bytes:
         """Return the front-proxy CA certificate, which is always separate from the cluster CA."""
-        certificate = self._directory / "front-proxy-ca.crt"
-        if not certificate.exists():
-            pair = new_authority("front-proxy-ca", self._clock.now())
-            self._write(self._directory / "front-proxy-ca.key", pair.key_pem, 0o600)
-            self._write(certificate, pair.certificate_pem, 0o644)
-        return certificate.read_bytes()
+        self._load_or_make_authority("front-proxy-ca", "front-proxy-ca")
+        return self._files("front-proxy-ca").certificate.read_bytes()
 
     def front_proxy_client(self) -> PairFiles:
         """Return the API server's client certificate for extension API servers."""
@@ -154,35 +161,57 @@ class ClusterPKI:
         self._write(self.service_account_public_key_file, public_key_pem(key.public_key()), 0o644)
         return key
 
-    def _load_or_make_authority(self) -> KeyPair:
-        now = self._clock.now()
-        if not (self.ca_file.exists() and self.ca_key_file.exists()):
-            return self._make_authority(b"")
-        bundle = self.ca_file.read_bytes()
-        pair = load_pair(bundle, self.ca_key_file.read_bytes())
-        if pair.certificate.not_valid_after_utc.timestamp() - now > _RENEW_AUTHORITY_SECONDS:
-            return pair
-        _log.warning("the cluster's certificate authority nears its end: making a new one; renew written kubeconfigs")
-        return self._make_authority(pair.certificate_pem)
+    def rotate_authority(self, *, keeps_former: bool = True) -> None:
+        """Replace the authority's key; leaves are issued again as they are asked for.
 
-    def _make_authority(self, former: bytes) -> KeyPair:
-        pair = new_authority("kubernetes", self._clock.now())
-        # The certificate first: after a crash between the two files the old key still finds its own certificate
-        # further down in the bundle, and the renewal is simply done again.
-        self._write(self.ca_file, pair.certificate_pem + former, 0o644)
-        self._write(self.ca_key_file, pair.key_pem, 0o600)
+        With ``keeps_former``, certificates of the former authority stay trusted until the next rotation.
+        """
+        former = self.authority().certificate_pem
+        self._authority = self._make_authority("ca", "kubernetes", former)
+        if not keeps_former:
+            self._write(self.ca_file, self._authority.certificate_pem, 0o644)
+
+    def _load_or_make_authority(self, file_name: str, common_name: str) -> KeyPair:
+        now, files = self._clock.now(), self._files(file_name)
+        if not (files.certificate.exists() and files.key.exists()):
+            return self._make_authority(file_name, common_name, b"")
+        pair = load_pair(files.certificate.read_bytes(), files.key.read_bytes())
+        if problem := clock_problem(pair.certificate, now):
+            raise ClockBehindError(problem)
+        if now >= pair.certificate.not_valid_after_utc.timestamp() - _RENEW_AUTHORITY_SECONDS:
+            _log.warning("%s nears its end and is extended: copies of it must be replaced", files.certificate)
+            former, pair = pair, renewed_authority(pair, now)
+            self._write(files.certificate, pair.certificate_pem + former.certificate_pem, 0o644)
+        due = pair.certificate.not_valid_after_utc.timestamp() - _RENEW_AUTHORITY_SECONDS
+        self.next_renewal = min(self.next_renewal, due)
         return pair
+
+    def _make_authority(self, file_name: str, common_name: str, former: bytes) -> KeyPair:
+        pair, files = new_authority(common_name, self._clock.now()), self._files(file_name)
+        # The certificate first: after a crash between the two files the old key still finds its own certificate
+        # further down in the bundle.
+        self._write(files.certificate, pair.certificate_pem + former, 0o644)
+        self._write(files.key, pair.key_pem, 0o600)
+        return pair
+
+    def _files(self, file_name: str) -> PairFiles:
+        return PairFiles(self._directory / f"{file_name}.crt", self._directory / f"{file_name}.key")
 
     def _pair(self, file_name: str, subject: Subject, authority: KeyPair | None = None) -> PairFiles:
         if not file_name or file_name.startswith(".") or "/" in file_name:
             raise ValueError(f"{file_name!r} cannot name a file of keys")
-        files = PairFiles(self._directory / f"{file_name}.crt", self._directory / f"{file_name}.key")
+        files = self._files(file_name)
         authority, now = authority or self.authority(), self._clock.now()
         pair = _read_pair(files)
         if pair is None or not is_current(pair, authority, subject, now):
-            pair = issue(authority, subject, now)
+            # Valid from the authority's beginning, as in k3s: a clock that is set back does not invalidate it. And one
+            # that is behind now does not shorten its life.
+            issued = max(now, pair.certificate.not_valid_before_utc.timestamp()) if pair else now
+            issued = min(issued, authority.certificate.not_valid_after_utc.timestamp() - _RENEW_AUTHORITY_SECONDS)
+            pair = issue(authority, subject, issued, since=authority.certificate.not_valid_before_utc)
             self._write(files.key, pair.key_pem, 0o600)
             self._write(files.certificate, pair.certificate_pem, 0o644)
+        self.next_renewal = min(self.next_renewal, renewal_time(pair.certificate))
         return files
 
     def _write(self, path: Path, data: bytes, mode: int) -> None:

@@ -1,4 +1,4 @@
-"""``sextant backup``, ``restore`` and ``forget``: a stopped cluster's state as one file, and its end."""
+"""``sextant backup``, ``restore`` and ``forget``: a cluster's state as one file, and its end."""
 
 import sys
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import supervisor_pid
 from sextant.foundation import exit_codes
 
 
@@ -13,16 +14,18 @@ from sextant.foundation import exit_codes
 @click.argument("archive", type=click.Path(path_type=Path, dir_okay=False))
 @data_dir_option
 def backup(archive: Path, data_dir: Path) -> int:
-    """Write the state of the stopped cluster to ARCHIVE: objects, keys, and the data of persistent volumes.
+    """Write the state of the cluster to ARCHIVE: objects, keys, and the data of persistent volumes.
 
     \b
     Examples:
-      sextant down && sextant backup monday.tar.gz
+      sextant backup monday.tar.gz                   while it runs
+      sextant down && sextant backup monday.tar.gz   with its metrics, and with volumes at rest
     """
     from sextant.cluster.supervision import backups
 
     layout, target = Layout(data_dir.absolute()), archive.absolute()
-    backups.require_stopped(layout)
+    if supervisor_pid(layout) is None:
+        backups.require_stopped(layout)
     if not backups.done_as_root(layout, "backup", str(target)):
         backups.save(layout, target)
         click.echo(f"written: {archive}, {target.stat().st_size / 1e6:.1f} MB", err=True)

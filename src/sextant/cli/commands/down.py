@@ -10,6 +10,7 @@ from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cluster.supervision.node_resources import has_running_pods, other_node
 from sextant.cluster.supervision.orphans import leftovers, stop_leftovers, stop_process
+from sextant.cluster.supervision.reserve import make_room
 from sextant.foundation import exit_codes
 
 STOP_SECONDS = 60.0
@@ -38,6 +39,7 @@ def down(data_dir: Path) -> int:
     if pid is not None:
         stop_supervisor(layout, pid)
     stop_leftovers(layout)
+    make_room(layout)
     has_pods = has_running_pods(layout)  # perhaps of a start before the last one
     if (settings.node or has_pods) and os.geteuid() != 0:
         from sextant.cluster.rootless.node import stop_node

@@ -165,10 +165,11 @@ def control_plane(
 ) -> int:
     """Store, API server, controllers and scheduler in one process."""
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring.controlplane import control_plane_stages
+    from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
-    stages = control_plane_stages(*_cluster(data_dir, listen, names), store)
-    return serve(stages, log_format=log_format, level=log_level)
+    layout, settings = _cluster(data_dir, listen, names)
+    stages = control_plane_stages(layout, settings, store)
+    return serve(stages, log_format=log_format, level=log_level, chores=control_plane_chores(layout, settings))
 
 
 @run.command()
@@ -183,10 +184,11 @@ def apiserver(
 ) -> int:
     """The API server with its embedded store."""
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring.controlplane import control_plane_stages
+    from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
-    stages = control_plane_stages(*_cluster(data_dir, listen, names), store)
-    return serve(stages[:1], log_format=log_format, level=log_level)
+    layout, settings = _cluster(data_dir, listen, names)
+    stages = control_plane_stages(layout, settings, store)
+    return serve(stages[:1], log_format=log_format, level=log_level, chores=control_plane_chores(layout, settings))
 
 
 @run.command()

@@ -1,7 +1,6 @@
 """``sextant status``: ready or not, and why."""
 
 import os
-import shutil
 import sys
 from pathlib import Path
 
@@ -13,10 +12,13 @@ from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import load_settings, supervisor_pid
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
+from sextant.cluster.supervision.reserve import FULL_BYTES, is_full
 from sextant.foundation import exit_codes
 
+__all__ = ["FULL_BYTES", "status"]
+
 STALE_SECONDS = 40.0
-FULL_BYTES = 1 << 20
+ANSWER_SECONDS = 20.0
 
 
 @click.command()
@@ -68,25 +70,34 @@ def why_not_ready(layout: Layout) -> str:
 
     The processes count first: a node's last report outlives its agent for a while.
     """
+    import asyncio
+
     from sextant.cluster.serve import run_loop
     from sextant.cluster.supervision.process_status import Phase, load_states
-    from sextant.cluster.supervision.readiness import NotReadyError, check_cluster
+    from sextant.cluster.supervision.readiness import NotReadyError, check_cluster, check_pods_can_start
+    from sextant.cluster.wiring.validity import validity_problem
     from sextant.foundation.clock import SystemClock
 
     settings = load_settings(layout)
     assert settings is not None, "asked only of a cluster that was started"
-    if shutil.disk_usage(layout.root).free < FULL_BYTES:
+    if is_full(layout.root):
         return f"the disk of {layout.root} is full: changes are refused until something there is deleted"
+    if problem := validity_problem(layout, SystemClock().now()):
+        return problem
     for state in load_states(layout.parts_file):
         if state.phase is not Phase.READY:
             return f"{state.name} is {state.phase.value}{': ' if state.reason else ''}{state.reason}"
 
     async def check() -> int:
         await check_cluster(layout, settings, SystemClock().now() - STALE_SECONDS)
+        if settings.node:
+            await check_pods_can_start(layout, settings.effective_node_name)
         return exit_codes.OK
 
     try:
-        run_loop(check())
+        run_loop(asyncio.wait_for(check(), ANSWER_SECONDS))
+    except TimeoutError:
+        return f"the API server does not answer within {ANSWER_SECONDS:.0f} s"
     except NotReadyError as error:
         return str(error)
     return ""

@@ -111,6 +111,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     preflight.require_room(layout)
     preflight.require_api_files(layout)
+    preflight.require_node_files(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)

@@ -8,6 +8,7 @@ Without arguments it only tries whether this user may make such namespaces.
 import ctypes
 import fcntl
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -18,6 +19,7 @@ if __name__ == "__main__":  # isolated mode knows no package path: the package l
 
 from sextant.runtime.monitor.namespaces import check, raise_loopback
 
+LOCK_SECONDS = 10
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_BIND, MS_REC, MS_SLAVE = 2, 4, 8, 0x1000, 0x4000, 0x80000
 PR_SET_DUMPABLE = 4
@@ -45,10 +47,22 @@ def succeeded(pid: int) -> bool:
     return os.waitpid(pid, 0)[1] == 0
 
 
+def take_lock(lock: int) -> None:
+    """Wait out those who only ask who holds the lock; exit if somebody keeps it."""
+    for _ in range(LOCK_SECONDS * 100):
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            select.select([], [], [], 0.01)
+        else:
+            return
+    sys.exit(f"another process has held keeper.lock for {LOCK_SECONDS} s: find it with 'lslocks'")
+
+
 def main(directory: str, uid_map: str, gid_map: str) -> int:
     os.chdir(directory)
     lock = os.open("keeper.lock", os.O_RDWR | os.O_CREAT, 0o600)
-    fcntl.flock(lock, fcntl.LOCK_EX)
+    take_lock(lock)
     unshared, go = os.pipe(), os.pipe()
 
     def inside() -> None:

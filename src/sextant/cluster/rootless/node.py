@@ -141,7 +141,8 @@ def entering(keeper: int, arguments: Sequence[str]) -> list[str]:
 
 
 def _environment() -> dict[str, str]:
-    return {**os.environ, "PATH": search_path()}
+    """The supervisor's socket cannot be reached from the node's network namespace."""
+    return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"} | {"PATH": search_path()}
 
 
 def stop_node(layout: Layout) -> None:

@@ -9,7 +9,10 @@ import shutil
 import signal
 import subprocess
 import tarfile
+import tempfile
 import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Literal
@@ -20,7 +23,7 @@ import msgspec
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import require_restore_finished, supervisor_pid
-from sextant.cluster.supervision import xattrs
+from sextant.cluster.supervision import live_backup, xattrs
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.systems import systems
@@ -38,6 +41,7 @@ _SETTINGS = (
     "scheduler.yaml",
     "runtime.toml",
     "kubelet.yaml",
+    "backup.yaml",
     "certs.d",
 )
 _VOLUMES = "node/volumes"
@@ -85,14 +89,16 @@ def save(layout: Layout, archive: Path) -> None:
     temporary = archive.with_name(f".{archive.name}.part")
     headers = {_ORIGIN: str(layout.root)}
     try:
-        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        with (
+            _running_store(layout) as store_copy,
+            os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file,
+        ):
             with tarfile.open(
                 fileobj=file, mode="w:gz" if archive.suffix in (".gz", ".tgz") else "w", pax_headers=headers
             ) as tar:
                 for name in (*KEPT, *_configurations()):
                     if (layout.root / name).exists():
-                        source = (layout.root / name).resolve()  # it may be a link to a larger disk
-                        tar.add(source, name, filter=partial(_with_xattrs, source) if name == _VOLUMES else None)
+                        _add(tar, layout, name, store_copy)
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(archive)
@@ -102,6 +108,33 @@ def save(layout: Layout, archive: Path) -> None:
         raise BackupError(f"{archive} cannot be written: {error.strerror or error}") from error
     finally:
         temporary.unlink(missing_ok=True)
+
+
+@contextmanager
+def _running_store(layout: Layout) -> Iterator[Path | None]:
+    """Yield a copy of the store if the cluster runs, else None. Afterwards, warn of volumes that were written to."""
+    if supervisor_pid(layout) is None:
+        yield None
+        return
+    with LockFile(layout.run / "backup.lock"):
+        for stale in layout.run.glob("backup-*"):
+            shutil.rmtree(stale)
+        with tempfile.TemporaryDirectory(dir=layout.run, prefix="backup-") as scratch:
+            began = Path(scratch).stat().st_ctime_ns
+            yield live_backup.fetch_store(layout, Path(scratch))
+    for volume in live_backup.written_since(layout.root / _VOLUMES, began):
+        click.echo(f"warning: volume {volume} was written to meanwhile: its files may not fit together", err=True)
+
+
+def _add(tar: tarfile.TarFile, layout: Layout, name: str, store_copy: Path | None) -> None:
+    source = (layout.root / name).resolve()  # it may be a link to a larger disk
+    adjust = partial(_with_xattrs, source) if name == _VOLUMES else None
+    if store_copy is None:
+        tar.add(source, name, filter=adjust)
+    elif name == "store":
+        tar.add(store_copy, name)
+    elif name != "metrics":  # its blocks and write-ahead log fit together only while it is stopped
+        live_backup.add_changing(tar, source, name, adjust)
 
 
 def _with_xattrs(volumes: Path, member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -258,7 +291,8 @@ def done_as_root(layout: Layout, *words: str) -> bool:
         command = entering(keeper, [*words, "--data-dir", str(layout.root)])
         done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
     finally:
-        os.kill(keeper, signal.SIGKILL)
+        if supervisor_pid(layout) is None:  # else the node lives in these namespaces
+            os.kill(keeper, signal.SIGKILL)
     if done.returncode:
         raise BackupError(done.stderr.strip().removeprefix("error: "))
     click.echo(done.stderr, err=True, nl=False)

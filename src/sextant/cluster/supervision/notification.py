@@ -1,6 +1,7 @@
 """Hearing from a child process that it serves, as systemd does: sd_notify(3)."""
 
 import asyncio
+import contextlib
 import secrets
 import socket
 
@@ -14,11 +15,23 @@ class ReadySocket:
         self.address = f"@{name}"
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
         self._socket.bind(f"\0{name}")
+        self.pings = 0
+        """How many ``WATCHDOG=1`` have come."""
+        self._ready = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._socket, self._read)
+
+    def _read(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            states = self._socket.recv(4096).split(b"\n")
+            self.pings += b"WATCHDOG=1" in states
+            if b"READY=1" in states:
+                self._ready.set()
 
     async def ready(self) -> None:
-        """Return when the child has said so."""
-        while "READY=1" not in (await asyncio.get_running_loop().sock_recv(self._socket, 4096)).decode().split("\n"):
-            pass
+        """Return when the child has sent ``READY=1``."""
+        await self._ready.wait()
 
     def close(self) -> None:
+        self._loop.remove_reader(self._socket)
         self._socket.close()

@@ -44,6 +44,7 @@ def stop_process(pid: int, seconds: float) -> bool:
         return True
     try:
         signal.pidfd_send_signal(handle, signal.SIGTERM)
+        signal.pidfd_send_signal(handle, signal.SIGCONT)
         if select.select([handle], [], [], seconds)[0]:
             return True
         signal.pidfd_send_signal(handle, signal.SIGKILL)

@@ -11,8 +11,10 @@ from sextant.apimachinery.validation import dns1123_subdomain
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
+from sextant.cluster.supervision.backup_schedule import read_schedule
 from sextant.cluster.supervision.node_resources import other_node
 from sextant.cluster.supervision.ports import PortInUseError, require_free
+from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
 from sextant.foundation import extras
 from sextant.foundation.programs import find_program
@@ -90,10 +92,19 @@ def require_api_files(layout: Layout) -> None:
             resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
 
 
+def require_node_files(layout: Layout) -> None:
+    """Raise where ``kubelet.yaml`` would end every start of the node, or ``backup.yaml`` fail every backup."""
+    read_schedule(layout)
+    if (layout.root / "kubelet.yaml").exists():
+        resolve_name("sextant.node.kubeletconfig:read_kubelet_configuration")(layout.root / "kubelet.yaml")
+
+
 def require_room(layout: Layout) -> None:
     """Raise where the disk is too full for a cluster: it would start, and end with its first writes."""
+    make_room(layout)
     free = shutil.disk_usage(layout.root).free
-    if free < LEAST_FREE_BYTES:
+    # A cluster that exists starts anyway: its node and its API are the means of freeing space.
+    if free < LEAST_FREE_BYTES and not (layout.store.is_dir() and any(layout.store.iterdir())):
         raise click.ClickException(
             f"no room for the cluster's state: {free >> 20} MiB are free on the disk of {layout.root}, and at least "
             f"{LEAST_FREE_BYTES >> 20} are needed: delete something there or choose another directory with --data-dir"

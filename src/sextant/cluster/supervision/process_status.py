@@ -49,6 +49,6 @@ def last_lines(log_file: Path, count: int, offset: int = 0) -> list[str]:
         return []
     with log_file.open("rb") as file:
         size = file.seek(0, 2)
-        file.seek(max(offset, size - TAIL_BYTES))
+        file.seek(max(offset if offset <= size else 0, size - TAIL_BYTES))
         lines = file.read().decode("utf-8", "replace").splitlines()
     return [line for line in lines if line.strip()][-count:]

@@ -19,6 +19,9 @@ from sextant.foundation.errors import SextantError
 from sextant.wire.http.messages import TransportError
 
 POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
+RENEWAL_SECONDS = 10.0
+UNWELL = ("MemoryPressure", "DiskPressure", "PIDPressure", "PodsStuck")
+"""The node conditions under which pods cannot start."""
 LEASE_NAMESPACE = "kube-node-lease"
 
 
@@ -66,6 +69,7 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
         raise NotReadyError(f"the API server does not answer: {error}") from error
     finally:
         await client.close()
+    since = min(since, SystemClock().now() - RENEWAL_SECONDS) if since > SystemClock().now() else since  # set back
     if parse_rfc3339((lease.get("spec") or {}).get("renewTime") or "1970-01-01T00:00:00Z") < since:
         raise NotReadyError(f"node {name} has not reported since it was started")
     conditions = {condition["type"]: condition for condition in (node.get("status") or {}).get("conditions") or ()}
@@ -74,6 +78,20 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
         reason = ready.get("message", "") if ready else "it has not reported yet"
         is_lasting = "a test container did not run" in reason  # the runtime tries that once, when it starts
         raise (BrokenServerError if is_lasting else NotReadyError)(f"node {name} is not ready: {reason}")
+
+
+async def check_pods_can_start(layout: Layout, name: str) -> None:
+    """Return when the node is under no pressure and no pod is stuck. ``up`` does not wait for this."""
+    client = _client(layout)
+    try:
+        node = await client.get(NODES, name)
+    except (StatusError, TransportError, TimeoutError, OSError) as error:
+        raise NotReadyError(f"node {name} cannot be read: {error}") from error
+    finally:
+        await client.close()
+    for condition in (node.get("status") or {}).get("conditions") or ():
+        if condition["type"] in UNWELL and condition["status"] == "True":
+            raise NotReadyError(f"node {name} has {condition['type']}: {condition.get('message', '')}")
 
 
 async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:

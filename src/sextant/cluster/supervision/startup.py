@@ -1,6 +1,7 @@
 """Starting a cluster's supervisor, in the foreground or in a session of its own."""
 
 import asyncio
+import contextlib
 import os
 import shlex
 import subprocess
@@ -11,8 +12,11 @@ import click
 
 from sextant.cluster.confinement.sandbox import is_confined
 from sextant.cluster.layout import Layout
+from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
+from sextant.cluster.supervision import upkeep
+from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.process_status import load_states
 from sextant.cluster.supervision.readiness import check_api, check_node, wait_until
@@ -21,11 +25,15 @@ from sextant.cluster.supervision.waiting import wait_for_cluster
 from sextant.cluster.systems import CONFINE_VARIABLE, CONTROL_PLANE, NODE, System, chosen
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.processes import set_oom_score_adj
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
 from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
 
 _COLLECTOR_NAMES = ",".join(f"otel-collector.kube-system{suffix}" for suffix in ("", ".svc", ".svc.cluster.local"))
 """The Host of pods' requests, which a rootless node forwards to the collector's loopback port."""
+
+CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
+"""The OOM killer takes the supervisor, control plane and node last of all, and other systems before Guaranteed pods."""
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
@@ -66,12 +74,30 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     logs.configure(format="text", level="info")
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
 
+    notifier, clock = Notifier.from_environment(), SystemClock()
+    set_oom_score_adj(os.getpid(), CORE_OOM_SCORE_ADJ)
+
+    def on_ready() -> None:
+        notifier.send("READY=1")
+        with contextlib.suppress(OSError):  # standard error may be a file on a full disk
+            say_ready(layout, settings)
+
     async def run() -> int:
         parts = parts_of(layout, settings)
+        for part in parts:  # under systemd, its WatchdogSec holds for the systems too
+            part.watchdog_seconds = notifier.watchdog_seconds or part.watchdog_seconds
+        log_files = [layout.supervisor_log, *(part.log_file for part in parts)]
         async with asyncio.TaskGroup() as group:
-            following = group.create_task(_follow_files(layout, settings, parts))
-            await Supervisor(parts, SystemClock(), layout.parts_file).run(lambda: say_ready(layout, settings))
-            following.cancel()
+            chores = [
+                group.create_task(_follow_files(layout, settings, parts)),
+                group.create_task(notifier.ping_watchdog(clock)),
+                group.create_task(upkeep.keep_reserve(layout, clock)),
+                group.create_task(upkeep.keep_logs_short(log_files, clock)),
+                group.create_task(back_up_on_schedule(layout, clock)),
+            ]
+            await Supervisor(parts, clock, layout.parts_file).run(on_ready)
+            for chore in chores:
+                chore.cancel()
         return exit_codes.OK
 
     return run_loop(run())
@@ -95,6 +121,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
             default_environment=traced
             | own_environment.get(system.name, {})
             | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
+            oom_score_adj=CORE_OOM_SCORE_ADJ if system.name in asked else OTHER_OOM_SCORE_ADJ,
         )
         for system in chosen(settings)
     ]

@@ -5,6 +5,7 @@ Does not: touch containers; they belong to their monitors and outlive both child
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import signal
@@ -15,15 +16,21 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.notification import ReadySocket
 from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, save_states
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.processes import is_stopped, set_oom_score_adj
 
 logger = logging.getLogger("sextant.supervisor")
 
 HEALTHY_SECONDS = 30.0
 STOP_SECONDS = 20.0
+WATCHDOG_SECONDS = 60.0
+_WATCHDOG_LOOKS = 12
+_DUMP_SECONDS = 1.0
+_SAVE_SECONDS = 5.0
 
 
 @dataclass(slots=True)
@@ -42,13 +49,15 @@ class Part:
     log_offset: int = 0
     default_environment: dict[str, str] = field(default_factory=dict)
     _channel: ReadySocket | None = field(default=None)
+    oom_score_adj: int | None = None
+    watchdog_seconds: float = WATCHDOG_SECONDS
+    has_hung: bool = False
 
     async def spawn(self) -> asyncio.subprocess.Process:
         environment = self.default_environment | dict(os.environ)
-        if self.ready is None:
-            self._close_channel()
-            self._channel = ReadySocket()
-            environment["NOTIFY_SOCKET"] = self._channel.address
+        self._close_channel()
+        self._channel, self.has_hung = ReadySocket(), False
+        environment |= {"NOTIFY_SOCKET": self._channel.address, "WATCHDOG_USEC": str(int(self.watchdog_seconds * 1e6))}
         with self.log_file.open("ab") as log:
             self.log_offset = log.tell()
             self.process = await asyncio.create_subprocess_exec(
@@ -62,7 +71,29 @@ class Part:
                 stderr=log,
                 env=environment,
             )
+        if self.oom_score_adj is not None:
+            set_oom_score_adj(self.process.pid, self.oom_score_adj)
         return self.process
+
+    async def kill_when_hung(self, clock: Clock) -> None:
+        """Once the process has sent no watchdog ping for ``watchdog_seconds``, have it log its stacks and kill it.
+
+        Missed looks are counted rather than seconds, so a machine that was suspended loses no process.
+        """
+        process, channel = self.process, self._channel
+        assert process is not None
+        assert channel is not None
+        pings = missed = 0
+        while missed < _WATCHDOG_LOOKS:
+            await clock.sleep(self.watchdog_seconds / _WATCHDOG_LOOKS)
+            is_silent = channel.pings == pings and (pings > 0 or is_stopped(process.pid))
+            pings, missed = channel.pings, missed + 1 if is_silent else 0
+        self.has_hung = True
+        with contextlib.suppress(ProcessLookupError):
+            process.send_signal(DUMP_SIGNAL)
+            process.send_signal(signal.SIGCONT)
+            await clock.sleep(_DUMP_SECONDS)
+            process.kill()
 
     async def wait_ready(self, since: float) -> None:
         """Return when the process serves that was spawned last."""
@@ -78,6 +109,8 @@ class Part:
 
     def why_ended(self, code: int) -> str:
         """The signal that killed it, else the last line of this run's log: the reason as far as it could say."""
+        if self.has_hung:
+            return f"did not answer for {self.watchdog_seconds:.0f} s and was killed; its stacks are in {self.log_file}"
         if code < 0:
             return f"was ended by signal {signal.Signals(-code).name}"
         return f"ended with code {code}: {''.join(last_lines(self.log_file, 1, self.log_offset))}"
@@ -91,6 +124,8 @@ class Part:
         if self.process is None or self.process.returncode is not None:
             return
         self.process.terminate()
+        if is_stopped(self.process.pid):
+            self.process.send_signal(signal.SIGCONT)
         try:
             async with asyncio.timeout(STOP_SECONDS):
                 await self.process.wait()
@@ -108,6 +143,7 @@ class Supervisor:
         self._clock = clock
         self._state_file = state_file
         self._states = {part.name: PartState(part.name, log_file=str(part.log_file)) for part in parts}
+        self._is_saved = True
         self._stop = asyncio.Event()
         self._served = {part.name: asyncio.Event() for part in parts}
 
@@ -123,6 +159,7 @@ class Supervisor:
             async with asyncio.TaskGroup() as group:
                 watchers: list[asyncio.Task[None]] = []
                 starter = group.create_task(self._start_in_order(group, watchers, on_ready))
+                group.create_task(self._keep_state_file())
                 await self._stop.wait()
                 starter.cancel()
                 for watcher in watchers:
@@ -144,13 +181,20 @@ class Supervisor:
         backoff = Backoff(initial=0.5, maximum=30.0)
         while True:
             started = self._clock.monotonic()
-            process = await part.spawn()
+            try:
+                process = await part.spawn()
+            except OSError as error:  # no process id, memory or inode just now
+                self._note(part, phase=Phase.BACK_OFF, pid=0, reason=f"could not be started: {error}")
+                await self._clock.sleep(backoff.next())
+                continue
             self._note(part, phase=Phase.STARTING, pid=process.pid)
             logger.info("%s runs as process %d", part.name, process.pid)
             readiness = group.create_task(self._note_readiness(part))
+            watchdog = group.create_task(part.kill_when_hung(self._clock))
             try:
                 code = await process.wait()
             finally:
+                watchdog.cancel()
                 readiness.cancel()  # a part that has ended must not be noted as ready
             if self._clock.monotonic() - started > HEALTHY_SECONDS:
                 backoff.reset()
@@ -172,7 +216,21 @@ class Supervisor:
 
     def _note(self, part: Part, **changes: object) -> None:
         self._states[part.name] = replace(self._states[part.name], **changes)
+        self._save()
+
+    async def _keep_state_file(self) -> None:
+        """Write what a full disk has refused, once there is room."""
+        while not self._stop.is_set():
+            with contextlib.suppress(TimeoutError):
+                async with timeout(self._clock, _SAVE_SECONDS):
+                    await self._stop.wait()
+            if not self._is_saved:
+                self._save()
+
+    def _save(self) -> None:
+        self._is_saved = False
         try:
             save_states(self._state_file, self._states.values())
+            self._is_saved = True
         except OSError as error:  # a full disk: the parts may go on all the same
             logger.error("how the parts are cannot be noted: %s", error)  # noqa: TRY400 - the text says it all

@@ -4,6 +4,7 @@ In two stages: the API server is ready before the controllers and the scheduler 
 """
 
 import os
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,10 +23,12 @@ from sextant.client.endpoint import RemoteEndpoint
 from sextant.client.kubeconfig import KubeconfigError, load_file
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
-from sextant.cluster.serve import Stage
+from sextant.cluster.serve import Chore, Stage
 from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
+from sextant.cluster.supervision.live_backup import serve_snapshots
 from sextant.cluster.systems import SYSTEMS, chosen
-from sextant.cluster.wiring.identity import ensure_identity
+from sextant.cluster.wiring.identity import ensure_identity, keep_identity
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import read_mapping
 from sextant.store.factory import StoreConfig, cluster_at
 from sextant.wire.egress import parse_address
@@ -45,6 +48,11 @@ def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str =
             | _bundled(layout, settings)
         ),
     ]
+
+
+def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chore]:
+    """Certificate renewal, and snapshots for backups."""
+    return [lambda _components: keep_identity(layout, settings, SystemClock()), partial(serve_snapshots, layout)]
 
 
 def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:

@@ -10,7 +10,9 @@ import orjson
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.wiring.scrapejobs import cluster_jobs
-from sextant.foundation.files import write_atomic
+from sextant.foundation.files import write_atomic, write_if_changed
+
+ALERTS_FILE = Path(__file__).with_name("alerts.yaml")
 
 _KUBECONFIG = "run/credentials/telemetry/kubeconfig"
 
@@ -77,7 +79,7 @@ METRICS = """\
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
-rule_files: []
+rule_files: [metrics/cluster-alerts.yaml]
 # Applications' OTLP metrics arrive through the collector.
 otlp:
   promote_resource_attributes: [k8s.namespace.name, k8s.deployment.name, k8s.pod.name]
@@ -142,7 +144,8 @@ def metrics_configuration(layout: Layout) -> Path:
     assert settings is not None, "written by 'up' before anything starts"
     jobs = orjson.dumps({"scrape_configs": cluster_jobs(layout, settings.port)}, option=orjson.OPT_INDENT_2)
     (layout.root / "metrics").mkdir(mode=0o700, exist_ok=True)
-    write_atomic(layout.root / "metrics" / "cluster-jobs.json", jobs, mode=0o600)
+    write_if_changed(layout.root / "metrics" / "cluster-jobs.json", jobs)
+    write_if_changed(layout.root / "metrics" / "cluster-alerts.yaml", ALERTS_FILE.read_bytes())
     return _written(layout.root / "metrics.yaml", METRICS)
 
 

@@ -1,5 +1,8 @@
 """The cluster's keys and kubeconfigs on disk, made before the control plane starts."""
 
+import asyncio
+import logging
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -9,14 +12,21 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import GATEWAY, ClusterSettings
 from sextant.cluster.systems import SYSTEMS, System
 from sextant.foundation import yamlio
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.files import write_atomic
+from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import write_atomic, write_if_changed
+
+RENEWAL_CHECK_SECONDS = 5.0
+"""Short, since the wall clock may jump past an expiry; a check is one comparison."""
+
+logger = logging.getLogger("sextant.certificates")
 
 
 def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple[str, ...] = ()) -> ClusterPKI:
     """Make or renew keys, certificates and the kubeconfigs of the administrator, the systems and this node."""
     pki = ClusterPKI(layout.pki, SystemClock())
     pki.ensure(host_names)
+    pki.front_proxy_client()
     renew_kubeconfig(layout.kubeconfig, settings.server_url, pki.ca_file, pki.admin(), "admin")
     if settings.node:
         name = settings.effective_node_name
@@ -28,6 +38,28 @@ def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple
     return pki
 
 
+async def keep_identity(layout: Layout, settings: ClusterSettings, clock: Clock) -> None:
+    """Renew certificates as they fall due. Servers and clients load them for their next connection; open ones go on.
+
+    A renewed authority, once in nine years, ends the process for its supervisor to restart: it is published from memory.
+    """
+    authority, due = (layout.pki / "ca.crt").read_bytes(), 0.0
+    while True:
+        await clock.sleep(RENEWAL_CHECK_SECONDS)
+        if clock.now() <= due:
+            continue
+        try:
+            pki = await asyncio.to_thread(ensure_identity, layout, settings, settings.certificate_names)
+        except (SextantError, OSError, ValueError) as error:
+            logger.warning("certificates were not renewed: %s", error)
+            continue
+        if due:
+            logger.info("certificates were renewed")
+        due = pki.next_renewal
+        if pki.ca_bundle() != authority:
+            signal.raise_signal(signal.SIGTERM)
+
+
 def _write_credentials(system: System, layout: Layout, server: str, pki: ClusterPKI) -> None:
     """Copy a system's keys to a directory that it may read; ``pki`` itself is closed to it."""
     directory, pair = system.credentials(layout), pki.client(f"system-{system.name}", system.user)
@@ -36,8 +68,7 @@ def _write_credentials(system: System, layout: Layout, server: str, pki: Cluster
     files = {name: source.read_bytes() for name, source in sources.items()}
     files["kubeconfig"] = yamlio.dump(_sealed(server, pki.ca_file, pair, system.user).document()).encode()
     for name, content in files.items():
-        if not (directory / name).exists() or (directory / name).read_bytes() != content:
-            write_atomic(directory / name, content)
+        write_if_changed(directory / name, content)
 
 
 def node_kubeconfig(layout: Layout) -> Path:
@@ -45,7 +76,7 @@ def node_kubeconfig(layout: Layout) -> Path:
 
 
 def write_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
-    write(path, _sealed(server, ca_file, pair, user))
+    write_if_changed(path, yamlio.dump(_sealed(server, ca_file, pair, user).document()).encode())
 
 
 def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:

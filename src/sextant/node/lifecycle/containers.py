@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from sextant.cri.annotations import LOG_MAX_BYTES, LOG_MAX_FILES
 from sextant.foundation import tracing
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import RESTART_ROUND, CRIError
@@ -194,6 +195,9 @@ class ContainerStarter:
         services, sandbox = self._services, observed.sandbox
         assert sandbox is not None, "a sandbox comes before containers"
         box = services.sandbox_config(pod, sandbox.attempt)
+        # Twice the size at which the node rotates and compresses: the runtime steps in only for bursts.
+        config["annotations"][LOG_MAX_BYTES] = str(2 * services.kubelet.container_log_max_bytes)
+        config["annotations"][LOG_MAX_FILES] = str(services.kubelet.container_log_max_files)
         try:
             with tracing.span(services.clock, "kubelet", f"CreateContainer {container['name']}", pod["metadata"]):
                 container_id = await services.cri.create_container(sandbox.id, config, box)

@@ -5,9 +5,12 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from cryptography import x509
+
 from sextant.foundation.exposition import process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONMapping
+from sextant.node.eviction.thresholds import Observation, Threshold
 from sextant.node.runtime_metrics import OperationCounts
 from sextant.node.usage.stats import Samples
 
@@ -38,6 +41,23 @@ def kubelet_metrics(
     for namespace, claim, place in claims:
         _add_volume(samples, {"namespace": namespace, "persistentvolumeclaim": claim}, place)
     return samples.text() + "\n".join([*_durations(counts), *PROCESS.lines(), *process_lines()]) + "\n"
+
+
+def eviction_metrics(thresholds: Iterable[Threshold], observations: Mapping[str, Observation]) -> str:
+    """Return each eviction signal's reading and its highest threshold, which the kubelet does not export."""
+    samples, thresholds = Samples(), list(thresholds)
+    for signal, seen in observations.items():
+        samples.add("sextant_eviction_signal_available", "gauge", seen.available, {"signal": signal})
+        if values := [threshold.value.of(seen.capacity) for threshold in thresholds if threshold.signal == signal]:
+            samples.add("sextant_eviction_signal_threshold", "gauge", max(values), {"signal": signal})
+    return samples.text()
+
+
+def certificate_metrics(file: Path, now: float) -> str:
+    """Return how long the node's serving certificate is still valid."""
+    samples, end = Samples(), x509.load_pem_x509_certificate(file.read_bytes()).not_valid_after_utc
+    samples.add("kubelet_certificate_manager_server_ttl_seconds", "gauge", int(end.timestamp() - now))
+    return samples.text()
 
 
 def _durations(counts: OperationCounts) -> list[str]:

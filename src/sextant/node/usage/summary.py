@@ -11,9 +11,10 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import NodeConfig
 from sextant.node.cri import CRIClient
+from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.runtime_metrics import OperationCounts
 from sextant.node.usage.cadvisor import container_metrics
-from sextant.node.usage.kubeletmetrics import kubelet_metrics
+from sextant.node.usage.kubeletmetrics import certificate_metrics, eviction_metrics, kubelet_metrics
 from sextant.node.usage.stats import read_node_usage, resource_metrics, summary
 
 METRICS = ("", "cadvisor", "resource")
@@ -61,7 +62,17 @@ class NodeMeasures:
             )
             return text.encode()
         claims = sorted(self._claims())
-        return kubelet_metrics(self._config.name, self._pods(), self._counts, claims).encode()
+        text = kubelet_metrics(self._config.name, self._pods(), self._counts, claims)
+        return (text + await asyncio.to_thread(self._headroom)).encode()
+
+    def _headroom(self) -> str:
+        """Return the metrics that tell of a shortage or an expiry before it comes."""
+        config = self._config
+        capacity = NodeCapacity(
+            config.kubelet, config.data_dir, self._tree if self._tree and self._tree.version else None
+        )
+        text = eviction_metrics(config.kubelet.thresholds, capacity.observe())
+        return text + (certificate_metrics(config.tls.cert_file, self._clock.now()) if config.tls else "")
 
 
 def _starts(document: JSONObject) -> dict[tuple[str, str, str], float]:

@@ -27,7 +27,7 @@ class Container:
         self.pid = 0
         self.exit: dict[str, Any] | None = None
         self.kill_sent = False
-        self.log = Log(request.get("logPath", ""))
+        self.log = Log(request.get("logPath", ""), *request.get("logLimits", ()))
         self.outputs: dict[int, int] = {}  # fd -> stream
         self.stdin = -1
         self.stdin_buffer = b""

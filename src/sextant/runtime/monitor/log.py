@@ -11,8 +11,10 @@ STREAM_NAMES = {STDOUT: b"stdout", STDERR: b"stderr"}
 class Log:
     """A container's log in CRI format. Lines that cannot be written are counted and dropped."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, max_bytes: int = 0, max_files: int = 0) -> None:
+        """With ``max_bytes`` the log rotates itself, for output that outruns the kubelet's periodic rotation."""
         self.path = path
+        self._max_bytes, self._max_files, self._size = max_bytes, max_files, 0
         self.lost = 0
         self._fd = -1
         self._pending = {STDOUT: b"", STDERR: b""}
@@ -24,7 +26,7 @@ class Log:
             flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
             opened = os.open(self.path, flags, 0o640)
             self.close()
-            self._fd = opened
+            self._fd, self._size = opened, os.fstat(opened).st_size
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -64,6 +66,23 @@ class Log:
             except OSError:  # disk full or file system gone: the container must go on
                 self.lost += len(view)
                 return
+        self._size += len(data)
+        if 0 < self._max_bytes <= self._size and self._fd >= 0:
+            try:
+                self._rotate()
+            except OSError:  # the kubelet is rotating it too, or the disk is full: tried again a file's length later
+                self._size = 0
+
+    def _rotate(self) -> None:
+        """Name the full file as the node agent does, and delete the oldest beyond ``max_files``."""
+        directory, name = os.path.split(self.path)
+        rotated = sorted(found for found in os.listdir(directory) if found.startswith(f"{name}."))  # noqa: PTH208
+        for old in rotated[: max(0, len(rotated) + 2 - self._max_files)]:
+            os.unlink(f"{directory}/{old}")  # noqa: PTH108 - pathlib costs this process memory
+        seconds, nanoseconds = divmod(time.time_ns(), 1_000_000_000)
+        stamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(seconds))
+        os.rename(self.path, f"{self.path}.{stamp}.{nanoseconds // 1000:06d}")  # noqa: PTH104
+        self.reopen()
 
 
 def timestamp() -> bytes:

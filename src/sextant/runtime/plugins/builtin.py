@@ -173,6 +173,7 @@ async def _pods(_: JSONObject, deps: Deps) -> Pods:
         cdi_dirs=config.cdi_dirs,
     )
     containers.run_in(context.host)
+    context.host.spawn(sandboxes.resume_stopped_monitors(), name="monitors")
     if not context.findings.problem:
         await discard_earlier_boot(config.root, state, containers)
         await recover(state, sandboxes, containers, network, metadata.snapshotter)

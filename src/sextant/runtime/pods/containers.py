@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from sextant.cri.annotations import log_limits
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -241,6 +242,7 @@ class ContainerService:
                 oomFile=str(self._oom_file(container)),
                 owner=maps.root if maps else None,
                 logPath=container.log_path,
+                logLimits=log_limits(container.config.get("annotations") or {}),
                 tty=bool(container.config.get("tty")),
                 stdin=bool(container.config.get("stdin")),
                 stdinOnce=bool(container.config.get("stdinOnce")),

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from sextant.cri.sysctls import dotted, path_of
 from sextant.foundation.clock import Clock
 from sextant.foundation.extras import how_to_install, is_installed
+from sextant.foundation.processes import is_stopped
 from sextant.runtime.config import DEFAULT_SYSCTLS
 from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
 from sextant.runtime.net.network import PodNetwork
@@ -32,6 +33,7 @@ from sextant.runtime.tasks.monitor_link import (
 
 logger = logging.getLogger("sextant.runtime.sandboxes")
 HANDLERS = ("", "runc")
+_RESUME_SECONDS = 10.0
 _SHM_OPTIONS = "mode=1777,size=65536k"
 _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 
@@ -73,6 +75,18 @@ class SandboxService:
 
     async def close(self) -> None:
         await self._launcher.close()
+
+    async def resume_stopped_monitors(self) -> None:
+        """Continue any monitor that a signal has stopped: its containers' output and every call about them would block."""
+        while True:
+            await self._clock.sleep(_RESUME_SECONDS)
+            known = [sandbox.monitor_pid for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
+            stopped = set(filter(is_stopped, known))
+            for pid, directory in running_monitors(self._state.sandbox_directory) if stopped else ():
+                if pid in stopped:
+                    logger.warning("sandbox=%s its monitor was stopped and is continued", directory.name)
+                    with contextlib.suppress(ProcessLookupError):
+                        os.kill(pid, signal.SIGCONT)
 
     def link(self, sandbox: Sandbox) -> MonitorLink:
         return MonitorLink(self._state.directory(sandbox))

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import socket
 import struct
 import sys
@@ -11,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation.processes import is_stopped
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InternalError, UnavailableError
 from sextant.runtime.system.descriptors import Descriptor
@@ -69,6 +71,8 @@ class MonitorLauncher:
                         *argv, stdin=theirs.fileno(), stdout=asyncio.subprocess.DEVNULL, env=env, start_new_session=True
                     )
                 self._running = process, ours
+            if is_stopped(self._running[0].pid):
+                self._running[0].send_signal(signal.SIGCONT)
             return self._running[1]
 
     async def close(self) -> None:

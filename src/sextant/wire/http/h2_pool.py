@@ -1,7 +1,6 @@
 """A client's HTTP/2 connection pool. It opens another connection only when the stream limit is reached."""
 
 import asyncio
-import ssl
 from dataclasses import replace
 
 from sextant.foundation.clock import Clock, timeout
@@ -13,7 +12,7 @@ from sextant.wire.http.messages import TransportError
 from sextant.wire.http.pool import CLOSE_SECONDS, Origin, dial
 from sextant.wire.http.sockets import chosen_protocol
 from sextant.wire.limits import ClientLimits
-from sextant.wire.tls import H2_ALPN, ClientTLS
+from sextant.wire.tls import H2_ALPN, ClientTLS, ReloadingClientContext
 
 H2_ONLY = ("h2",)
 
@@ -36,7 +35,7 @@ class H2Pool:
         self._clock = clock
         self._h2_limits = limits.h2
         alpn = H2_ALPN if may_be_http1 else H2_ONLY
-        self._context: ssl.SSLContext | None = (tls or ClientTLS()).context(alpn) if origin.is_tls else None
+        self._context = ReloadingClientContext(tls or ClientTLS(), alpn) if origin.is_tls else None
         self._tls = tls
         self._connections: list[H2ClientConnection] = []
         self._all: set[H2ClientConnection] = set()
@@ -116,7 +115,8 @@ class H2Pool:
     async def _connect(self) -> None:
         try:
             async with timeout(self._clock, self._limits.connect_seconds):
-                connection = await dial(self._origin, self._context, self._tls, self._make)
+                context = self._context.current() if self._context else None
+                connection = await dial(self._origin, context, self._tls, self._make)
                 if not connection.is_lost:
                     self._all.add(connection)
                 await self._shake_hands(connection)

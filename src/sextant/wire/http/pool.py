@@ -16,7 +16,7 @@ from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.sockets import peer_of
 from sextant.wire.limits import ClientLimits
-from sextant.wire.tls import ClientTLS
+from sextant.wire.tls import ClientTLS, ReloadingClientContext
 
 CLOSE_SECONDS = 1.0
 
@@ -113,7 +113,7 @@ class Pool:
         self._origin = origin
         self._limits = limits
         self._clock = clock
-        self._context = (tls or ClientTLS()).context() if origin.is_tls else None
+        self._context = ReloadingClientContext(tls or ClientTLS()) if origin.is_tls else None
         self._tls = tls
         self._idle: list[ClientConnection] = []
         self._open: set[ClientConnection] = set()
@@ -187,7 +187,7 @@ class Pool:
                 connection.abort()
 
     async def _open_connection(self) -> ClientConnection:
-        connection = await self._dial(self._context, self._tls, self._make)
+        connection = await self._dial(self._context.current() if self._context else None, self._tls, self._make)
         if not connection.is_lost:
             self._open.add(connection)
         return connection

@@ -1,0 +1,108 @@
+"""``sextant service``: start the cluster at boot, with systemd."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import click
+
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import supervisor_pid
+from sextant.cluster.supervision import systemd
+from sextant.foundation import exit_codes
+from sextant.foundation.files import write_atomic
+
+
+def _checked_name(_context: click.Context, _option: click.Parameter, name: str) -> str:
+    if not re.fullmatch(r"\w[\w.-]*", name, re.ASCII):
+        raise click.BadParameter("use letters, digits, '.', '_' and '-'")
+    return name.removesuffix(".service")
+
+
+name_option = click.option(
+    "--name", default="sextant", show_default=True, callback=_checked_name, help="The unit's name."
+)
+
+
+@click.group()
+def service() -> None:
+    """Start the cluster at boot, and restart it when it fails, with systemd.
+
+    \b
+    Examples:
+      sextant service install
+      sextant service uninstall
+    """
+
+
+@service.command()
+@data_dir_option
+@name_option
+@click.option("--dry-run", is_flag=True, help="Print the unit and change nothing.")
+def install(data_dir: Path, name: str, dry_run: bool) -> int:
+    """Write, enable and start a unit that runs 'sextant up' as it ran the last time; without root, a user unit.
+
+    \b
+    Examples:
+      sextant service install
+      sextant service install --data-dir /srv/edge --dry-run
+    """
+    layout, is_user = Layout(data_dir.absolute()), os.geteuid() != 0
+    text = systemd.unit_text(layout, is_user=is_user)
+    if dry_run:
+        click.echo(text, nl=False)
+        return exit_codes.OK
+    _systemctl("daemon-reload")  # fails before anything is written where systemd does not run
+    path = _own_unit(name)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    write_atomic(path, text, 0o644)
+    _systemctl("daemon-reload")
+    _systemctl("enable", path.name)
+    click.echo(f"written and enabled: {path}", err=True)
+    if supervisor_pid(layout) is None:
+        _systemctl("start", "--no-block", path.name)
+        click.echo(f"the cluster is starting: see '{to_type('status', layout=layout)}'", err=True)
+    else:
+        click.echo("the cluster runs already; unless systemd started it, systemd takes over at the next boot", err=True)
+    if is_user:
+        click.echo("to start it at boot rather than at login, run 'loginctl enable-linger'", err=True)
+    return exit_codes.OK
+
+
+@service.command()
+@name_option
+def uninstall(name: str) -> int:
+    """Stop, disable and delete the unit. The cluster's data stays.
+
+    \b
+    Examples:
+      sextant service uninstall
+    """
+    path = _own_unit(name)
+    if not path.exists():
+        click.echo(f"there is no {path}", err=True)
+        return exit_codes.OK
+    _systemctl("disable", "--now", path.name)
+    path.unlink()
+    _systemctl("daemon-reload")
+    click.echo(f"removed: {path}", err=True)
+    return exit_codes.OK
+
+
+def _own_unit(name: str) -> Path:
+    path = systemd.unit_path(name, is_user=os.geteuid() != 0)
+    if path.exists() and not path.read_bytes().startswith(systemd.HEADER.encode()):
+        raise click.ClickException(f"{path} was not written by this command: move it away, or choose another --name")
+    return path
+
+
+def _systemctl(*words: str) -> None:
+    if (program := shutil.which("systemctl")) is None:
+        raise click.ClickException(f"this machine has no systemd: have its init system run '{to_type('up')}'")
+    command = [program, *(["--user"] if os.geteuid() != 0 else []), *words]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - fixed words
+    if done.returncode:
+        raise click.ClickException(f"systemctl {' '.join(words)} failed: {done.stderr.strip()}")

@@ -1,0 +1,47 @@
+"""The service's side of sd_notify(3): readiness and watchdog messages to systemd, or to Sextant's own supervisor."""
+
+import logging
+import os
+import signal
+import socket
+
+from sextant.foundation.clock import Clock
+
+DUMP_SIGNAL = signal.SIGUSR2
+"""Makes a watched process write the stacks of all its threads to standard error."""
+
+logger = logging.getLogger("sextant.run")
+
+
+class Notifier:
+    """Does nothing where no service manager listens. ``watchdog_seconds`` is 0 where none expects keep-alive pings."""
+
+    def __init__(self, address: str, watchdog_seconds: float = 0.0) -> None:
+        self._address = "\0" + address[1:] if address.startswith("@") else address
+        self.watchdog_seconds = watchdog_seconds if address else 0.0
+        self._has_warned = False
+
+    @classmethod
+    def from_environment(cls) -> "Notifier":
+        """Take the variables out of the environment: children, runc above all, would take them for their own."""
+        address, period, pid = (os.environ.pop(name, "") for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"))
+        is_watched = period.isdecimal() and pid in ("", str(os.getpid()))
+        return cls(address, int(period) / 1e6 if is_watched else 0.0)
+
+    def send(self, state: str) -> None:
+        """Never blocks: a manager that has stopped reading must not stop this process."""
+        if not self._address:
+            return
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as channel:
+                channel.sendto(state.encode(), self._address)
+        except OSError as error:
+            if not self._has_warned:
+                logger.warning("the service manager could not be told %s: %s", state, error)
+            self._has_warned = True
+
+    async def ping_watchdog(self, clock: Clock) -> None:
+        """Show for ever that the event loop turns."""
+        while self.watchdog_seconds:
+            self.send("WATCHDOG=1")
+            await clock.sleep(self.watchdog_seconds / 6)

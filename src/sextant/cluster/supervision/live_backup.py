@@ -1,0 +1,136 @@
+"""The parts of a backup that differ for a running cluster: the store's snapshot, and files that change as they are read."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import shutil
+import socket
+import tarfile
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import IO, Any
+
+from sextant.cluster.layout import Layout
+from sextant.foundation.errors import SextantError
+from sextant.store import snapshot
+from sextant.store.embedded import EmbeddedEngine
+from sextant.store.engine import StoreError
+
+SOCKET_NAME = "snapshot.sock"
+ANSWER_SECONDS = 300.0
+
+logger = logging.getLogger("sextant.backup")
+
+
+@contextlib.contextmanager
+def _socket_address(layout: Layout) -> Iterator[str]:
+    """Go through a descriptor of the directory, since a socket's path may have only 107 bytes."""
+    directory = os.open(layout.run, os.O_PATH | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{directory}/{SOCKET_NAME}"
+    finally:
+        os.close(directory)
+
+
+async def serve_snapshots(layout: Layout, components: Mapping[str, Any]) -> None:
+    """In the control plane: send a snapshot of the embedded store to whoever connects, which only its owner can."""
+    if not isinstance(engine := components.get("store"), EmbeddedEngine):
+        return
+    loop = asyncio.get_running_loop()
+    with socket.socket(socket.AF_UNIX) as listener:
+        (layout.run / SOCKET_NAME).unlink(missing_ok=True)
+        with _socket_address(layout) as address:
+            listener.bind(address)
+        (layout.run / SOCKET_NAME).chmod(0o600)
+        listener.listen()
+        listener.setblocking(False)
+        while True:
+            connection, _ = await loop.sock_accept(listener)
+            try:
+                with connection, contextlib.closing(await engine.snapshot()) as taken:
+                    for chunk in taken.chunks():
+                        await asyncio.wait_for(loop.sock_sendall(connection, chunk), ANSWER_SECONDS)
+            except (OSError, StoreError) as error:
+                logger.warning("a snapshot of the store was not sent: %s", error)
+
+
+def fetch_store(layout: Layout, directory: Path) -> Path:
+    """Make a copy of the running store, as of one revision, below ``directory``; return its path.
+
+    Raises:
+        SextantError: the control plane does not answer, or its snapshot is incomplete.
+
+    """
+    file = directory / "snapshot"
+    try:
+        with socket.socket(socket.AF_UNIX) as connection, _socket_address(layout) as address:
+            connection.settimeout(ANSWER_SECONDS)
+            connection.connect(address)
+            with connection.makefile("rb") as source, file.open("wb") as target:
+                shutil.copyfileobj(source, target)
+        snapshot.restore(file, directory / "store")
+    except (OSError, snapshot.SnapshotError) as error:
+        raise SextantError(f"the control plane in {layout.root} gave no snapshot of its store: {error}") from error
+    file.unlink()
+    return directory / "store"
+
+
+class _Padded:
+    """Reads zeros past the end of a file that has shrunk: its size is in the archive already."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+
+    def read(self, size: int = -1, /) -> bytes:
+        return self._file.read(size).ljust(size, b"\0")
+
+
+def add_changing(
+    tar: tarfile.TarFile, path: Path, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None
+) -> None:
+    """Add a tree whose owner goes on writing, perhaps a pod: no link is followed, whenever it appears.
+
+    Names go in reverse order, which in a registry puts tags before manifests, and those before blobs.
+    """
+    parent = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
+    try:
+        _add_entry(tar, parent, path.name, name, adjust or (lambda member: member))
+    finally:
+        os.close(parent)
+
+
+def _add_entry(
+    tar: tarfile.TarFile, parent: int, entry: str, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo]
+) -> None:
+    with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as stack:
+        member: tarfile.TarInfo | None = tar.gettarinfo(f"/proc/self/fd/{parent}/{entry}", name)
+        if member is None:  # a socket
+            return
+        if not (member.isreg() or member.isdir()):
+            tar.addfile(adjust(member))
+            return
+        descriptor = os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+        stack.callback(os.close, descriptor)
+        if member.isreg():
+            tar.addfile(adjust(member), _Padded(stack.enter_context(os.fdopen(descriptor, "rb", closefd=False))))
+            return
+        tar.addfile(adjust(member))
+        for child in sorted(os.listdir(descriptor), reverse=True):  # noqa: PTH208 - by descriptor
+            _add_entry(tar, descriptor, child, f"{name}/{child}", adjust)
+
+
+def written_since(volumes: Path, moment_ns: int) -> list[str]:
+    """Return the names of the volumes in which something has changed since a time of the file system's clock."""
+
+    def has_changed(path: Path) -> bool:
+        try:
+            return path.lstat().st_ctime_ns >= moment_ns
+        except FileNotFoundError:
+            return True
+
+    return [
+        volume.name
+        for volume in sorted(volumes.glob("*"))
+        if any(has_changed(Path(directory, name)) for directory, _, files in os.walk(volume) for name in ("", *files))
+    ]

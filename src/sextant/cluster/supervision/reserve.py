@@ -1,0 +1,104 @@
+"""The disk reserve: blocks and inodes that are held back, and given up piece by piece when the disk is full.
+
+They let the store record deletions and evictions, and let ``up`` and ``down`` run. The content is disposable.
+"""
+
+import contextlib
+import errno
+import logging
+import os
+import shutil
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.node_resources import has_running_pods
+
+PIECES = 4
+PIECE_BYTES, PIECE_INODES = 8 << 20, 64
+FULL_BYTES, FULL_INODES = 1 << 20, 8
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+def free_space(directory: Path) -> tuple[int, int]:
+    """Return the bytes and inodes that this process can still use; root may take the blocks that ext4 keeps for it."""
+    disk = os.statvfs(directory)
+    is_low = disk.f_bavail * disk.f_frsize < FULL_BYTES
+    blocks = disk.f_bfree if is_low and _may_use_reserved(directory) else disk.f_bavail
+    return blocks * disk.f_frsize, disk.f_favail if disk.f_files else 1 << 62
+
+
+def _may_use_reserved(directory: Path) -> bool:
+    """Found by trying, since statvfs counts blocks as free that the file system gives to nobody."""
+    try:
+        descriptor = os.open(directory, os.O_TMPFILE | os.O_WRONLY, 0o600)
+    except OSError:
+        return False
+    try:
+        os.posix_fallocate(descriptor, 0, FULL_BYTES)
+    except OSError:
+        return False
+    finally:
+        os.close(descriptor)
+    return True
+
+
+def is_full(directory: Path) -> bool:
+    size, inodes = free_space(directory)
+    return size < FULL_BYTES or inodes < FULL_INODES
+
+
+class DiskReserve:
+    """The reserve of one data directory."""
+
+    def __init__(self, layout: Layout) -> None:
+        self._root = layout.root
+        self._pieces = [layout.run / "reserve" / str(number) for number in range(PIECES)]
+
+    def refill(self) -> None:
+        """Make the missing pieces while there is room for the whole reserve twice over."""
+        for piece in self._pieces:
+            if (piece / "blocks").exists():
+                continue
+            size, inodes = free_space(self._root)
+            if size < 2 * PIECES * PIECE_BYTES or inodes < 2 * PIECES * PIECE_INODES:
+                return
+            piece.mkdir(parents=True, exist_ok=True, mode=0o700)
+            for number in range(PIECE_INODES):
+                (piece / str(number)).touch()
+            with (piece / "new").open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, PIECE_BYTES)
+            (piece / "new").rename(piece / "blocks")
+
+    def release(self, *, keep: int = 0) -> bool:
+        """Give up one piece unless only ``keep`` are left; return whether one was given up."""
+        held = [piece for piece in self._pieces if piece.exists()]
+        if len(held) <= keep:
+            return False
+        shutil.rmtree(held[-1])
+        return True
+
+
+def make_room(layout: Layout) -> None:
+    """For ``up`` and ``down`` on a full disk: give up reserve, and delete writable layers if all containers are dead."""
+    if not is_full(layout.root):
+        return
+    DiskReserve(layout).release()
+    if (layout.runtime / "snapshots").is_dir() and not has_running_pods(layout):
+        _remove_writable_layers(layout)
+
+
+def _remove_writable_layers(layout: Layout) -> None:
+    from sextant.foundation.files import LockFile, LockHeldError
+    from sextant.runtime.image.snapshots import Snapshotter
+
+    try:
+        with contextlib.suppress(LockHeldError), LockFile(layout.runtime / "lock", locks_folder=True):
+            snapshotter = Snapshotter(layout.runtime / "snapshots", use_overlay=True)
+            for snapshot in snapshotter.all():
+                if snapshot.kind == "active":
+                    snapshotter.remove(snapshot.key)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EPERM):
+            raise
+        logger.warning("dead containers' files belong to the rootless node, which removes them: %s", error)

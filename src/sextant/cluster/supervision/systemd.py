@@ -1,0 +1,71 @@
+"""The systemd unit that starts a cluster at boot: a system unit for root, a user unit for anyone else."""
+
+import os
+import sys
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.supervisor import WATCHDOG_SECONDS
+from sextant.foundation.errors import SextantError
+
+HEADER = "# Written by 'sextant service install'. Put changes into a drop-in: systemctl edit.\n"
+# systemd also runs ExecStop after the supervisor has crashed, without $MAINPID: pods must outlive that.
+_UNLESS_CRASHED = ("/bin/sh", "-c", 'test -z "$MAINPID" || exec "$0" "$@"')
+_UNIT = """\
+[Unit]
+Description=Sextant cluster
+After=network.target time-set.target
+RequiresMountsFor={root}
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart={up}
+ExecStop={down}
+Restart=on-failure
+RestartSec=5
+WatchdogSec={watchdog:.0f}
+TimeoutStartSec=infinity
+TimeoutStopSec=300
+KillMode=process
+OOMPolicy=continue
+TasksMax=infinity
+{privileged}
+[Install]
+WantedBy={target}
+"""
+
+
+def unit_path(name: str, *, is_user: bool) -> Path:
+    config = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config")
+    return (config / "systemd/user" if is_user else Path("/etc/systemd/system")) / f"{name}.service"
+
+
+def unit_text(layout: Layout, *, is_user: bool) -> str:
+    """Return the unit. It runs ``up`` without flags, so the cluster starts as it did the last time.
+
+    Raises:
+        SextantError: a path has characters that a unit file cannot hold.
+
+    """
+    own, data = (sys.executable, "-P", "-m", "sextant"), ("--data-dir", str(layout.root))
+    return HEADER + _UNIT.format(
+        root=_quoted(str(layout.root)),
+        up=_command(*own, "up", *data),
+        down=_command(*_UNLESS_CRASHED, *own, "down", *data),
+        watchdog=WATCHDOG_SECONDS,
+        privileged="" if is_user else "OOMScoreAdjust=-999\nLimitNOFILE=1048576\n",
+        target="default.target" if is_user else "multi-user.target",
+    )
+
+
+def _command(*words: str) -> str:
+    return " ".join(_quoted(word).replace("$", "$$") for word in words)
+
+
+def _quoted(word: str) -> str:
+    """Quote as systemd.syntax(7) says, and double the sign of specifiers."""
+    if not word.isprintable():
+        raise SextantError(f"{word!r} cannot stand in a systemd unit: choose a path without control characters")
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
+    return f'"{escaped}"' if escaped != word or {" ", "'", ";"} & set(word) else word

@@ -1,0 +1,63 @@
+"""The supervisor's periodic work: the disk reserve, and rotation of the systems' logs."""
+
+import asyncio
+import logging
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.reserve import DiskReserve, is_full
+from sextant.foundation.clock import Clock
+
+RESERVE_SECONDS = 5.0
+"""Long enough for the node to evict a pod that would only swallow the next piece."""
+LOG_SECONDS = 10.0
+MAX_LOG_BYTES = 10 << 20
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+async def keep_reserve(layout: Layout, clock: Clock) -> None:
+    reserve = DiskReserve(layout)
+
+    def look() -> None:
+        if not is_full(layout.root):
+            reserve.refill()
+        elif reserve.release(keep=1):  # the last piece is for ``up`` and ``down``
+            logger.warning("the disk of %s is full: a part of the reserve is given up", layout.root)
+
+    await _repeat(look, RESERVE_SECONDS, clock, "the disk reserve was not kept")
+
+
+async def keep_logs_short(files: list[Path], clock: Clock) -> None:
+    def look() -> None:
+        for file in files:
+            rotate_log(file)
+
+    await _repeat(look, LOG_SECONDS, clock, "logs were not rotated")
+
+
+def rotate_log(file: Path, max_bytes: int = MAX_LOG_BYTES) -> None:
+    """Copy the end of a long log to ``NAME.1`` and truncate it, as logrotate's ``copytruncate`` does.
+
+    The writer keeps its descriptor, so it can outlive the supervisor. Lines written during the copy may be lost.
+    """
+    if not file.exists() or (size := file.stat().st_size) < max_bytes:
+        return
+    try:
+        with file.open("rb") as source, file.with_name(f"{file.name}.1").open("wb") as target:
+            source.seek(max(0, size - 2 * max_bytes))
+            shutil.copyfileobj(source, target)
+    finally:  # also on a full disk
+        os.truncate(file, 0)
+
+
+async def _repeat(work: Callable[[], None], seconds: float, clock: Clock, complaint: str) -> None:
+    while True:
+        try:
+            await asyncio.to_thread(work)
+        except OSError as error:
+            logger.warning("%s: %s", complaint, error)
+        await clock.sleep(seconds)

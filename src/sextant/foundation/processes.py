@@ -1,0 +1,22 @@
+"""Facts and settings of other processes, from /proc."""
+
+import logging
+from pathlib import Path
+
+logger = logging.getLogger("sextant.processes")
+
+
+def is_stopped(pid: int) -> bool:
+    """Return whether a signal such as SIGSTOP has stopped the process. One that a debugger holds does not count."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"T")
+    except OSError:
+        return False  # it has exited
+
+
+def set_oom_score_adj(pid: int, score: int) -> None:
+    """Tell the OOM killer how to rank a process and its future children. Lowering the score needs CAP_SYS_RESOURCE."""
+    try:
+        Path(f"/proc/{pid}/oom_score_adj").write_text(str(score))
+    except OSError as error:
+        logger.debug("oom_score_adj of process %d stays as it is: %s", pid, error)

@@ -1,0 +1,200 @@
+"""What keeps an unattended cluster alive: the watchdog, certificates, log rotation, the systemd unit, backups, alerts."""
+
+import asyncio
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+from datetime import UTC, datetime
+
+import pytest
+from click.testing import CliRunner
+from cryptography import x509
+
+from sextant.apiserver.pki.cluster import ClockBehindError, ClusterPKI
+from sextant.cli.main import cli
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.supervision import backup_schedule, systemd
+from sextant.cluster.supervision.live_backup import add_changing, written_since
+from sextant.cluster.supervision.process_status import Phase, load_states
+from sextant.cluster.supervision.supervisor import Part, Supervisor
+from sextant.cluster.supervision.upkeep import rotate_log
+from sextant.cluster.wiring.defaults import ALERTS_FILE
+from sextant.cluster.wiring.identity import ensure_identity
+from sextant.cluster.wiring.validity import validity_problem
+from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.lifecycle import running
+from sextant.testing.ports import free_port
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.tls import ServerTLS
+from tests.support.clusters import Cluster
+from tests.support.waits import until
+
+DAY, NOW = 86400, 1_800_000_000
+
+
+def sextant(*words):
+    return CliRunner().invoke(cli, list(map(str, words)))
+
+
+@pytest.mark.slow
+async def test_a_hung_system_logs_its_stacks_and_is_started_again(tmp_path):
+    words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path / "store")]
+    part, clock = Part("store", words, tmp_path / "store.log"), VirtualClock()
+    supervisor = Supervisor([part], clock, tmp_path / "parts.json")
+    async with asyncio.timeout(100), asyncio.TaskGroup() as group:
+        ready = asyncio.Event()
+        group.create_task(supervisor.run(ready.set))
+        await ready.wait()
+        hung = part.process
+        hung.send_signal(signal.SIGSTOP)
+        while not part.has_hung:
+            await clock.advance(0.5)
+        await until(lambda: "most recent call first" in part.log_file.read_text())
+        await clock.advance(1)
+        await until(lambda: load_states(tmp_path / "parts.json")[0].phase is Phase.BACK_OFF)
+        assert "did not answer for 60 s" in load_states(tmp_path / "parts.json")[0].reason
+        await clock.advance(2)
+        await until(lambda: part.process is not hung)
+        supervisor.request_stop()
+
+
+def test_a_long_log_is_rotated_under_its_writer(tmp_path):
+    with (tmp_path / "node.log").open("ab", buffering=0) as log:
+        for line in (b"first\n", b"second\n", b"x\n"):
+            log.write(line)
+            rotate_log(tmp_path / "node.log", 5)
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"node.log": "x\n", "node.log.1": "second\n"}
+
+
+def files_of(directory):
+    return {file.name: file.read_bytes() for file in directory.iterdir()}
+
+
+def test_a_clock_that_is_behind_overwrites_nothing(tmp_path):
+    layout = Layout(tmp_path)
+    for day in (0, 300):
+        ClusterPKI(layout.pki, VirtualClock(NOW + day * DAY)).ensure()
+    before = files_of(layout.pki)
+    ClusterPKI(layout.pki, VirtualClock(NOW + DAY)).ensure()
+    with pytest.raises(ClockBehindError):
+        ClusterPKI(layout.pki, VirtualClock(NOW - 700 * DAY)).ensure()
+    assert files_of(layout.pki) == before
+    assert "the clock is behind" in validity_problem(layout, NOW - 700 * DAY)
+    assert "expired" in validity_problem(layout, NOW + 700 * DAY)
+    assert not validity_problem(layout, NOW + DAY)
+
+
+def test_a_clock_that_was_far_ahead_cuts_no_client_off(tmp_path):
+    trusted = ClusterPKI(tmp_path, VirtualClock(NOW)).authority().certificate
+    ClusterPKI(tmp_path, VirtualClock(NOW + 9000 * DAY)).ensure()
+    served = ClusterPKI(tmp_path, VirtualClock(NOW + DAY)).server().certificate
+    leaf = x509.load_pem_x509_certificate(served.read_bytes())
+    leaf.verify_directly_issued_by(trusted)
+    assert leaf.not_valid_before_utc < datetime.fromtimestamp(NOW, UTC)
+
+
+async def test_running_clients_and_servers_follow_a_rotated_authority(tmp_path):
+    async def answer(_request):
+        return Response(200, [("connection", "close")], b"{}")
+
+    layout, settings = Layout(tmp_path).create(), ClusterSettings(port=free_port(), node=False)
+    save_settings(layout, settings)
+    pki = ensure_identity(layout, settings, settings.certificate_names)
+    files = pki.server(settings.certificate_names)
+    tls = ServerTLS(str(files.certificate), str(files.key), str(pki.ca_file), requires_client_cert=True)
+    client, before = connect(load_file(layout.kubeconfig).client_config()), files_of(layout.pki)
+    async with running(
+        {"server": HttpServer(answer, [TCPListener("127.0.0.1", settings.port, tls)], clock=SystemClock())}
+    ):
+        await client.request("GET", "/")
+        assert sextant("certs", "rotate-ca", "--revoke", "--data-dir", tmp_path).exit_code == 0
+        await client.request("GET", "/")
+        await client.close()
+    assert before["ca.crt"] not in pki.ca_file.read_bytes()
+    assert "apiserver.crt" in sextant("certs", "check-expiration", "--data-dir", tmp_path).stdout
+
+
+@pytest.mark.parametrize("is_user", [False, True])
+def test_the_unit_quotes_paths_and_systemd_accepts_it(tmp_path, is_user):
+    text = systemd.unit_text(Layout(tmp_path / '50% "my" $data'), is_user=is_user)
+    assert f'up --data-dir "{tmp_path}/50%% \\"my\\" $$data"\n' in text
+    assert ("OOMScoreAdjust" in text) != is_user
+    if analyze := shutil.which("systemd-analyze"):
+        (tmp_path / "sextant.service").write_text(text)
+        checked = subprocess.run([analyze, "verify", tmp_path / "sextant.service"], capture_output=True, check=False)
+        assert (checked.returncode, b"sextant.service" in checked.stderr) == (0, False), checked.stderr
+
+
+def test_the_service_is_installed_and_removed(tmp_path, monkeypatch):
+    (tmp_path / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/calls\n')
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(systemd, "unit_path", lambda name, **_: tmp_path / f"{name}.service")
+    assert sextant("service", "install", "--data-dir", tmp_path / "data").exit_code == 0
+    assert "Type=notify" in (tmp_path / "sextant.service").read_text()
+    assert sextant("service", "uninstall").exit_code == 0
+    assert not (tmp_path / "sextant.service").exists()
+    verbs = [line.removeprefix("--user ").split()[0] for line in (tmp_path / "calls").read_text().splitlines()]
+    assert [verb for verb in verbs if verb != "daemon-reload"] == ["enable", "start", "disable"]
+    (tmp_path / "theirs.service").write_text("[Unit]")
+    assert "was not written by this command" in sextant("service", "uninstall", "--name", "theirs").output
+
+
+@pytest.mark.slow
+def test_a_running_cluster_is_backed_up_and_restored(tmp_path):
+    first, second = Cluster(tmp_path / "first"), Cluster(tmp_path / "second")
+    archive = str(tmp_path / "live.tar.gz")
+    try:
+        first.start("--only", "control-plane", "--port", str(free_port()))
+        manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: precious}}"
+        assert first.run([sys.executable, "-m", "sextant", "apply", "-f", "-"], stdin=manifest).code == 0
+        assert (made := first.sextant("backup", archive)).code == 0, made.err
+        first.stop()
+        assert (restored := second.sextant("restore", archive)).code == 0, restored.err
+        second.start("--port", str(free_port()))
+        assert second.run([sys.executable, "-m", "sextant", "get", "configmap", "precious"]).code == 0
+    finally:
+        first.stop()
+        second.stop()
+
+
+def test_files_may_shrink_and_vanish_during_a_backup(tmp_path):
+    def disturb(member):
+        if member.name.endswith("shrinks"):
+            (volume / "shrinks").write_text("1")
+            (volume / "goes").unlink()
+        return member
+
+    (volume := tmp_path / "volumes/pvc-1").mkdir(parents=True)
+    for name in ("shrinks", "goes"):
+        (volume / name).write_text("123")
+    (volume / "link").symlink_to(tmp_path)
+    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
+        add_changing(tar, volume, "v", disturb)
+    with tarfile.open(tmp_path / "backup.tar") as tar:
+        assert (tar.getnames(), tar.extractfile("v/shrinks").read()) == (["v", "v/shrinks", "v/link"], b"1\0\0")
+    changed = volume.stat().st_ctime_ns
+    assert [written_since(volume.parent, moment) for moment in (changed, changed + 10**12)] == [["pvc-1"], []]
+
+
+async def test_scheduled_backups_keep_the_newest_whatever_the_clock_does(tmp_path, monkeypatch):
+    async def back_up(_layout, archive):
+        archive.touch()
+
+    monkeypatch.setattr(backup_schedule, "_back_up", back_up)
+    (tmp_path / "backup.yaml").write_text("keep: 2")
+    layout = Layout(tmp_path)
+    for hours in (0, 23, 24, 9000, 48, 49):
+        await backup_schedule.back_up_if_due(layout, backup_schedule.read_schedule(layout), NOW + hours * 3600)
+    assert sorted(file.name[:14] for file in (tmp_path / "backups").iterdir()) == ["sextant-000003", "sextant-000004"]
+
+
+def test_the_default_alerts_are_valid_rules():
+    checked = sextant("promtool", "check", "rules", ALERTS_FILE)
+    assert checked.exit_code == 0, checked.output
