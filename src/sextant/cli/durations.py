@@ -8,7 +8,7 @@ from sextant.foundation.go.durations import parse_seconds
 
 
 def parse_duration(text: str) -> float:
-    """Seconds; ``ValueError`` says what is wrong."""
+    """Parse a duration into seconds; raises ``ValueError`` if it is invalid."""
     is_bare = text.removeprefix("-").replace(".", "", 1).isdigit()
     try:
         return float(text) if is_bare else parse_seconds(text)

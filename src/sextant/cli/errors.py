@@ -1,4 +1,4 @@
-"""Errors as kubectl's users know them, on stderr: ``Error from server (NotFound): pods "x" not found``."""
+"""Printing errors in kubectl's format: ``Error from server (NotFound): pods "x" not found``."""
 
 import click
 
@@ -8,7 +8,7 @@ from sextant.wire.http.messages import TransportError, UpgradeRefusedError
 
 
 def explain(error: BaseException, doing: str = "") -> str | None:
-    """What to tell a person, or None for an error that nobody foresaw. ``doing`` says what was tried with what."""
+    """Return the user-facing message for an error, or None if it is unexpected. ``doing`` describes the operation."""
     if isinstance(error, StatusError):
         return _refusal(error, f"{doing}: " if doing else "")
     if isinstance(error, UpgradeRefusedError):
@@ -26,7 +26,7 @@ def explain(error: BaseException, doing: str = "") -> str | None:
 
 
 def report(error: BaseException, doing: str = "") -> None:
-    """Print an error that does not end the command; an unforeseen one is raised again."""
+    """Print a non-fatal error. An unexpected one is re-raised."""
     text = explain(error, doing)
     if text is None:
         raise error

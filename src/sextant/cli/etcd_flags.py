@@ -1,7 +1,7 @@
-"""etcd's flags, environment variables and configuration file, for whoever starts ours where etcd was started.
+"""etcd's flags, environment variables and configuration file, so that the store is a drop-in replacement.
 
-Each flag that etcd 3.4 to 3.6 knows is here: it does what it does there, or has no meaning for a single member with a log of its
-own, or is refused, saying why. Nothing that protects a store is passed over in silence.
+Every flag of etcd 3.4 to 3.6 is either honoured, irrelevant to a single-member store, or rejected with a reason. No
+security setting is silently ignored.
 """
 
 import difflib
@@ -92,7 +92,10 @@ _SECTION = "client-transport-security"
 
 
 def read(arguments: Sequence[str], environment: Mapping[str, str]) -> Values:
-    """Return flags by name: as given, else from ``ETCD_...``; with a configuration file that alone, as etcd does."""
+    """Return flag values by name, from the arguments or ``ETCD_...``.
+
+    As in etcd, a configuration file overrides both.
+    """
     flags = dict(_flags(arguments))
     for name in KNOWN:
         value = environment.get("ETCD_" + name.upper().replace("-", "_"))
@@ -195,13 +198,13 @@ def server_config(flags: Values) -> StoreServerConfig:
 
 
 def _own_certificate(directory: Path) -> tuple[Path, Path]:
-    """Where etcd keeps the certificate that it makes for itself, and its key."""
+    """Return the paths of etcd's self-signed (auto TLS) certificate and key."""
     folder = directory / "fixtures" / "client"
     return folder / "cert.pem", folder / "key.pem"
 
 
 def stage(flags: Values, config: StoreServerConfig) -> Mapping[str, StoreServerConfig]:
-    """Return what to run, when it is about to: its directory is made, and what the flags do not do is logged."""
+    """Create the data directory, log the ignored flags, and return the systems to run."""
     config.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     certificate, key = _own_certificate(config.directory)
     if config.cert_file == str(certificate):
@@ -225,7 +228,7 @@ def log_level(flags: Values) -> str:
 
 
 def _compaction(flags: Values) -> tuple[float, int]:
-    """Return how many seconds and how many revisions of history are kept; 0 where that is no measure."""
+    """Return the auto-compaction retention in seconds and in revisions; the unused one is 0."""
     mode = flags.get("auto-compaction-mode", "periodic")
     if mode not in ("periodic", "revision"):
         raise ConfigError(f"invalid value {mode!r} for --auto-compaction-mode: want periodic or revision")

@@ -9,7 +9,7 @@ import click
 from click.shell_completion import CompletionItem
 
 Sections = Mapping[str, Mapping[str, tuple[str, str]]]
-"""By title, then by command: where it is, ``module:attribute``, and what it does, in a sentence."""
+"""Commands by section title and name: the ``module:attribute`` import path and a one-line summary."""
 
 
 class LazyGroup(click.Group):

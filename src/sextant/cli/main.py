@@ -79,7 +79,7 @@ COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.it
 
 
 class RootGroup(LazyGroup):
-    """The whole command."""
+    """The root command group."""
 
     package = "sextant.cli.commands"
     sections = GROUPS
@@ -122,9 +122,9 @@ def cli(**_options: Any) -> None:
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command line; the process ends with a code of ``exit_codes``.
+    """Run the command line and exit with a code from ``exit_codes``.
 
-    A link that has the name of an original is the program in its place: ``etcd`` is ``sextant run etcd``.
+    When called through a symbolic link named after an original, it runs that program: ``etcd`` is ``sextant run etcd``.
     """
     if arguments is None:
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
@@ -154,7 +154,7 @@ def main(arguments: list[str] | None = None) -> None:
 
 
 def _program(name: str) -> list[str]:
-    """Return the words that run the program of this name, none where there is no such program."""
+    """Return the arguments that run the program of this name; empty if there is none."""
     if name in OWN_NAMES:
         return []
     from sextant.cluster.installed import is_program
@@ -163,7 +163,7 @@ def _program(name: str) -> list[str]:
 
 
 def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
-    """Say what went wrong in kubectl's words; a defect of our own is named as one."""
+    """Print an error in kubectl's format and exit. An unexpected error is reported as a bug."""
     from sextant.cli.errors import explain
 
     if isinstance(error, ExceptionGroup) and error.split(BrokenPipeError)[1] is None and _has_reader_left():

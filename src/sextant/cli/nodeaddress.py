@@ -1,4 +1,4 @@
-"""The option that says by which address others know a node."""
+"""The ``--node-ip`` option."""
 
 from ipaddress import IPv4Address
 
@@ -6,7 +6,10 @@ import click
 
 
 def checked_address(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """An IPv4 address that others can reach, "" for the usual one, None for the last one; whether this machine has it shows when the node starts."""
+    """Validate a node IP: a routable IPv4 address, "" for the default, or None to keep the previous one.
+
+    Whether the host has the address is checked when the node starts.
+    """
     del context
     if not text:
         return text

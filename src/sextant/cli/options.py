@@ -11,7 +11,7 @@ import click
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """Which API server to talk to, as whom, and about which namespace; empty means: as the kubeconfig says."""
+    """The connection flags: server, credentials and namespace. Empty values default to the kubeconfig."""
 
     kubeconfig: Path | None = None
     context: str = ""

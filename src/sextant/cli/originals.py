@@ -1,4 +1,4 @@
-"""The store's programs in their originals' place: etcd and etcdctl."""
+"""The ``etcd`` and ``etcdctl`` command lines."""
 
 import inspect
 import os

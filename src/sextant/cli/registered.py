@@ -1,4 +1,7 @@
-"""``sextant run NAME`` of what the registry knows: programs with their own flags, systems with a file and a flag per field."""
+"""``sextant run NAME`` for registered factories.
+
+A program parses its own flags. A system takes a configuration file and one flag per field.
+"""
 
 import inspect
 from collections.abc import Callable, Mapping
@@ -16,7 +19,7 @@ from sextant.foundation.frontend import Program
 from sextant.foundation.registry import Factory
 
 PARTS = frozenset({"resource-metrics", "store-server"})
-"""Systems that have a command under another name."""
+"""Systems that are run by a command with a different name."""
 
 _SCALARS = frozenset({str, int, float, bool, Path})
 
@@ -38,7 +41,7 @@ def command(name: str) -> click.Command | None:
 
 
 class ProgramCommand(click.Command):
-    """Hands all arguments over as they are, ``--help`` too."""
+    """A command that passes all arguments, including ``--help``, to a program unparsed."""
 
     def __init__(self, name: str, factory: Factory[Any, Program]) -> None:
         self._program = factory.create(factory.default_config(), {"registry": installed()})
@@ -126,7 +129,7 @@ def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
 
 
 def _parameter(path: str) -> str:
-    """Return the name that click knows a field's option by; no other option has a name like it."""
+    """Return the unique click parameter name for a field's option."""
     return f"field_{path.replace('.', '__')}"
 
 

@@ -1,4 +1,4 @@
-"""Plain columns as kubectl draws them: three spaces between, at least six wide, nothing after the last."""
+"""Text tables in kubectl's style: three spaces between columns, minimum width six, no trailing padding."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""What this installation can run: the built-in factories and those of installed third-party packages."""
+"""The registry of built-in and third-party factories."""
 
 from functools import cache
 
@@ -8,12 +8,12 @@ from sextant.foundation.registry import Registry
 
 @cache
 def installed() -> Registry:
-    """The one registry of the command."""
+    """Return the process-wide factory registry."""
     registry = Registry(BUILTIN_FACTORIES)
     registry.load_entry_points()
     return registry
 
 
 def is_program(name: str) -> bool:
-    """Whether ``name`` is an original's that something here takes the place of."""
+    """Whether ``name`` is a registered drop-in program, such as ``etcd``."""
     return ("program", name) in BUILTIN_FACTORIES or name in installed().types("program")

@@ -1,4 +1,4 @@
-"""How this command is called here: what a message tells people to type must work when they paste it."""
+"""Building ``sextant`` command lines for messages, so that users can paste them."""
 
 import shlex
 import shutil
@@ -17,7 +17,7 @@ def to_type(*words: str, layout: Layout | None = None) -> str:
 
 
 def _own_name() -> list[str]:
-    """``sextant`` where the shell finds this very one, else its path, as short as it may be."""
+    """Return ``sextant`` if the PATH resolves to this executable, else its shortest path."""
     own = Path(sys.executable).with_name(_NAME)
     if not own.exists():
         return [sys.executable, "-m", _NAME]

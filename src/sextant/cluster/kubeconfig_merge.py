@@ -1,4 +1,4 @@
-"""A cluster's kubeconfig among those of others: every cluster, user and context keeps a name of its own."""
+"""Merging the cluster's kubeconfig into another without name collisions."""
 
 import base64
 from collections.abc import Collection
@@ -15,9 +15,9 @@ _AUTHORITY = "certificate-authority-data"
 
 
 def merge_cluster(layout: Layout, target: Path) -> str:
-    """Add the cluster to ``target`` and make it current there; returns the name of its context.
+    """Add the cluster to ``target`` as the current context, and return the context's name.
 
-    One that is there already, known by its authority, is renewed under the name that it has.
+    An existing entry with the same CA is updated under its existing name.
     """
     own = load_file(layout.kubeconfig)
     existing = load_file(target) if target.is_file() else Kubeconfig()
@@ -40,7 +40,7 @@ def merge_cluster(layout: Layout, target: Path) -> str:
 
 
 def _subject(user: JSONObject) -> x509.Name | None:
-    """Whom the certificate inside a user's entry names, None where there is none."""
+    """Return the subject of a user entry's client certificate, or None."""
     try:
         return x509.load_pem_x509_certificate(base64.b64decode(user.get("client-certificate-data") or "")).subject
     except ValueError:
@@ -48,6 +48,6 @@ def _subject(user: JSONObject) -> x509.Name | None:
 
 
 def _free(wanted: str, taken: Collection[str], suffix: str) -> str:
-    """Return the name, else one with the data directory's, else a numbered one."""
+    """Return an unused name: ``wanted``, else with the data directory's name appended, else numbered."""
     candidates = [wanted, f"{wanted}-{suffix}", *(f"{wanted}-{suffix}-{number}" for number in range(2, 1000))]
     return next(name for name in candidates if name not in taken)

@@ -1,4 +1,4 @@
-"""Where a cluster keeps its state: one directory, the same layout for every command."""
+"""The layout of a cluster's data directory."""
 
 import os
 import pwd
@@ -61,12 +61,12 @@ class Layout:
 
     @property
     def cluster_file(self) -> Path:
-        """What ``up`` was asked for, so that ``status`` and ``down`` need no flags."""
+        """The saved settings of ``up``, so that ``status`` and ``down`` need no flags."""
         return self.run / "cluster.json"
 
     @property
     def restore_journal(self) -> Path:
-        """There from before a restore's first file until its last is on disk."""
+        """The journal that exists while a restore is incomplete."""
         return self.root / "restoring.json"
 
     @property
@@ -75,7 +75,7 @@ class Layout:
 
     @property
     def keeper_lock(self) -> Path:
-        """Held by the first process of a rootless node's namespaces."""
+        """The lock held by the init process of a rootless node's namespaces."""
         return self.run / "keeper.lock"
 
     @property
@@ -84,7 +84,7 @@ class Layout:
 
     @property
     def parts_file(self) -> Path:
-        """How the supervisor's parts are, for ``status`` and ``up``."""
+        """The state of the supervisor's child processes, for ``status`` and ``up``."""
         return self.run / "parts.json"
 
     @property
@@ -99,7 +99,7 @@ class Layout:
 
 
 def require_owner(root: Path) -> None:
-    """A cluster's files are read and written by one user: keys stay closed, and nothing changes hands by accident."""
+    """Require that the current user owns the data directory, so keys stay private and ownership never gets mixed."""
     if root.exists() and (owner := root.stat().st_uid) != os.geteuid():
         raise click.ClickException(
             f"the data directory {root} belongs to {_user(owner)}, and this is {_user(os.geteuid())}: "

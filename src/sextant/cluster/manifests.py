@@ -1,4 +1,4 @@
-"""Manifests from files, folders, URLs and standard input, one object at a time, in the order in which they stand."""
+"""Reading manifests, in order, from files, directories, URLs and standard input."""
 
 import json
 import re
@@ -23,7 +23,7 @@ class ManifestError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One object and where it was read."""
+    """A manifest's object and its source."""
 
     source: str
     obj: JSONObject
@@ -92,7 +92,7 @@ def parse_manifests(label: str, data: bytes) -> Iterator[Manifest]:
 
 
 def _json_values(data: bytes) -> list[Any]:
-    """The values of a JSON stream, as jq writes it; none for anything else. JSON has escapes that YAML does not know."""
+    """Parse concatenated JSON values, as jq writes them; empty for other input. YAML lacks some of JSON's escapes."""
     values, end = [], 0
     try:
         text = data.decode(json.detect_encoding(data))

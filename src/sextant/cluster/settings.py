@@ -1,4 +1,4 @@
-"""What ``up``, ``down`` and ``status`` know of a cluster: its settings on disk, its supervisor, its readiness."""
+"""A cluster's saved settings and supervisor lock, shared by ``up``, ``down`` and ``status``."""
 
 import fcntl
 import os
@@ -25,7 +25,7 @@ _LOCK_SECONDS, _LOCK_PAUSE_SECONDS = 10, 0.01
 
 
 class ClusterSettings(msgspec.Struct, frozen=True):
-    """What ``up`` was asked for."""
+    """A cluster's settings, from the flags of ``up``."""
 
     port: int = DEFAULT_PORT
     kubelet_port: int = 10250
@@ -35,19 +35,19 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     host: str = LOOPBACK
     """Where the API server listens besides loopback."""
     server_names: tuple[str, ...] = ()
-    """What else the API server's certificate names."""
+    """Additional SANs of the API server's certificate."""
     node_ip: str = ""
-    """What the node gives as its address, "" for the one on the pod bridge: pods and this machine reach that."""
+    """The node's IP. "" means its pod bridge address, which pods and this host can reach."""
     without: tuple[str, ...] = ()
-    """The systems that the user leaves out; ``node`` is true where this machine can run one as well."""
+    """The systems that the user disabled. ``node`` also requires that this host can run one."""
     displaced: tuple[str, ...] = ()
-    """Those that others' programs leave no port, this time."""
+    """The systems skipped in this run because other programs hold their ports."""
     added: tuple[str, ...] = ()
     """The optional systems that the user has asked for."""
     advertise_address: str = ""
-    """Where other machines of the cluster reach this one, "" while there are none."""
+    """The address at which other nodes reach this machine; "" in a single-machine cluster."""
     joined: str = ""
-    """The URL of the API server, on a machine that is only a node of another's cluster."""
+    """The API server's URL, if this machine joined another cluster as a node."""
     pod_cidr: str = POD_CIDR
 
     @property
@@ -60,7 +60,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
     @property
     def listen_hosts(self) -> list[str]:
-        """Loopback is always among them: this machine's kubeconfig and node rely on it."""
+        """Return the API server's listen addresses. Loopback is always included, for the local kubeconfig and node."""
         if self.host in (ANY, "localhost"):
             return [ANY if self.host == ANY else LOOPBACK]
         return sorted({LOOPBACK, self.host, self.advertise_address or LOOPBACK})
@@ -91,7 +91,7 @@ def load_settings(layout: Layout) -> ClusterSettings | None:
 
 
 def require_restore_finished(layout: Layout) -> None:
-    """Half a cluster would start as if it were whole, or as a new one."""
+    """Refuse to start from an incomplete restore, which would look like a whole or a new cluster."""
     if layout.restore_journal.exists():
         again, forget = to_type("restore", "ARCHIVE", layout=layout), to_type("forget", layout=layout)
         raise SextantError(f"a restore into {layout.root} has not finished: run '{again}' again, or '{forget}'")
@@ -103,9 +103,9 @@ def supervisor_pid(layout: Layout) -> int | None:
 
 
 def lock_holder(path: Path) -> int | None:
-    """The process that holds a lock and has written its pid there, or None if nobody does.
+    """Return the pid of the lock's holder, or None if it is not held.
 
-    The lock is the truth: a pid file may outlive its process, a lock cannot.
+    The lock is checked because a pid file alone can be stale.
     """
     if not path.exists():
         return None
@@ -114,7 +114,7 @@ def lock_holder(path: Path) -> int | None:
 
 
 def _is_held(descriptor: int) -> bool:
-    """Asks with a shared lock, so that two who ask at once do not take each other for the holder."""
+    """Test the lock with a shared flock, so that concurrent tests do not mistake each other for the holder."""
     if not _try_lock(descriptor, fcntl.LOCK_SH):
         return True
     fcntl.flock(descriptor, fcntl.LOCK_UN)
@@ -130,17 +130,17 @@ def _try_lock(descriptor: int, kind: int) -> bool:
 
 
 class SupervisorLock:
-    """Held by the one supervisor of a data directory for as long as it lives."""
+    """The lock that a data directory's supervisor holds for its lifetime."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def acquire(self) -> bool:
-        """Take the lock; False where another supervisor has it.
+        """Take the lock; return False if another supervisor holds it.
 
         Raises:
-            LockHeldError: somebody keeps a shared lock for longer than asking takes.
+            LockHeldError: a shared lock is held for longer than a status check takes.
 
         """
         waited = 0.0

@@ -1,4 +1,4 @@
-"""The one table of the systems of a cluster: what ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs know of them."""
+"""The table of a cluster's systems, used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -25,19 +25,19 @@ class Confinement:
     """
 
     directories: tuple[str, ...] = ()
-    """Where it writes."""
+    """The directories that it writes to."""
     configuration: str = ""
     """Its configuration file, if that is not ``NAME.yaml``."""
     paths_start_at_file: bool = False
     """Whether relative paths in the configuration start at that file, rather than at the working directory."""
     reads_if_enabled: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """What it reads while a switch of its configuration is on."""
+    """Further paths that it reads while a boolean setting is enabled."""
     pulls_artifacts: bool = False
     """Whether it uses the machine's registry logins and mirrors."""
     uses_registry_hosts: bool = False
     """Whether it uses the mirrors alone, with logins from elsewhere."""
     named_by_objects: Literal["", "models", "modules"] = ""
-    """Which files that API objects name it reads."""
+    """The kind of host files, referenced by API objects, that it reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,21 +47,21 @@ class System:
     name: str
     summary: str
     stands_for: tuple[str, ...] = ()
-    """The originals whose place it takes."""
+    """The upstream programs that it replaces."""
     ports: tuple[int, ...] = ()
-    """Where it listens on loopback unless told otherwise."""
+    """Its default loopback ports."""
     needs: tuple[str, ...] = ()
-    """The system programs that it cannot do without."""
+    """The host programs that it requires."""
     after: tuple[str, ...] = ()
-    """The systems that it needs."""
+    """The systems that must start before it."""
     factory: tuple[str, str] = ("", "")
-    """What must be registered for the system to be there; empty for those that always are."""
+    """The factory that must be registered for it to be available; empty if it always is."""
     arguments: Callable[[Layout], list[str]] | None = None
-    """The words that start it, where they are not ``run NAME --data-dir DIRECTORY``."""
+    """Builds its command line, if that is not ``run NAME --data-dir DIRECTORY``."""
     is_optional: bool = False
     """Whether it starts only where ``up`` was given ``--with NAME``."""
     extra: str = ""
-    """The extra of this package without which it cannot start."""
+    """The package extra that it requires."""
     confinement: Confinement | None = None
     """None for a system that keeps the privileges of whoever starts it."""
     api_rules: tuple[str, ...] = ()
@@ -98,7 +98,7 @@ class System:
 
 
 def _kubeconfig(name: str, layout: Layout) -> Path:
-    """Return the system's own; without a control plane here to issue one, the data directory's."""
+    """Return the system's own kubeconfig, or the data directory's if no local control plane issues one."""
     own, settings = roles.credentials_directory(layout, name) / "kubeconfig", load_settings(layout)
     return layout.kubeconfig if settings and CONTROL_PLANE in settings.without and not own.exists() else own
 
@@ -255,11 +255,11 @@ _PROVIDED = frozenset(
         "bundled-objects",
     }
 )
-"""Systems that are parts of those above."""
+"""Registered systems that run inside one of the processes above."""
 
 
 def systems() -> list[System]:
-    """Return those that this installation has, in the order of their start: ours, then those of other packages."""
+    """Return the installed systems in start order: built-in ones, then third-party ones."""
     known = {system.name for system in SYSTEMS} | _PROVIDED
     others = [
         System(name, "of another package", after=(CONTROL_PLANE,), arguments=_registered(name))
@@ -270,7 +270,7 @@ def systems() -> list[System]:
 
 
 def _registered(name: str) -> Callable[[Layout], list[str]]:
-    """Return what starts a registered system: with ``DATA/NAME.yaml`` as its configuration where that file is."""
+    """Return the command line builder of a registered system, which uses ``DATA/NAME.yaml`` if it exists."""
 
     def arguments(layout: Layout) -> list[str]:
         file = layout.root / f"{name}.yaml"

@@ -1,4 +1,4 @@
-"""``sextant apply``: create or change what manifests say."""
+"""``sextant apply``: apply manifests to the cluster."""
 
 from typing import Any
 

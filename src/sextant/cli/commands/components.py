@@ -1,4 +1,4 @@
-"""``sextant components``: what the registry knows."""
+"""``sextant components``: list the registered factories."""
 
 import click
 

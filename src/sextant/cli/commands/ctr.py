@@ -1,4 +1,4 @@
-"""``sextant ctr``: what the container runtime is made of."""
+"""``sextant ctr``: list the container runtime's plug-ins."""
 
 from pathlib import Path
 from typing import Any

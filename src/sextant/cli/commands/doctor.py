@@ -1,4 +1,4 @@
-"""``sextant doctor``: what this machine can run, and what to install for more."""
+"""``sextant doctor``: check the host's prerequisites and suggest fixes."""
 
 import os
 import platform
@@ -16,7 +16,7 @@ from sextant.foundation.programs import find_program
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing looked at; ``remedy`` says what to do when it is not well. Containers run without what is optional."""
+    """The result of one host check. ``remedy`` says how to fix a failure; containers run without optional features."""
 
     name: str
     is_well: bool
@@ -45,7 +45,7 @@ def doctor() -> int:
 
 
 def look() -> list[Finding]:
-    """Everything the systems need of a machine."""
+    """Run all host checks."""
     filesystems = Path("/proc/filesystems").read_text() if Path("/proc/filesystems").exists() else ""
     return [
         Finding("python", sys.version_info >= (3, 11), platform.python_version(), "install Python 3.11 or newer"),
@@ -70,7 +70,7 @@ def _program(name: str, package: str) -> Finding:
 
 
 def _rootless() -> list[Finding]:
-    """What containers need of an ordinary user."""
+    """Check the prerequisites of rootless containers."""
     from sextant.cluster.rootless import support
 
     sizes = [str(support.id_range(kind)[1]) for kind in ("subuid", "subgid")]

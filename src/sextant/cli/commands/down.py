@@ -52,7 +52,7 @@ def down(data_dir: Path) -> int:
 
 
 def stop_supervisor(layout: Layout, pid: int) -> None:
-    """Ask the supervisor to stop its parts and wait until it has."""
+    """Signal the supervisor to stop its child processes, and wait for it to exit."""
     # it may have ended while the pods did, and its number be another's by now
     if supervisor_pid(layout) == pid and not stop_process(pid, STOP_SECONDS):
         click.echo(f"process {pid} did not stop within {STOP_SECONDS:.0f} s and is killed", err=True)

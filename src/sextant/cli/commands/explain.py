@@ -1,4 +1,4 @@
-"""``sextant explain`` and ``sextant whatif``: the scheduler's reasons, and its answers to "what if"."""
+"""``sextant explain`` and ``sextant whatif``: explain and simulate scheduling decisions."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ config_option = click.option(
 
 
 class ExplainGroup(click.Group):
-    """Points those who mean kubectl's command of this name to it."""
+    """The ``explain`` group, which refers users to ``kubectl explain`` if that is what they meant."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

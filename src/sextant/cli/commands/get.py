@@ -1,4 +1,4 @@
-"""``sextant get``: one or many resources, as the server draws them or as data."""
+"""``sextant get``: print resources as server-side tables or in an output format."""
 
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any

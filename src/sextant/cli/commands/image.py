@@ -105,7 +105,7 @@ def prune(is_all: bool, data_dir: Path) -> int:
 
 @contextmanager
 def _named(archive: Path, layout: Layout) -> Iterator[Path]:
-    """The archive as a file that the node can read: what comes by standard input is kept for as long as that takes."""
+    """Yield the archive's path for the node to read, spooling standard input to a temporary file."""
     if str(archive) != "-":
         yield archive
         return

@@ -1,4 +1,4 @@
-"""``sextant join``: this machine as a further node."""
+"""``sextant join``: add this machine to a cluster as a node."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""``sextant kubeconfig``: where the cluster's kubeconfig lies."""
+"""``sextant kubeconfig``: print the path of the cluster's kubeconfig."""
 
 from pathlib import Path
 

@@ -52,7 +52,7 @@ _output = click.option(
 
 
 class _AbsentError(click.ClickException):
-    """No control plane answers."""
+    """The mesh control plane is unreachable."""
 
 
 class _Group(click.Group):
@@ -80,7 +80,7 @@ def _documents(files: Sequence[str]) -> list[JSONObject]:
 
 
 def _namespace(connection: Connection) -> str:
-    """These commands work without a kubeconfig too."""
+    """Return the namespace to use, also when there is no kubeconfig."""
     has_context = not connection.namespace and any(path.exists() for path in session.kubeconfig_paths(connection))
     return session.client_config(connection).namespace if has_context else connection.namespace or "default"
 

@@ -1,4 +1,4 @@
-"""``sextant port-forward``: ports of this machine that lead into a pod."""
+"""``sextant port-forward``: forward local ports to a pod."""
 
 import click
 

@@ -1,4 +1,4 @@
-"""``sextant promtool``: the program of that name, without ``run`` before it."""
+"""``sextant promtool``: a shortcut for ``sextant run promtool``."""
 
 from sextant.cli.registered import ProgramCommand
 from sextant.cluster.installed import installed

@@ -52,7 +52,7 @@ names_option = click.option(
 
 
 class RunGroup(click.Group):
-    """The systems that have commands here, and whatever else the registry knows."""
+    """The ``run`` group: the built-in commands, plus one for each registered system and program."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         from sextant.cli import registered
@@ -275,7 +275,7 @@ def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_forma
 
 
 def _cluster(data_dir: Path, listen: str | None = None, names: tuple[str, ...] = ()) -> tuple[Layout, ClusterSettings]:
-    """The cluster's settings as ``up`` left them, with what this command was told instead."""
+    """Return the cluster's saved settings, overridden by this command's flags."""
     layout = Layout(data_dir.absolute()).create()
     require_restore_finished(layout)
     settings = load_settings(layout) or ClusterSettings()

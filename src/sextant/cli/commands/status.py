@@ -1,4 +1,4 @@
-"""``sextant status``: ready or not, and why."""
+"""``sextant status``: report the cluster's readiness."""
 
 import os
 import sys
@@ -66,9 +66,9 @@ def status(data_dir: Path, output: str | None) -> int:
 
 
 def why_not_ready(layout: Layout) -> str:
-    """What is missing for the running cluster to be ready; empty when nothing is.
+    """Return why the running cluster is not ready, or "" if it is.
 
-    The processes count first: a node's last report outlives its agent for a while.
+    Processes are checked first, since a Node's status stays Ready for a while after its agent dies.
     """
     import asyncio
 
@@ -104,7 +104,7 @@ def why_not_ready(layout: Layout) -> str:
 
 
 def parts_table(layout: Layout, supervisor: int | None) -> str:
-    """The processes of the cluster and how they are."""
+    """Return a table of the cluster's processes and their states."""
     from sextant.cluster.supervision.process_status import load_states
 
     rows = [["supervisor", str(supervisor or "-"), "running" if supervisor else "ended", "0", ""]]

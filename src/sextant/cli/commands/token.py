@@ -1,4 +1,4 @@
-"""``sextant token``: bootstrap tokens, and the objects that give them their meaning, as kubeadm makes them."""
+"""``sextant token``: kubeadm-style bootstrap tokens and their supporting API objects."""
 
 import base64
 import secrets

@@ -28,7 +28,7 @@ else:  # older versions of click have no type argument
 
 
 class SystemNames(_ParamType):
-    """Names of systems, with commas between."""
+    """An option type for a comma-separated list of system names."""
 
     name = "name,..."
 
@@ -124,7 +124,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
 
 
 def _tell_unmet_choices(layout: Layout, choices: dict[str, Any]) -> None:
-    """A running cluster keeps its settings: warn where others were asked for, and raise where a system was."""
+    """Warn if the flags differ from a running cluster's settings, and raise if a requested system is not running."""
     running = load_settings(layout)
     if running is None or all(choice is None for choice in choices.values()):
         return
@@ -148,7 +148,7 @@ def settings_for(
     added: tuple[str, ...] | None = None,
     advertise_address: str | None = None,
 ) -> ClusterSettings:
-    """Return the settings of the last ``up`` with what this one was told instead."""
+    """Return the previous ``up``'s settings, overridden by this one's flags."""
     from sextant.cluster.supervision.preflight import can_run_node
     from sextant.cluster.systems import NODE, systems
 

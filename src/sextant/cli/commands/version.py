@@ -1,4 +1,4 @@
-"""``sextant version``: of the command and of the server."""
+"""``sextant version``: print the client and server versions."""
 
 import platform
 

@@ -1,4 +1,4 @@
-"""``sextant wait``: return when resources are as they should be."""
+"""``sextant wait``: wait for a condition on resources."""
 
 from typing import Any
 

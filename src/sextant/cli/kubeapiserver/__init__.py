@@ -1,1 +1,1 @@
-"""The API server in kube-apiserver's place."""
+"""The ``kube-apiserver`` command line."""

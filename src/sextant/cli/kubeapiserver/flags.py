@@ -1,4 +1,4 @@
-"""kube-apiserver's command line. A flag is obeyed, or named in the log as without effect, or refused."""
+"""kube-apiserver's flags. Each is honoured, logged as ignored, or rejected."""
 
 import textwrap
 from collections.abc import Callable, Sequence
@@ -62,7 +62,7 @@ def usage() -> str:
 
 
 class Flags:
-    """What was given, in pflag's syntax. Every mistake is a ClickException that names the flag."""
+    """Parsed flags in pflag syntax. Errors are raised as a ClickException that names the flag."""
 
     def __init__(self, arguments: Sequence[str]) -> None:
         self.given: dict[str, list[str]] = {}
@@ -107,7 +107,7 @@ class Flags:
             raise click.ClickException(f"{', '.join(missing)} must be specified")
 
     def together(self, *names: str) -> bool:
-        """Whether these flags are given; one of them requires the others."""
+        """Whether these flags are set; setting one of them requires all."""
         if is_given := any(map(self.text, names)):
             self.require(*names)
         return is_given

@@ -1,1 +1,1 @@
-"""The work of kubectl's verbs: talking to an API server and printing what it says."""
+"""The implementation of the kubectl-compatible commands."""

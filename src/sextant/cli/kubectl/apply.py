@@ -1,6 +1,6 @@
-"""The work of ``apply``: server-side apply of each manifest, told in kubectl's words.
+"""``apply``: server-side apply of each manifest, with kubectl's output.
 
-Our field manager owns exactly the fields that the manifest names; fields of other managers are never taken silently.
+The field manager owns exactly the manifest's fields, and never silently takes over another manager's.
 """
 
 import re
@@ -45,7 +45,7 @@ class ApplyOptions:
 
 
 async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOptions, *, recursive: bool) -> int:
-    """Apply each object in turn; one that is refused does not keep the others from being tried."""
+    """Apply each object in order, continuing after failures."""
     code = exit_codes.OK
     show = printer_for(options.output) if options.output else None
     for manifest in await fetch_manifests(files, recursive=recursive):

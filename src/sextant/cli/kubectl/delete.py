@@ -1,4 +1,4 @@
-"""The work of ``delete``: ask for deletion, and wait until the objects are gone."""
+"""``delete``: delete objects and wait until they are gone."""
 
 from dataclasses import dataclass
 
@@ -63,7 +63,7 @@ class Victim:
 
 
 class Deleter:
-    """One ``delete``. What does not exist is reported and makes the exit code 1; the rest is deleted all the same."""
+    """Runs one ``delete`` command. Missing objects are reported and set exit code 1; the rest are still deleted."""
 
     def __init__(self, request: DeletionRequest) -> None:
         self._request = request
@@ -115,7 +115,7 @@ class Deleter:
         return found
 
     async def _delete(self, session: Session, victim: Victim) -> str | None:
-        """Ask for the deletion and say so; the object's uid, or None if there was nothing to delete."""
+        """Delete an object and print the result. Return its UID, or None if it did not exist."""
         request = self._request
         options = DeleteOptions(
             PROPAGATION[request.cascade], request.grace_seconds, dry_run=request.dry_run == "server"

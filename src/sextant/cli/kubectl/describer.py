@@ -1,4 +1,4 @@
-"""The work of ``describe``: an object, what belongs to it, and its events, each kind in its form."""
+"""``describe``: fetches objects with their related objects and Events, and prints them."""
 
 from collections.abc import Awaitable, Callable
 
@@ -41,7 +41,7 @@ LEASE_NAMESPACE = "kube-node-lease"
 async def describe_words(
     session: Session, words: tuple[str, ...], selection: Selection, *, all_namespaces: bool, show_events: bool
 ) -> int:
-    """Describe what the words name; names that do not exist as a whole are taken for prefixes, as kubectl does."""
+    """Describe the objects named in the arguments. As in kubectl, a name without an exact match is used as a prefix."""
     code, texts = exit_codes.OK, []
     targets = await resolve(session, words)
     for target in targets:

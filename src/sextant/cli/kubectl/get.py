@@ -1,4 +1,4 @@
-"""The work of ``get``: asking for tables or objects, printing them, and watching what changes."""
+"""``get``: lists, prints and watches objects."""
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -47,7 +47,7 @@ class GetOptions:
 
 
 class Getter:
-    """One ``get``. Objects that do not exist are reported after those that do, and make the exit code 1."""
+    """Runs one ``get`` command. Missing objects are reported last and set exit code 1."""
 
     def __init__(self, options: GetOptions) -> None:
         self._options = options
@@ -192,7 +192,7 @@ class Getter:
             self._show_event("ADDED", target, obj, writer)
 
     async def _follow(self, session: Session, target: Target, namespace: str, query: Query, writer: TableWriter) -> str:
-        """Print until the server ends the watch; the version to go on from."""
+        """Print watch events until the server ends the watch; return the resourceVersion to resume from."""
         accept = JSON if self._printer else ACCEPT_TABLE
         asked = [*query, ("watch", "true"), ("allowWatchBookmarks", "true")]
         version = dict(query)["resourceVersion"]

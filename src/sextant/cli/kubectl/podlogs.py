@@ -1,4 +1,4 @@
-"""The work of ``logs``: one stream per container, lines kept whole when several are followed at once."""
+"""``logs``: streams each container's log, without interleaving partial lines."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""From what a person names (``x``, ``pod/x``, ``deploy/x``, labels) to pods and their containers."""
+"""Resolving arguments (``x``, ``pod/x``, ``deploy/x``) and selectors to pods and containers."""
 
 import click
 
@@ -14,7 +14,7 @@ DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
 class PodChoiceError(SextantError):
-    """The words name no pod, or no container of it."""
+    """The arguments match no pod or container."""
 
 
 async def named_pods(session: Session, word: str) -> list[JSONObject]:
@@ -62,7 +62,7 @@ def container_names(pod: JSONObject, *, init: bool = True) -> list[str]:
 
 
 def choose_container(pod: JSONObject, wanted: str) -> str:
-    """The container asked for, else the pod's default one, said on stderr when there are several."""
+    """Return the requested container, or the pod's default, which is noted on stderr if there are several."""
     name = pod["metadata"]["name"]
     if wanted:
         if wanted not in container_names(pod):

@@ -1,7 +1,7 @@
-"""The work of ``port-forward``: ports of this machine's loopback that lead into a pod, each connection a WebSocket of its own.
+"""``port-forward``: forwards loopback ports to a pod, with one WebSocket per connection.
 
-In ``v4.channel.k8s.io`` a message is one byte of channel and its data: 0 the connection, 1 what went wrong. The first message
-of each channel is the port, in two bytes.
+In ``v4.channel.k8s.io`` each message starts with a channel byte: 0 for data, 1 for errors. The first message on each
+channel is the two-byte port number.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ class ForwardError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """``local`` 0 is any free port."""
+    """A port mapping. A ``local`` of 0 selects any free port."""
 
     local: int
     remote: int

@@ -1,7 +1,7 @@
-"""The work of ``exec``: the channels of ``v5.channel.k8s.io`` between a container's command and this terminal.
+"""``exec``: connects the local terminal to a container's command over ``v5.channel.k8s.io``.
 
-A message is one byte of channel and its data: 0 stdin, 1 stdout, 2 stderr, 3 the closing Status, 4 the terminal's size;
-255 closes the channel that its one byte of data names (version 5 only; before, stdin ends with the connection).
+Each message starts with a channel byte: 0 stdin, 1 stdout, 2 stderr, 3 the final Status, 4 terminal resize. 255 closes
+the channel named in its payload (version 5 only; in earlier ones stdin ends with the connection).
 """
 
 import asyncio
@@ -29,7 +29,7 @@ PIECE = 32 * 1024
 
 
 class ExecError(SextantError):
-    """The command could not be run, or its end is unknown."""
+    """The command could not be started, or its exit status is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ async def run_command(session: Session, request: ExecRequest) -> int:
 
 
 async def _converse(socket: WebSocket, terminal: Terminal, *, passes_stdin: bool) -> int:
-    """Pass bytes both ways until the server tells how the command ended."""
+    """Relay stdio until the server sends the command's exit status."""
     async with asyncio.TaskGroup() as group:
         writers = [group.create_task(_send_sizes(socket, terminal))] if terminal.is_raw else []
         if passes_stdin:
@@ -78,7 +78,7 @@ async def _converse(socket: WebSocket, terminal: Terminal, *, passes_stdin: bool
 
 
 async def _receive(socket: WebSocket) -> JSONObject:
-    """Print what arrives; the closing Status."""
+    """Print the command's output and return the final Status."""
     outputs = {STDOUT: sys.stdout.buffer, STDERR: sys.stderr.buffer}
     status: JSONObject | None = None
     while (message := await socket.receive()) is not None:
@@ -114,7 +114,7 @@ async def _send_input(socket: WebSocket) -> None:
 
 
 async def read_input(descriptor: int) -> AsyncIterator[bytes]:
-    """The pieces of a descriptor as they come. A plain file, which cannot be waited for, is read directly."""
+    """Yield chunks from a descriptor as they arrive. A regular file cannot be polled and is read directly."""
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     try:

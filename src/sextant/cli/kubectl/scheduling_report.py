@@ -1,4 +1,4 @@
-"""What ``explain`` and ``whatif`` print: the scheduler's plug-ins asked about the cluster as it is now."""
+"""The output of ``explain`` and ``whatif``, from running the scheduler's plug-ins on the current cluster state."""
 
 import sys
 from collections.abc import Sequence
@@ -44,7 +44,7 @@ async def explain_pod(session: Session, name: str, output: str, config: Path | N
 
 
 async def _ask_scheduler(session: Session, pod: JSONObject) -> Explanation | None:
-    """The running scheduler knows its own configuration; None where it cannot be asked."""
+    """Ask the running scheduler, which knows its own configuration, for an explanation; None if it is unreachable."""
     path = SCHEDULERPROFILES.path("", pod["spec"]["schedulerName"], "explain")
     try:
         answer = await session.client.call(

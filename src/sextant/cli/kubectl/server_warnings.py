@@ -13,7 +13,7 @@ Pairs = Iterable[tuple[str, str]]
 
 
 class WarningTransport:
-    """Passes everything on to ``inner`` and tells what its replies warn of."""
+    """A transport wrapper that prints the Warning headers of responses."""
 
     def __init__(self, inner: Transport) -> None:
         self._inner = inner

@@ -1,7 +1,7 @@
-"""One command's conversation with an API server: who to talk to, what it serves, and in which namespace.
+"""A command's API session: kubeconfig, discovery and namespace.
 
-The kubeconfig is ``--kubeconfig``, else what ``$KUBECONFIG`` lists, else ``~/.kube/config`` where it exists, else the one
-in the data directory of this machine's cluster, else the account of the pod that the command runs in.
+The kubeconfig is the first of ``--kubeconfig``, ``$KUBECONFIG``, ``~/.kube/config``, the local cluster's, and the
+in-cluster service account.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ USER_AGENT = "sextant-cli"
 
 @dataclass(slots=True)
 class Session:
-    """What a resource command works with."""
+    """The API client and context of one resource command."""
 
     client: RestClient
     discovery: Discovery
@@ -54,7 +54,7 @@ def kubeconfig_paths(connection: Connection) -> list[Path]:
 
 
 def client_config(connection: Connection) -> ClientConfig:
-    """The kubeconfig's context, with what the command line puts in place of it."""
+    """Return the kubeconfig's current context with the command line's overrides."""
     merged = load(kubeconfig_paths(connection))
     config = _base_config(merged, connection)
     if connection.server:

@@ -1,4 +1,4 @@
-"""From the words after a verb to resources and names: ``pods``, ``pods,svc``, ``pod a b``, ``deploy/x svc/y``, ``all``."""
+"""Parsing resource arguments: ``pods``, ``pods,svc``, ``pod a b``, ``deploy/x svc/y``, ``all``."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ class Target:
 
 
 async def resolve(session: Session, words: Sequence[str]) -> list[Target]:
-    """What the words name, in their order; equal types side by side become one target."""
+    """Resolve resource arguments to targets, in order. Adjacent arguments of one type are merged."""
     if not words:
         raise click.ClickException(NEED_TYPE)
     if any("/" in word for word in words):
@@ -65,7 +65,7 @@ def _merged(targets: list[Target]) -> list[Target]:
 
 
 def scope(target: Target, namespace: str, *, all_namespaces: bool = False) -> str:
-    """The namespace of the target's path; empty for all of them and for what has none."""
+    """Return the namespace for the target's URL; empty for all namespaces and for cluster-scoped resources."""
     return "" if all_namespaces or not target.type.namespaced else namespace
 
 

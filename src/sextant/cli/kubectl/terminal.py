@@ -1,4 +1,4 @@
-"""The terminal of this process while a remote command uses it: raw keys, and its size whenever that changes."""
+"""The local terminal during ``exec``: raw mode and resize events."""
 
 import asyncio
 import os
@@ -12,7 +12,7 @@ from typing import Any, Self
 
 
 class Terminal:
-    """A context in which the terminal is raw, if that was asked for; it is as before afterwards, whatever happens."""
+    """A context manager that puts the terminal in raw mode, if requested, and always restores it."""
 
     def __init__(self, *, is_raw: bool) -> None:
         self.is_raw = is_raw

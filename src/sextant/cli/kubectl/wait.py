@@ -1,4 +1,4 @@
-"""The work of ``wait``: look at objects again and again until each of them is as wanted."""
+"""``wait``: polls objects until each meets the condition."""
 
 import re
 from collections.abc import Callable
@@ -34,7 +34,7 @@ _EXISTENCE: dict[str, Wish] = {"create": _is_there, "delete": _is_gone}
 
 
 def parse_wish(text: str) -> Wish:
-    """The test that a value of ``--for`` stands for; an unknown one is an error that lists the forms."""
+    """Parse a ``--for`` value into a predicate. The error for an invalid one lists the accepted forms."""
     if text in _EXISTENCE:
         return _EXISTENCE[text]
     kind, _, rest = text.partition("=")
@@ -62,7 +62,7 @@ def _path_wish(path: str, value: str | None) -> Wish:
 
 
 def _condition(obj: JSONObject | None, name: str) -> str:
-    """The status of a condition that speaks of the object's present generation; empty if there is none."""
+    """Return a condition's status if it applies to the object's current generation, else ""."""
     status = (obj or {}).get("status") or {}
     for condition in status.get("conditions") or ():
         if str(condition["type"]).lower() == name.lower():
@@ -112,7 +112,7 @@ async def _named(session: Session, target: Target, request: WaitRequest) -> list
 
 
 async def _look(session: Session, target: Target, namespace: str, name: str, request: WaitRequest) -> JSONObject | None:
-    """The object; that it is missing is an answer only to those who wait for it to come or go."""
+    """Fetch the object. A missing one gives None when waiting for creation or deletion, and is an error otherwise."""
     try:
         return await session.client.get(target.type, name, namespace)
     except StatusError as error:

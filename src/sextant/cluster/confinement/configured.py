@@ -1,6 +1,6 @@
-"""What a system's configuration file asks of the host: the files that it names, and privileges.
+"""The host access that a system's configuration file needs: referenced files and privileges.
 
-Files are found by the names of their keys, which follow the same conventions in all systems.
+Files are recognised by their key names, which follow the same conventions in all systems.
 """
 
 import glob
@@ -37,7 +37,7 @@ _MAX_VALUES = 100_000
 
 @dataclass(slots=True)
 class Needs:
-    """What configuration files ask for. Paths are absolute; those in ``read`` may be glob patterns."""
+    """The host access that a configuration needs. Paths are absolute; those in ``read`` may be glob patterns."""
 
     configurations: set[Path] = field(default_factory=set)
     read: set[Path] = field(default_factory=set)
@@ -101,7 +101,7 @@ def fixed_part(pattern: Path) -> Path:
 
 
 def _note(needs: Needs, key: str, value: str, base: Path, *, is_rotated: bool) -> list[tuple[Path, Path]]:
-    """Add what one value asks for; return the further configurations that it names, each with its base."""
+    """Record the access that one value needs, and return any configuration files it includes, with their base paths."""
     included = [(_absolute(name, base), base) for name in _FILE_REFERENCE.findall(value)]
     if _LISTENERS.fullmatch(key) and (port := _LOCAL_PORT.fullmatch(value)) and 0 < int(port[1]) < 1024:
         needs.has_privileged_port = True

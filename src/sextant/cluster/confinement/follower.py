@@ -30,7 +30,7 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 class Follower:
-    """Follows the files of one system."""
+    """Keeps one confined system's bind mounts up to date."""
 
     def __init__(self, system: System, layout: Layout, clock: Clock) -> None:
         self._system = system

@@ -41,7 +41,10 @@ class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """``capabilities`` has the reason for each that is kept; with an ``obstacle`` the system is not confined."""
+    """A system's confinement profile.
+
+    ``capabilities`` maps each kept one to its reason; an ``obstacle`` disables confinement.
+    """
 
     grants: frozenset[Grant]
     capabilities: dict[str, str]

@@ -27,7 +27,7 @@ from sextant.runtime.system.mounts import (
 )
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_BIND_SERVICE": 10}
-"""Those that a configuration can make necessary. Neither leads out of the namespace."""
+"""The capabilities that a configuration can require. Neither allows escaping the mount namespace."""
 
 _CLONE_FS, _CLONE_NEWNS, _MS_SLAVE = 0x200, 0x20000, 1 << 19
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
@@ -48,7 +48,7 @@ class UnavailableError(OSError):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Grant:
-    """A file or directory of the host that a confined process sees at ``path``; ``source`` where it is another one."""
+    """A host file or directory that a confined process sees at ``path``. ``source`` is the host path, if different."""
 
     path: Path
     is_writable: bool = False

@@ -1,5 +1,6 @@
-"""The node of a user who is not root: the same agent and runtime, in namespaces in which that user is root.
+"""The rootless node: the usual agent and runtime inside a user namespace.
 
-Promises: containers outlive the node's process, as with root; everything in the namespaces ends with their first process.
-Does not: give containers limits, or the machine's shell a way to pods and services but ``port-forward``.
+Promises: containers survive a restart of the node's process, as with root; everything in the namespaces ends with their
+init process. Does not: enforce resource limits, or route from the host to pods and Services other than through
+forwarded ports.
 """

@@ -1,6 +1,6 @@
-"""Run a command as root of a keeper's namespaces: ``python3 -I -S enter.py KEEPER COMMAND...``.
+"""Run a command as root in a rootless node's namespaces: ``python3 -I -S enter.py KEEPER COMMAND...``.
 
-Passes on SIGTERM and SIGINT, ends as the command ended, and takes it along when killed itself.
+Forwards SIGTERM and SIGINT and exits as the command does. If this process is killed, so is the command.
 """
 
 import ctypes

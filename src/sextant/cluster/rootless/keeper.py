@@ -1,8 +1,8 @@
-"""Make the namespaces of a rootless node and keep them: ``python3 -I -S keeper.py DIRECTORY UID_MAP GID_MAP``.
+"""Creates and holds a rootless node's namespaces: ``python3 -I -S keeper.py DIRECTORY UID_MAP GID_MAP``.
 
-The keeper is the first process of the pid namespace: killing it ends every process of the node, containers too, and with the
-last process go mounts and networks. It holds the lock on DIRECTORY/keeper.lock, and its pid stands there. Returns when all stands.
-Without arguments it only tries whether this user may make such namespaces.
+The keeper is PID 1 of the PID namespace, so killing it ends all of the node's processes, containers, mounts and
+networks. It locks DIRECTORY/keeper.lock and writes its pid there. The command returns once the namespaces are ready.
+Without arguments, it only tests whether this user may create them.
 """
 
 import ctypes
@@ -31,7 +31,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 def fork(work: Callable[[], None]) -> int:
-    """Run ``work`` in a child that ends with it; a failure is told on standard error."""
+    """Run ``work`` in a forked child, printing any failure to standard error."""
     pid = os.fork()
     if pid:
         return pid
@@ -122,14 +122,14 @@ def separate_mounts() -> None:
 
 
 def connect_outside(unshared: int, connected: int) -> None:
-    """Become slirp4netns, which carries the namespace's connections to other networks through ordinary sockets."""
+    """Exec slirp4netns, which gives the network namespace outbound connectivity."""
     os.read(unshared, 1)
     os.set_inheritable(connected, True)
     os.execvp(SLIRP[0], [*SLIRP, f"--ready-fd={connected}", "/proc/1/ns/net", "tap0"])  # noqa: S606 - fixed words
 
 
 def use_resolver() -> None:
-    """The machine's resolver may be one on its loopback, which is not here."""
+    """Set the namespace's DNS resolver, since one on the host's loopback is unreachable from it."""
     with open("resolv.conf", "w", encoding="ascii") as file:  # noqa: PTH123 - pathlib costs this process memory
         file.write(f"nameserver {RESOLVER}\n")
     place = os.path.realpath("/etc/resolv.conf")
@@ -147,7 +147,7 @@ def reap() -> None:
 
 
 def attempt() -> int:
-    """Make such namespaces and give them up: systems forbid it in different ways, and some allow only a part."""
+    """Test whether the namespaces can be created. Distributions restrict them in different ways, some partly."""
     maps = {"setgroups": "deny", "uid_map": f"0 {os.getuid()} 1", "gid_map": f"0 {os.getgid()} 1"}
     check(libc.unshare(CLONE_NEWUSER | CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET), "make namespaces")
     for name, text in maps.items():

@@ -1,7 +1,7 @@
-"""Running the node's process inside the keeper's namespaces, and what connects both sides.
+"""Running the node in the rootless namespaces, and forwarding ports across the boundary.
 
-The API server listens on the machine's loopback and the node on the namespace's: this process, which stays outside, carries
-connections between them. Nothing new listens on the machine but the node's own port.
+The API server listens on the host's loopback and the node on the namespace's. This process stays outside and relays
+connections between them.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ _STOPPING_SECONDS = 120.0
 
 
 def ensure_keeper(layout: Layout) -> int:
-    """The process that keeps the namespaces; started when there is none."""
+    """Return the pid of the process that holds the namespaces, starting it if necessary."""
     if (pid := lock_holder(layout.keeper_lock)) is not None:
         return pid
     maps = [f"0 {own} 1 1 {' '.join(map(str, id_range(kind)))}" for own, kind in _own_ids()]
@@ -74,7 +74,7 @@ def _own_ids() -> list[tuple[int, str]]:
 
 
 def run_node(layout: Layout, settings: ClusterSettings, arguments: Sequence[str]) -> int:
-    """Run ``sextant ARGUMENTS`` as the node until it ends or a signal says so; ends as it ended."""
+    """Run ``sextant ARGUMENTS`` in the namespaces until it exits or a signal arrives, and pass on its exit status."""
     from sextant.cluster.serve import run_loop
 
     code = run_loop(_run(ensure_keeper(layout), layout, settings, arguments))
@@ -124,7 +124,7 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
 
 
 def _sockets_inside(keeper: int) -> SocketMaker:
-    """Become root of the keeper's user namespace, who may open sockets in its network."""
+    """Join the keeper's user namespace as root, in order to open sockets in its network namespace."""
     handle = os.open(f"/proc/{keeper}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
     try:
         if ctypes.CDLL(None, use_errno=True).setns(handle, 0):

@@ -1,4 +1,4 @@
-"""Whether this user can have a rootless node, and what to do where not."""
+"""Checking the prerequisites of a rootless node."""
 
 import os
 import pwd
@@ -19,14 +19,14 @@ IDS_NEEDED = 65535
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """One thing that is missing, and the command that mends it."""
+    """A missing prerequisite and the command that fixes it."""
 
     what: str
     remedy: str
 
 
 def missing() -> list[Missing]:
-    """What a rootless node lacks here; nothing when it can run."""
+    """Return the missing prerequisites of a rootless node."""
     packages = dict.fromkeys(package for program, package in PROGRAMS.items() if not find_program(program))
     found = [Missing(", ".join(packages), f"apt-get install {' '.join(packages)}")] if packages else []
     if not has_ids():
@@ -41,7 +41,7 @@ def has_ids() -> bool:
 
 
 def ids_remedy() -> str:
-    """The ids after those that others have."""
+    """Return the command that gives this user an unused range of subordinate ids."""
     start = max(100_000, *(_first_free(kind) for kind in ("subuid", "subgid")))
     ids = f"{start}-{start + 65535}"
     return f"usermod --add-subuids {ids} --add-subgids {ids} {user_name()}"

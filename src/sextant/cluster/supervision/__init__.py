@@ -1,1 +1,1 @@
-"""The life of a cluster on this machine: checks, start, restarts, readiness and backups."""
+"""Supervising a local cluster: preflight checks, start-up, restarts, readiness and backups."""

@@ -1,6 +1,7 @@
-"""A cluster's state as one archive, and back; and the end of a cluster: all of it for whoever may start one, root or not.
+"""Backing up, restoring and deleting a cluster's state, as root or rootless.
 
-Files that containers made without root belong to ids that only the node's namespaces have: there the work is done anew, as root.
+Files created by rootless containers belong to subordinate ids, so the command reruns itself as root of a user namespace
+to access them.
 """
 
 import gzip
@@ -46,10 +47,10 @@ _SETTINGS = (
 )
 _VOLUMES = "node/volumes"
 KEPT = ("pki", "store", _VOLUMES, "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
-"""What cannot be made anew, besides the systems' own configurations."""
+"""The paths that a backup includes, besides the systems' configuration files."""
 KNOWN = ("runtime", "build-cache", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
 _ORIGIN = "comment"
-"""The archive's header that names the data directory it was made of; every tar passes over this one."""
+"""The pax header that records the source data directory. Other tar programs ignore it."""
 
 
 def _configurations() -> list[str]:
@@ -57,18 +58,18 @@ def _configurations() -> list[str]:
 
 
 class BackupError(SextantError):
-    """The archive cannot be made or used, or the cluster not be forgotten."""
+    """A backup, restore or deletion of the cluster failed."""
 
 
 class _Journal(msgspec.Struct):
-    """What a restore makes or replaces, so that the next can delete that and nothing else."""
+    """The paths that a restore creates or replaces, so that a retry can delete exactly those."""
 
     version: Literal[1]
     paths: list[bytes]
 
 
 def is_data_directory(layout: Layout) -> bool:
-    """Whether a cluster was there, or nothing is. Names such as ``store`` and ``logs`` prove nothing: projects have them."""
+    """Whether the directory is empty or held a cluster. Common names such as ``store`` and ``logs`` are no evidence."""
     if layout.cluster_file.exists() or layout.keeper_lock.exists() or layout.restore_journal.exists():
         return True
     if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
@@ -82,7 +83,7 @@ def require_stopped(layout: Layout) -> None:
 
 
 def save(layout: Layout, archive: Path) -> None:
-    """Write what ``KEPT`` names to an archive that only its owner can read, and that appears when it is whole."""
+    """Atomically write the ``KEPT`` paths to an archive that only its owner can read."""
     require_restore_finished(layout)
     if not layout.store.exists():
         raise BackupError(f"there is no cluster in {layout.root}")
@@ -144,10 +145,10 @@ def _with_xattrs(volumes: Path, member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def restore(layout: Layout, archive: Path) -> None:
-    """Put an archive's content back where no cluster is; nothing starts there until all of it is on disk.
+    """Restore a backup into a directory without a cluster. It cannot be started until the restore completes.
 
     Raises:
-        BackupError: there is one, or the archive is none of a cluster.
+        BackupError: a cluster exists there, or the archive is not a backup.
 
     """
     _require_vacant(layout)
@@ -196,7 +197,10 @@ def _undo_unfinished(layout: Layout) -> None:
 
 
 def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
-    """A new directory stands for all below it; one that is there already is not the restore's."""
+    """Record the paths that the restore will create.
+
+    A new directory covers its contents; existing ones are excluded.
+    """
     paths = set()
     for member in members:
         _require_inside(layout.root, member, archive)
@@ -234,7 +238,7 @@ def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
 
 
 def _require_whole(tar: tarfile.TarFile) -> None:
-    """Read what follows the last member: tarfile takes a cut for the end, and stops before gzip's checksum."""
+    """Detect a truncated archive by reading to its end; tarfile stops silently, before gzip's checksum."""
     file = tar.fileobj
     assert file is not None, "the archive is open"
     file.seek(tar.offset)
@@ -246,7 +250,7 @@ def _require_whole(tar: tarfile.TarFile) -> None:
 
 
 def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
-    """Refuse what would be written elsewhere: by its name, or through a link that came before it."""
+    """Reject an archive member that would escape ``root``, by its name or through an earlier link."""
     target = root / member.name
     names = [target.parent.resolve(), *([(root / member.linkname).resolve()] if member.islnk() else [])]
     if ".." in Path(member.name).parts or not all(name.is_relative_to(root.resolve()) for name in names):
@@ -254,7 +258,7 @@ def _require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
 
 
 def forget(layout: Layout) -> None:
-    """Delete everything that is a cluster's; the directory itself stays if there is anything else in it."""
+    """Delete all of the cluster's files. The directory stays if it contains anything else."""
     node = layout.root.resolve() / "node"
     if inside := [path for path in mounts.mount_points() if path.is_relative_to(node)]:
         raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
@@ -273,10 +277,10 @@ def _delete(path: Path) -> None:
 
 
 def done_as_root(layout: Layout, *words: str) -> bool:
-    """Do ``sextant WORDS`` as root of a node's namespaces, where this user can have such; False where there is no need.
+    """Rerun ``sextant WORDS`` as root of a user namespace, if rootless; return False if that is unnecessary.
 
     Raises:
-        BackupError: it failed; the text is the command's own.
+        BackupError: the command failed; the message is its output.
 
     """
     if os.geteuid() == 0:

@@ -1,4 +1,4 @@
-"""What nodes hold of this machine: pods, which outlive their cluster's processes, and the one pod network."""
+"""Host resources that a node holds: running pods, which outlive the cluster's processes, and the pod network."""
 
 import os
 import socket
@@ -8,7 +8,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import POD_BRIDGE
 
 UNIX_SOCKETS = Path("/proc/net/unix")
-"""Lists those of the reader's network namespace only."""
+"""Lists the Unix sockets of the reader's network namespace only."""
 
 
 def has_running_pods(layout: Layout) -> bool:

@@ -1,4 +1,4 @@
-"""A cluster's processes that outlived their supervisor: it was killed, and nobody starts or stops them any more."""
+"""Finding and stopping cluster processes that were orphaned when their supervisor was killed."""
 
 import os
 import select
@@ -13,14 +13,14 @@ STOP_SECONDS = 20.0
 
 
 def leftovers(layout: Layout) -> list[PartState]:
-    """The parts of the last supervisor that still run though it does not; none while there is a supervisor."""
+    """Return the running children of a dead supervisor; empty while a supervisor is running."""
     if supervisor_pid(layout) is not None:
         return []
     return [state for state in load_states(layout.parts_file) if state.pid and _is_part(state, layout)]
 
 
 def _is_part(state: PartState, layout: Layout) -> bool:
-    """Whether the process is still the one that the supervisor started: by now its number may be another's."""
+    """Whether the pid still belongs to the supervisor's child, rather than having been reused."""
     try:
         words = Path(f"/proc/{state.pid}/cmdline").read_bytes().decode(errors="replace").split("\0")
     except OSError:
@@ -29,7 +29,7 @@ def _is_part(state: PartState, layout: Layout) -> bool:
 
 
 def stop_leftovers(layout: Layout) -> list[PartState]:
-    """Stop them, the last started first, and return what was stopped. Containers go on."""
+    """Stop the orphaned processes in reverse start order and return them. Containers keep running."""
     found = leftovers(layout)
     for state in reversed(found):
         stop_process(state.pid, STOP_SECONDS)
@@ -37,7 +37,7 @@ def stop_leftovers(layout: Layout) -> list[PartState]:
 
 
 def stop_process(pid: int, seconds: float) -> bool:
-    """Ask a process to end, and kill it when it has not after ``seconds``; whether it ended when asked."""
+    """Terminate a process, killing it after ``seconds``; return whether it exited gracefully."""
     try:
         handle = os.pidfd_open(pid)
     except ProcessLookupError:

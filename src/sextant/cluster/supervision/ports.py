@@ -13,10 +13,10 @@ class PortInUseError(SextantError):
 
 
 def require_free(address: str, port: int, flag: str) -> None:
-    """Return if the port can be listened on; ``flag`` is what chooses another one.
+    """Check that the port is free. ``flag`` is the option that selects another.
 
     Raises:
-        PortInUseError: it cannot; the text says why, and who has it where that can be told.
+        PortInUseError: it is not; the message names the process that holds it, if known.
 
     """
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:

@@ -1,4 +1,4 @@
-"""What the supervisor tells other commands of its parts: a small file, replaced whole at each change."""
+"""The supervisor's state file, atomically replaced on each change and read by other commands."""
 
 from collections.abc import Iterable
 from enum import StrEnum
@@ -12,7 +12,7 @@ TAIL_BYTES = 16 * 1024
 
 
 class Phase(StrEnum):
-    """Where a part is in its life."""
+    """The lifecycle phase of a supervised process."""
 
     STARTING = "starting"
     READY = "ready"
@@ -21,7 +21,7 @@ class Phase(StrEnum):
 
 
 class PartState(msgspec.Struct, frozen=True):
-    """One part as last seen by the supervisor; ``failures`` counts since it was last ready, ``restarts`` all."""
+    """The state of a supervised process. ``failures`` counts since it was last ready, ``restarts`` in total."""
 
     name: str
     phase: Phase = Phase.STOPPED
@@ -37,7 +37,7 @@ def save_states(path: Path, states: Iterable[PartState]) -> None:
 
 
 def load_states(path: Path) -> list[PartState]:
-    """The parts of the last supervisor; none if there was no supervisor."""
+    """Read the process states that the last supervisor wrote; empty if there was none."""
     if not path.exists():
         return []
     return msgspec.json.decode(path.read_bytes(), type=list[PartState])

@@ -1,4 +1,4 @@
-"""Whether a cluster is ready, asked the way its users reach it."""
+"""Cluster readiness checks, made through the API as a client would."""
 
 import math
 import ssl
@@ -26,15 +26,15 @@ LEASE_NAMESPACE = "kube-node-lease"
 
 
 class NotReadyError(SextantError):
-    """What is missing for the cluster to be ready."""
+    """The cluster is not ready; the message says why."""
 
 
 class BrokenServerError(NotReadyError):
-    """Waiting hardly helps: the server ends connections without an answer, or the node cannot run containers."""
+    """A probably permanent failure: the server drops connections, or the node cannot run containers."""
 
 
 class NeverReadyError(NotReadyError):
-    """Waiting longer is of no use."""
+    """The cluster will not become ready, so waiting should stop."""
 
 
 async def check_api(layout: Layout) -> None:
@@ -95,7 +95,7 @@ async def check_pods_can_start(layout: Layout, name: str) -> None:
 
 
 async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:
-    """The API server and, where the cluster has one, this machine's node."""
+    """Check that the API server and the local node, if any, are ready."""
     names = [system.name for system in chosen(settings)]
     if CONTROL_PLANE in names:
         await check_api(layout)
@@ -108,10 +108,10 @@ async def wait_until(
     seconds: float = math.inf,
     on_wait: Callable[[str], None] | None = None,
 ) -> None:
-    """Repeat ``check`` until it holds; ``on_wait`` is told each reason why it does not.
+    """Retry ``check`` until it passes, calling ``on_wait`` with each failure's reason.
 
     Raises:
-        NotReadyError: it still does not after ``seconds``; the last reason.
+        NotReadyError: it still fails after ``seconds``.
 
     """
     clock = SystemClock()

@@ -58,7 +58,7 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
 
 
 def join_running(layout: Layout) -> int:
-    """Another ``up`` came first: wait until its cluster is ready."""
+    """Wait for the cluster that a concurrent ``up`` started to become ready."""
     settings = load_settings(layout) or ClusterSettings()
     code = wait_for_cluster(layout, settings, 0.0, lambda: None)
     if code == exit_codes.OK:
@@ -67,7 +67,7 @@ def join_running(layout: Layout) -> int:
 
 
 def supervise(layout: Layout, settings: ClusterSettings) -> int:
-    """Keep the parts running until a signal."""
+    """Run the supervisor until it receives a signal."""
     lock = SupervisorLock(layout.supervisor_lock)
     if not lock.acquire():
         raise click.ClickException(f"another supervisor runs the cluster in {layout.root}")

@@ -1,4 +1,4 @@
-"""Waiting for a cluster in the background: progress on a terminal, and the log of what fails instead of a time-out."""
+"""Waiting for a detached cluster to start. Shows progress, and the failing process's log instead of a timeout."""
 
 import sys
 from collections.abc import Callable
@@ -22,15 +22,15 @@ from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
 
 READY_SECONDS = 90.0
-"""How long a start may go on without one more system becoming ready."""
+"""The start-up timeout, which resets whenever another system becomes ready."""
 BROKEN_SECONDS = 5.0
-"""How long a server may look broken."""
+"""How long a ``BrokenServerError`` is tolerated."""
 HOPELESS_FAILURES = 3
 SHOWN_LINES = 10
 
 
 class Progress:
-    """One line on a terminal, rewritten in place; nothing where nobody looks."""
+    """A progress line that is updated in place, and silent if there is no terminal."""
 
     def __init__(self) -> None:
         self._clock = SystemClock()
@@ -50,7 +50,7 @@ class Progress:
 
 
 class _Watch:
-    """What speaks for and against a start. ``supervisor_code`` is the supervisor's exit code, None while it runs."""
+    """Monitors a cluster's start-up. ``supervisor_code`` gives the supervisor's exit code, or None while it runs."""
 
     def __init__(
         self, layout: Layout, settings: ClusterSettings, supervisor_code: Callable[[], int | None], progress: Progress
@@ -109,7 +109,7 @@ class _Watch:
             raise NeverReadyError(f"the supervisor ended with code {code}")
 
     def _look_at_failures(self) -> None:
-        """Tell the first failure of a part at once, and give up after some."""
+        """Report a process's first failure immediately, and give up after repeated failures."""
         for state in load_states(self._layout.parts_file):
             earlier = self._restarts[state.name] = min(state.restarts, self._restarts.get(state.name, state.restarts))
             if state.phase is not Phase.BACK_OFF:
@@ -146,7 +146,7 @@ def wait_for_cluster(
 
 
 def _show_failing_log(layout: Layout) -> None:
-    """The end of the log that most likely says why."""
+    """Print the tail of the log that most likely explains the failure."""
     failing = next((state for state in load_states(layout.parts_file) if _is_failing(state)), None)
     log = Path(failing.log_file) if failing else layout.supervisor_log
     click.echo(f"the last lines of {log}:", err=True)

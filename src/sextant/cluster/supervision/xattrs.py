@@ -11,7 +11,7 @@ _PREFIX = "SCHILY.xattr."
 
 
 def records_of(path: Path) -> dict[str, str]:
-    """Return the records of a file's attributes, and warn of each that cannot have one."""
+    """Return a file's extended attributes as pax records, warning about any that cannot be encoded."""
     try:
         names = os.listxattr(path, follow_symlinks=False)
     except OSError as error:

@@ -38,7 +38,7 @@ from sextant.wire.urls import join_host_port
 
 
 def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
-    """Store and API server, then controllers and scheduler; makes the cluster's keys when they are not there."""
+    """Return the start-up stages: store and API server, then controllers and scheduler. Creates missing keys."""
     pki = ensure_identity(layout, settings, settings.certificate_names)
     return [
         lambda: api_configs(layout, settings, pki, store),
@@ -56,7 +56,7 @@ def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chor
 
 
 def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
-    """Only a cluster of ``sextant up`` that has a node gets the bundled objects."""
+    """Return the bundled objects' configuration, which only a ``sextant up`` cluster with a node gets."""
     if not settings.node or load_settings(layout) is None:
         return {}
     from sextant.cluster.bundled.component import BundledConfig
@@ -70,7 +70,7 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
-    """Control planes that share an etcd cluster elect one scheduler."""
+    """Return the scheduler's configuration, with leader election if control planes share an etcd cluster."""
     from sextant.scheduler.config.file import read_configuration
     from sextant.scheduler.config.settings import SchedulerConfig
 
@@ -82,7 +82,10 @@ def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
 
 
 def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, store: str = "") -> dict[str, Any]:
-    """``store`` is the address of an etcd cluster; without one the store is embedded."""
+    """Return the store's and API server's configurations.
+
+    ``store`` is an etcd address; without it the store is embedded.
+    """
     pair = pki.server(settings.certificate_names)
     tls = ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file))
     listeners = [TCPListener(host, settings.port, tls) for host in settings.listen_hosts]
@@ -107,7 +110,7 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
 
 
 def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> EdgesConfig:
-    """Take in the configuration files of kube-apiserver that lie in the data directory."""
+    """Load the kube-apiserver configuration files found in the data directory."""
     admission = layout.root / "admission.yaml"
     settings = read_admission_settings(admission) if admission.exists() else {}
     audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
@@ -122,7 +125,10 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
 
 
 def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, Any]:
-    """``signer`` signs certificate requests; beside a remote API server nobody here can."""
+    """Return the controllers' and scheduler's configurations.
+
+    ``signer`` signs CSRs; a remote API server has none here.
+    """
     from sextant.controllers.context import ControllersConfig
 
     files = (str(signer.ca_file), str(signer.ca_key_file)) if signer else ("", "")
@@ -130,7 +136,7 @@ def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, 
 
 
 def remote_controllers(path: Path) -> Stage:
-    """Controllers beside a remote API server publish the authority that its kubeconfig trusts."""
+    """Return the stage for controllers of a remote API server. They publish the kubeconfig's CA as the root CA."""
     config = remote_endpoint(path).config
     return lambda: {"controllers": worker_configs((config.ca_data or b"").decode())["controllers"]}
 

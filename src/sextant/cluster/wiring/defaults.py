@@ -107,7 +107,7 @@ scrape_configs:
 
 _MARK = "# While the rest of this file has the digest {}, Sextant keeps it up to date.\n"
 _UNMARKED_DEFAULTS = {"bf7eabb0fc9f4743", "5666c0542be01d5e"}
-"""The digests of the defaults that the first release with these files wrote, without a mark."""
+"""The digests of the default files that an earlier release wrote without a marker."""
 
 
 def telemetry_configuration(layout: Layout) -> Path:

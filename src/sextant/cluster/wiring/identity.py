@@ -61,7 +61,7 @@ async def keep_identity(layout: Layout, settings: ClusterSettings, clock: Clock)
 
 
 def _write_credentials(system: System, layout: Layout, server: str, pki: ClusterPKI) -> None:
-    """Copy a system's keys to a directory that it may read; ``pki`` itself is closed to it."""
+    """Copy a system's credentials to its own directory, since it cannot read ``pki``."""
     directory, pair = system.credentials(layout), pki.client(f"system-{system.name}", system.user)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     sources = {"ca.crt": pki.ca_file, "client.crt": pair.certificate, "client.key": pair.key}
@@ -80,7 +80,7 @@ def write_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, us
 
 
 def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
-    """Bring address, authority and certificate up to date; what people have added or chosen in the file stays."""
+    """Update a kubeconfig's server, CA and client certificate, keeping the user's own edits."""
     document = _document(path)
     fresh = _sealed(server, ca_file, pair, user).document()
     if not document:
@@ -107,7 +107,7 @@ def _sealed(server: str, ca_file: Path, pair: PairFiles, user: str) -> Kubeconfi
 
 
 def _document(path: Path) -> dict[str, Any]:
-    """Return what the file holds, nothing where it is not there or no kubeconfig."""
+    """Read a kubeconfig; empty if it is missing or invalid."""
     if not path.exists():
         return {}
     try:

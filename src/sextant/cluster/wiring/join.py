@@ -1,4 +1,4 @@
-"""The credentials of a machine that has joined another's cluster: getting them, and keeping them fresh."""
+"""Obtaining and renewing the credentials of a node that joined another machine's cluster."""
 
 import asyncio
 import logging
@@ -36,7 +36,10 @@ async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Col
 
 
 def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
-    """Renew them now if they are due, and whenever they are later: that ends this process, for its supervisor to restart."""
+    """Renew the node's certificates when due.
+
+    A renewal after start-up exits the process, for the supervisor to restart.
+    """
 
     async def renew_later() -> None:
         clock = SystemClock()

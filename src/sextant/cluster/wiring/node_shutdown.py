@@ -1,4 +1,4 @@
-"""Ending the pods of a node that still runs: their last words may need cluster DNS and the API server."""
+"""Terminating pods while the node is still up, since their shutdown may need cluster DNS and the API server."""
 
 import logging
 
@@ -15,7 +15,7 @@ logger = logging.getLogger("sextant.down")
 
 
 def end_running_pods(layout: Layout) -> None:
-    """End all pods through the node's own runtime. A node that does not answer is left to ``down``, which ends the rest."""
+    """Terminate all pods through the node's runtime. If it is unreachable, ``down`` cleans up later."""
 
     async def end() -> int:
         transport = HttpClient(f"unix://{layout.cri_socket}")

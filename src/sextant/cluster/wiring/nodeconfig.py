@@ -20,7 +20,7 @@ from sextant.runtime.net.bridge import BridgeConfig
 
 
 def runtime_config(layout: Layout) -> RuntimeConfig:
-    """With what ``runtime.toml`` in the data directory says in containerd's words, but for the places."""
+    """Return the runtime's configuration, with ``runtime.toml`` (containerd's format) applied except for paths."""
     settings = load_settings(layout) or ClusterSettings()
     base = RuntimeConfig(
         data_dir=layout.root,

@@ -14,7 +14,7 @@ _CONTROL_PLANE: Final = (
     ("kube-controller-manager", "keep", "(workqueue|rest_client|process)_.*"),
     ("kube-scheduler", "keep", "(scheduler|process)_.*"),
 )
-"""One process has the metrics of all three."""
+"""The control plane's jobs. One process exposes the metrics of all three."""
 
 
 def cluster_jobs(layout: Layout, port: int) -> list[JSONObject]:
@@ -44,7 +44,7 @@ def _static(name: str, address: str, **settings: object) -> JSONObject:
 
 
 def _kubelet(layout: Layout, server: str, path: str) -> JSONObject:
-    """Ask through the API server, so that one certificate serves for every node."""
+    """Return a kubelet scrape job that goes through the API server's proxy, so one certificate works for all nodes."""
     labels = {
         "__address__": server,
         "__metrics_path__": f"/api/v1/nodes/$1/proxy{path}",

@@ -1,4 +1,4 @@
-"""``sextant store``: a client of etcd's API in etcdctl's words, for our store and for etcd."""
+"""``sextant store``: an etcdctl-compatible client for Sextant's store and for etcd."""
 
 from typing import Any, ClassVar
 
@@ -10,7 +10,7 @@ from sextant.cli.lazy import LazyGroup, Sections
 
 
 class StoreGroup(Group, LazyGroup):
-    """The whole command; what fails in it is told here."""
+    """The root group of ``sextant store``, which reports errors as etcdctl does."""
 
     hides_settings = False
     package = "sextant.cli.commands.store"

@@ -1,4 +1,4 @@
-"""``auth``, ``user`` and ``role``: who may do what."""
+"""The ``auth``, ``user`` and ``role`` commands: etcd's authentication and RBAC."""
 
 import os
 import sys
@@ -19,7 +19,7 @@ Change = Callable[[Client], Coroutine[Any, Any, None]]
 
 
 def carry_out(settings: Settings, change: Change, line: str) -> int:
-    """Make a change and print that it is made."""
+    """Apply a change and print the confirmation ``line``."""
 
     async def work(client: Client) -> None:
         await change(client)
@@ -283,13 +283,13 @@ def revoke_permission(settings: Settings, /, name: str, words: tuple[str, ...], 
 
 
 def permitted_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Return the key, or the range, that arguments and options mean."""
+    """Return the key range of a permission, from the arguments and options."""
     key, range_end = key_range(words, prefix=prefix, from_key=from_key)
     return key or b"\0", range_end
 
 
 def role_lines(name: str, permissions: Sequence[Permission]) -> Iterator[Line]:
-    """Yield what a role permits; the role ``root`` may do everything without being given it."""
+    """Yield a role's permissions as output lines. The ``root`` role implicitly has all."""
     yield f"Role {name}"
     if name == "root" and not permissions:
         permissions = [Permission(PermissionType.READWRITE, b"", TO_THE_END)]

@@ -1,4 +1,4 @@
-"""``check perf``: whether a server is fast enough for the writes that are expected of it."""
+"""``check perf``: a write benchmark with pass and fail thresholds."""
 
 import asyncio
 import os
@@ -19,12 +19,12 @@ VALUE_BYTES = 1024
 SLOWEST_SECONDS = 0.5
 DEVIATION_SECONDS = 0.1
 ENOUGH = 0.9
-"""What part of the expected writes must be reached."""
+"""The fraction of the target write rate needed to pass."""
 _CLOCK = SystemClock()
 
 
 class Load(NamedTuple):
-    """So many writes a second, by so many clients."""
+    """A workload: writes per second and number of clients."""
 
     writes: int
     clients: int
@@ -35,7 +35,7 @@ _NAMES = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"} | {name: na
 
 
 class Measured(NamedTuple):
-    """How long each write took, what went wrong, and the time of all."""
+    """Benchmark results: write latencies, errors and total duration."""
 
     seconds: list[float]
     errors: list[str]
@@ -100,7 +100,7 @@ def perf(settings: Settings, load: str, prefix: str, duration: int, auto_compact
 
 
 async def _measure(settings: Settings, load: Load, start: bytes, duration: int) -> Measured:
-    """Let every client write at its own share of the pace; none waits for another."""
+    """Run the benchmark, with each client writing independently at its share of the rate."""
     options, began = settings.options(), _CLOCK.monotonic()
     measured = Measured([], [], 0.0)
 
@@ -128,7 +128,7 @@ async def _write_one(client: Client, key: bytes, measured: Measured) -> None:
 
 
 def judge(measured: Measured, expected: int) -> int:
-    """Print what is good enough and what is not, and return the exit code."""
+    """Print whether each criterion passed, and return the exit code."""
     rate = len(measured.seconds) / measured.duration
     slowest, deviation = max(measured.seconds), statistics.pstdev(measured.seconds)
     verdicts = [

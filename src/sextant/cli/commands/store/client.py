@@ -1,4 +1,4 @@
-"""The client of the commands."""
+"""The etcd client that the ``store`` commands use."""
 
 from sextant.cli.commands.store.printers import Reply
 from sextant.store.etcd_client import EtcdClient
@@ -7,7 +7,7 @@ from sextant.wire.proto.codec import Fields
 
 
 class Client(EtcdClient):
-    """A client that keeps the last reply as it came: the printed forms show all of it."""
+    """An etcd client that keeps the last raw response, which the output formats print in full."""
 
     reply: Reply
 

@@ -1,4 +1,4 @@
-"""``endpoint``: what each server says of itself."""
+"""``endpoint``: the health, status and hash of each server."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -23,7 +23,7 @@ Question = Callable[[Client], Coroutine[Any, Any, object]]
 
 
 class Answer(NamedTuple):
-    """What one server said, or why it did not."""
+    """One endpoint's response or error."""
 
     target: str
     reply: Fields
@@ -43,14 +43,14 @@ def cluster_option(*, hidden: bool = False) -> Callable[[Any], Any]:
 
 
 async def targets_of(settings: Settings, client: Client) -> list[str]:
-    """Return the servers that are meant: those named, or every member's."""
+    """Return the endpoints to query: those given, or all members' with ``--cluster``."""
     if not settings.cluster:
         return settings.targets
     return [url for member in await client.members() for url in member.get("clientURLs", ())]
 
 
 async def ask_each(settings: Settings, client: Client, question: Question) -> list[Answer]:
-    """Ask every server that is meant, one after the other."""
+    """Query each endpoint in turn."""
     options, answers = settings.options(), list[Answer]()
     for target in await targets_of(settings, client):
         async with settings.client(target, options=options) as one:
@@ -63,7 +63,7 @@ async def ask_each(settings: Settings, client: Client, question: Question) -> li
 
 
 def told_failures(answers: Sequence[Answer], what: str) -> int:
-    """Say who did not answer, and return the exit code."""
+    """Print the endpoints that failed, and return the exit code."""
     failed = [answer for answer in answers if answer.error]
     for answer in failed:
         click.echo(f"Failed to get the {what} of endpoint {answer.target} ({answer.error})", err=True)
@@ -140,7 +140,7 @@ def health(settings: Settings) -> int:
 
 
 async def _examine(client: Client, target: str) -> Health:
-    """Read a key, which takes a majority, and ask for alarms."""
+    """Check an endpoint's health with a quorum read and an alarm query."""
     began, error = _CLOCK.monotonic(), ""
     async with client:
         try:
@@ -259,7 +259,7 @@ def _status_fields(answer: Answer) -> Iterator[Line]:
 
 
 def size_text(size: float) -> str:
-    """Return a number of bytes for people, in steps of a thousand: ``21 kB``, ``2.1 GB``."""
+    """Format a byte count with SI units: ``21 kB``, ``2.1 GB``."""
     if size < 10:
         return f"{size:.0f} B"
     for unit in ("B", "kB", "MB", "GB", "TB", "PB"):

@@ -1,4 +1,4 @@
-"""What is told of a failure, and the exit code: etcdctl's, on which scripts rely."""
+"""Error messages and exit codes compatible with etcdctl, which scripts rely on."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,7 +16,7 @@ BAD_ARGUMENTS = 128
 
 
 class CommandError(click.ClickException):
-    """A command that cannot be carried out as it was given."""
+    """A ``store`` command failed or was used incorrectly."""
 
     def __init__(self, message: str, exit_code: int = exit_codes.FAILURE) -> None:
         super().__init__(message)
@@ -25,7 +25,7 @@ class CommandError(click.ClickException):
 
 @contextmanager
 def telling() -> Iterator[None]:
-    """End the command with one line for a failure within the block."""
+    """Turn an error in the block into a one-line message and an exit code."""
     try:
         yield
     except click.UsageError as error:
@@ -40,7 +40,7 @@ def telling() -> Iterator[None]:
 
 
 def _foreseen(error: Exception) -> str | None:
-    """Return what is told of an error; None for a defect of our own, and for a reader that has had enough."""
+    """Return the message for an expected error; None for a bug or a broken pipe."""
     from sextant.foundation.errors import SextantError, one_sentence
     from sextant.store.engine import StoreError
 
@@ -56,7 +56,7 @@ def _end(text: str, code: int) -> NoReturn:
 
 
 def usage_code(error: click.UsageError) -> int:
-    """Return etcdctl's code: an argument is wrong, or an option's value is none of those allowed, or an option is wrong."""
+    """Return etcdctl's exit code for a bad argument, an invalid option value or a bad option."""
     if isinstance(error, click.MissingParameter):
         return BAD_ARGUMENTS
     if isinstance(error, click.BadParameter) and isinstance(error.param, click.Option):

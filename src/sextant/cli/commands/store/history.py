@@ -1,4 +1,4 @@
-"""``sextant store history``: what a store's files say, without the store."""
+"""``sextant store history``: read the change history directly from a store's files."""
 
 import os
 from collections.abc import Iterator

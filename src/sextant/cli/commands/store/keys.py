@@ -1,4 +1,4 @@
-"""``get``, ``put`` and ``del``: what is typed becomes a request, here and in transactions."""
+"""The ``get``, ``put`` and ``del`` commands, and their request parsing, which ``txn`` shares."""
 
 import os
 import sys
@@ -17,7 +17,7 @@ from sextant.store.ranges import TO_THE_END
 from sextant.wire.proto.codec import Fields
 
 REGRET_SECONDS = 2.0
-"""How long a deletion of a range waits, for it is easily typed by mistake."""
+"""The delay before a range deletion, which leaves time to cancel a mistyped one."""
 _TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
 
 
@@ -117,7 +117,7 @@ def get(settings: Settings, /, words: tuple[str, ...], print_value_only: bool, *
 
 
 def range_request(words: Sequence[str], **given: Any) -> RangeRequest:
-    """Return the request that the words and options of ``get`` mean."""
+    """Build the RangeRequest for the arguments and options of ``get``."""
     start, end = key_range(words, prefix=given["prefix"], from_key=given["from_key"])
     if given["keys_only"] and given["count_only"]:
         raise click.UsageError("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
@@ -179,7 +179,7 @@ def put(settings: Settings, /, words: tuple[str, ...], **given: Any) -> int:
 
 
 def put_request(words: Sequence[str], *, lease: str, ignore_value: bool, **given: bool) -> PutRequest:
-    """Return the request that the words and options of ``put`` mean."""
+    """Build the PutRequest for the arguments and options of ``put``."""
     if ignore_value and len(words) > 1:
         raise click.UsageError("put command needs only 1 argument when 'ignore-value' is set")
     value = b"" if ignore_value else os.fsencode(words[1]) if len(words) > 1 else sys.stdin.buffer.read()
@@ -228,7 +228,7 @@ async def regret(words: Sequence[str]) -> None:
 
 
 def delete_request(words: Sequence[str], *, prefix: bool, from_key: bool, prev_kv: bool) -> DeleteRangeRequest:
-    """Return the request that the words and options of ``del`` mean."""
+    """Build the DeleteRangeRequest for the arguments and options of ``del``."""
     if len(words) > 2:
         raise click.UsageError("del command needs one argument as key and an optional argument as range_end")
     return DeleteRangeRequest(*key_range(words, prefix=prefix, from_key=from_key), prev_kv)

@@ -139,6 +139,6 @@ async def _show_renewed(settings: Settings, client: Client, status: LeaseStatus)
 
 
 def _flat(reply: Fields, **names: str) -> dict[str, object]:
-    """Return the JSON of replies about leases: the header's fields beside the others, zeros too."""
+    """Return a lease response in etcdctl's JSON form: header fields inlined, zero values included."""
     header: dict[str, object] = reply.get("header", {})
     return header | {name: reply.get(field, 0) for field, name in names.items()}

@@ -1,4 +1,4 @@
-"""Stores by where they are: a directory that nobody uses, or ``etcd://``."""
+"""Opening a store by location: an unused data directory, or an ``etcd://`` URL."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,4 +1,4 @@
-"""``migrate``: from one store into another, whichever they are."""
+"""``migrate``: copy all data between embedded stores and etcd clusters."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""``make-mirror``: the keys of one store kept the same in another."""
+"""``make-mirror``: continuously replicate keys to another store."""
 
 import asyncio
 import os
@@ -29,7 +29,7 @@ REPORT_SECONDS = 30.0
 
 
 class Mirror:
-    """Writes what it is told into the target, under changed names; ``count`` says how much that was."""
+    """Writes changes to the destination, rewriting the key prefix. ``count`` is the number written."""
 
     def __init__(self, target: Client, rename: Callable[[bytes], bytes], max_ops: int) -> None:
         self._target = target
@@ -38,7 +38,7 @@ class Mirror:
         self.count = 0
 
     async def copy(self, source: Client, start: bytes, end: bytes) -> int:
-        """Write every key that is there now, and return the revision of now."""
+        """Copy all current keys and return the revision at which they were read."""
         revision = 0
         while True:
             page = await source.range(RangeRequest(start, end, limit=PAGE_KEYS, revision=revision))
@@ -50,7 +50,7 @@ class Mirror:
             start = page.kvs[-1].key + b"\0"
 
     async def follow(self, source: Client, request: WatchRequest) -> None:
-        """Repeat every change until the watch is over; what was one transaction is one again, unless it is too large."""
+        """Replicate changes until the watch ends. Transactions stay atomic unless they are too large."""
         async for batch in await source.watch(request):
             for _, events in groupby(batch.events, lambda event: event.kv.mod_revision):
                 changes = [self._operation(event) for event in events]

@@ -1,6 +1,6 @@
-"""How replies are printed: in words, or whole as JSON, as fields, as etcd's own bytes; in etcdctl's forms.
+"""etcdctl's output formats: simple, JSON, fields and protobuf.
 
-Bytes are printed as they are, quoted in ``fields``, as base64 in ``json``.
+Bytes are printed raw, quoted in ``fields``, and as base64 in ``json``.
 """
 
 import base64
@@ -21,7 +21,7 @@ Line = str | bytes
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What a server answered, as it came."""
+    """A raw server response."""
 
     message: Message
     fields: Fields
@@ -29,13 +29,16 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """The form that was asked for."""
+    """The selected output format."""
 
     form: str = "simple"
     is_hex: bool = False
 
     def show(self, reply: Reply, simple: Iterable[Line], document: Callable[[Fields], object] | None = None) -> None:
-        """Print a reply; ``simple`` are its lines for people, ``document`` makes its JSON where etcd has one of its own."""
+        """Print a response.
+
+        ``simple`` is the human-readable form; ``document`` builds the JSON where etcdctl's is special.
+        """
         if self.form == "simple":
             print_lines(simple)
         elif self.form == "json":
@@ -54,7 +57,7 @@ class Output:
     def show_rows(
         self, header: Sequence[str], rows: Sequence[Sequence[str]], documents: object, fields: Iterable[Line]
     ) -> None:
-        """Print what is a table by nature."""
+        """Print tabular results in the selected format."""
         if self.form == "simple":
             print_lines(", ".join(row) for row in rows)
         elif self.form == "table":
@@ -70,7 +73,7 @@ class Output:
         raise CommandError(f"{self.form} not supported as output format", BAD_FEATURE)
 
     def shown(self, data: bytes) -> bytes:
-        """Return a key or a value for people."""
+        """Format a key or value for display."""
         return b"".join(b"\\x%02x" % byte for byte in data) if self.is_hex else data
 
 
@@ -86,7 +89,7 @@ def print_json(document: object) -> None:
 
 
 def json_of(message: Message, fields: Fields, *, is_hex: bool = False) -> dict[str, Any]:
-    """Return a message as Go's JSON has it: numbers are numbers, enums too, bytes are base64, zeros are left out."""
+    """Convert a message as Go's ``encoding/json`` does: numeric enums, base64 bytes, and no zero values."""
     found: dict[str, Any] = {}
     for field in message.fields:
         value = fields.get(field.name)

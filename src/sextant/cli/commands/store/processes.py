@@ -1,4 +1,4 @@
-"""Commands that run beside a watch or under a lock, and the signals that end them."""
+"""Running child commands for ``watch`` and ``lock``, and handling signals."""
 
 import asyncio
 import os
@@ -11,7 +11,7 @@ from sextant.cli.commands.store.errors import CommandError
 
 @contextmanager
 def interruption() -> Iterator[asyncio.Event]:
-    """Yield an event that SIGINT and SIGTERM set, in place of what they do else."""
+    """Yield an event that SIGINT and SIGTERM set, replacing their usual handlers."""
     loop, event = asyncio.get_running_loop(), asyncio.Event()
     signals = (signal.SIGINT, signal.SIGTERM)
     for number in signals:
@@ -24,7 +24,7 @@ def interruption() -> Iterator[asyncio.Event]:
 
 
 async def first_of(*works: Awaitable[object]) -> None:
-    """Return when one of the works is done, and the others have been given up; raises what that one does."""
+    """Wait for the first awaitable to finish and cancel the rest; its exception is raised."""
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -37,12 +37,12 @@ async def first_of(*works: Awaitable[object]) -> None:
 
 
 async def run_to_end(command: Sequence[str], variables: Mapping[str, str]) -> None:
-    """Run a command with further variables in its environment.
+    """Run a command with extra environment variables.
 
-    SIGTERM is passed on to it; what a terminal sends, it has got itself.
+    SIGTERM is forwarded; terminal signals reach it directly.
 
     Raises:
-        CommandError: it cannot be run, or failed; with its exit code.
+        CommandError: it cannot be started, or it failed; carries its exit code.
 
     """
     try:

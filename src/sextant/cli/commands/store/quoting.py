@@ -1,4 +1,4 @@
-"""Words in quotes as Go programs write and read them: in transactions typed by hand, and in the ``fields`` form."""
+"""Go-style string quoting, for ``txn`` input and the ``fields`` output format."""
 
 import re
 
@@ -28,10 +28,10 @@ def _shown(letter: str) -> str:
 
 
 def unquote(text: str) -> str:
-    """Return what stands in the double quotes of ``text``.
+    """Unquote a double-quoted string.
 
     Raises:
-        ValueError: it has none, or an escape that does not exist.
+        ValueError: it is not quoted, or has an invalid escape.
 
     """
     if len(text) < 2 or text[0] != '"' or text[-1] != '"':

@@ -1,6 +1,6 @@
-"""What every command of ``sextant store`` takes, before or after its name: which store, as whom, and how to print.
+"""The global options of ``sextant store``: endpoints, credentials and output format.
 
-Help and completion need no more than this module: what speaks to a store is loaded when a command runs.
+Help and completion need only this module; the client is imported when a command runs.
 """
 
 import logging
@@ -27,7 +27,7 @@ Work = Callable[["Client"], Coroutine[Any, Any, int | None]]
 
 @dataclass(slots=True)
 class Settings:
-    """The options' values."""
+    """The values of the global options."""
 
     endpoints: str = "127.0.0.1:2379"
     user: str = ""
@@ -53,7 +53,7 @@ class Settings:
         return [part.strip() for part in self.endpoints.split(",") if part.strip()]
 
     def options(self) -> "EtcdOptions":
-        """Return how to speak to the store; who is named without a password is asked for it, once."""
+        """Return the connection options, prompting once for the password if a user is given without one."""
         from sextant.store.etcd_client import Credentials, EtcdOptions
 
         if self.user and self.password is None:
@@ -126,18 +126,21 @@ _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
 )
 HINT = "Takes the options of 'sextant store' as well: --endpoints, --user, -w json and others."
 _SILENT = ("--keepalive-time", "--keepalive-timeout", "--max-request-bytes", "--max-recv-bytes")
-"""etcdctl's options that change nothing here: connections are watched over, and messages of any size taken, anyway."""
+"""etcdctl options that are accepted and ignored: keep-alive is always on, and message size is not limited."""
 
 
 def remember(context: click.Context, option: click.Parameter, value: object) -> None:
-    """Note an option that is given; the last one wins."""
+    """Record a global option's value; the last occurrence wins."""
     settings = context.ensure_object(Settings)
     if value is not None:
         setattr(settings, str(option.name), value)
 
 
 def settings_options(*, hidden: bool) -> list[click.Parameter]:
-    """Return the options: shown at the group itself, where the environment counts too, and taken by every command."""
+    """Return the global options.
+
+    The group shows them and reads their environment variables; every command accepts them.
+    """
     made: list[click.Parameter] = []
     for names, attributes in _DECLARED:
         variables = ["ETCDCTL_" + names[-1][2:].upper().replace("-", "_")]
@@ -151,7 +154,7 @@ def settings_options(*, hidden: bool) -> list[click.Parameter]:
 
 
 class GoCommand(ResourceCommand):
-    """A command whose short options may have their values as Go programs take them too: ``-w=json``."""
+    """A command that also accepts Go-style short options such as ``-w=json``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         end = args.index("--") if "--" in args else len(args)
@@ -159,7 +162,7 @@ class GoCommand(ResourceCommand):
 
 
 class Command(GoCommand):
-    """A command that takes the settings too."""
+    """A command that also accepts the global options."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **{"epilog": HINT} | kwargs)
@@ -167,7 +170,7 @@ class Command(GoCommand):
 
 
 class Group(GoCommand, click.Group):
-    """A group whose commands may be shortened as long as one is meant: ``lease revoke`` is ``lease rev``."""
+    """A group that accepts unambiguous command prefixes, such as ``lease rev`` for ``lease revoke``."""
 
     command_class = Command
     hides_settings: ClassVar[bool] = True

@@ -1,4 +1,4 @@
-"""``snapshot``: a whole store as one file, and back."""
+"""``snapshot``: save, inspect and restore store snapshots."""
 
 import asyncio
 import hashlib
@@ -54,7 +54,7 @@ def save(settings: Settings, file: Path) -> int:
 
 
 async def _download(client: Client, part: Path) -> None:
-    """Write a snapshot and compare it with the digest at its end."""
+    """Download a snapshot and verify its trailing checksum."""
     digest, tail = hashlib.sha256(), b""
     # a snapshot holds every secret of the store: it is its owner's alone
     with os.fdopen(os.open(part, os.O_CREAT | os.O_WRONLY | os.O_TRUNC, 0o600), "wb") as out:

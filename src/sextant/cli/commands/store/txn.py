@@ -90,7 +90,7 @@ def txn(settings: Settings, interactive: bool) -> int:
 
 
 def typed_lines() -> Iterator[str]:
-    """Yield lines of standard input up to the next empty one."""
+    """Yield lines of standard input up to the next empty line."""
     while line := sys.stdin.buffer.readline():
         if not line.endswith(b"\n"):
             break
@@ -101,7 +101,7 @@ def typed_lines() -> Iterator[str]:
 
 
 def comparison(line: str) -> Compare:
-    """Return what a line such as ``mod("key") > "0"`` compares."""
+    """Parse a comparison such as ``mod("key") > "0"``."""
     found = _COMPARISON.fullmatch(line)
     if found is None:
         raise CommandError(f'malformed comparison: {line} (want TARGET("KEY") = "VALUE")', INVALID_INPUT)
@@ -127,7 +127,7 @@ def _operand(target: CompareTarget, text: str) -> int | bytes:
 
 
 def operation(line: str) -> Operation:
-    """Return the request that a line means: the words and options are those of the commands."""
+    """Parse a transaction's request line, which has the syntax of ``get``, ``put`` or ``del``."""
     try:
         name, *words = words_of(line)
         command, request = _REQUESTS[name]

@@ -27,14 +27,14 @@ from sextant.wire.proto.codec import Fields
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """One watch, and what is run for each event."""
+    """A watch request, and the command to run for each event."""
 
     request: WatchRequest
     command: tuple[str, ...] = ()
 
 
 class WatchCommand(Command):
-    """What follows ``--`` is a command, whatever comes before it."""
+    """The ``watch`` command, which treats everything after ``--`` as a command to run."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         words, command = split_command(args)
@@ -79,7 +79,7 @@ def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **gi
 
 
 def watch_of(words: Sequence[str], *, command: tuple[str, ...], prefix: bool, rev: int, **given: bool) -> Wanted:
-    """Return the watch that words and options mean."""
+    """Build a watch request from the arguments and options."""
     words = [*_from_environment(words), *words]
     if not 1 <= len(words) <= 2:
         raise click.UsageError("bad number of arguments: want a key, or a key and a range end")
@@ -113,7 +113,7 @@ async def _follow(settings: Settings, client: Client, wanted: Wanted) -> None:
 
 
 async def _print(settings: Settings, client: Client, opened: ClientWatch, command: Sequence[str]) -> None:
-    """Print what a watch tells, until it is over."""
+    """Print a watch's events until it ends."""
     try:
         async for batch in opened:
             if not batch.events:
@@ -161,7 +161,7 @@ def _variables(batch: WatchBatch, event: Event) -> dict[str, str]:
 
 
 class Orders:
-    """Watches that are asked for line by line, all printed meanwhile."""
+    """Interactive mode: opens a watch for each input line and prints all their events."""
 
     def __init__(self, settings: Settings, client: Client) -> None:
         self._settings = settings
@@ -204,9 +204,9 @@ class Orders:
 
 
 def typed_lines() -> asyncio.Queue[bytes]:
-    """Return a queue that gets standard input's lines, an empty one at its end.
+    """Return a queue of standard input's lines, with an empty one at EOF.
 
-    They are read by a thread that does not keep the process from ending, whatever its input is.
+    A daemon thread reads them, so blocked input cannot keep the process alive.
     """
     lines: asyncio.Queue[bytes] = asyncio.Queue()
     loop = asyncio.get_running_loop()

@@ -1,1 +1,1 @@
-"""The commands of the supply chain, which need no node. ``sextant image`` has most of them."""
+"""Supply chain commands, which need no node. Most belong to ``sextant image``."""

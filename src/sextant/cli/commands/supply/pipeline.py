@@ -1,4 +1,4 @@
-"""``sextant pipeline``: what Tekton's kinds need beyond ``apply``, ``get`` and ``delete``."""
+"""``sextant pipeline``: the task catalogue and the logs of Tekton runs."""
 
 import json
 from importlib import resources

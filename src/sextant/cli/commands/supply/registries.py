@@ -1,4 +1,4 @@
-"""What the commands that talk to a registry share."""
+"""Options and helpers shared by the commands that access a registry."""
 
 import functools
 import os

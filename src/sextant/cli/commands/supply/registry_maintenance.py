@@ -1,4 +1,4 @@
-"""``sextant registry``: work on the directory of ``sextant run registry``."""
+"""``sextant registry``: maintenance of the registry's storage directory."""
 
 from pathlib import Path
 

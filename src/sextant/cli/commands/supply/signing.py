@@ -171,7 +171,7 @@ def _private_key(file: Path) -> "PrivateKey":
 
 
 def _password(*, is_new: bool) -> bytes:
-    """As cosign: from the environment, else asked for, else from standard input."""
+    """Read the key's password as cosign does: from the environment, a prompt, or standard input."""
     if (given := os.environb.get(b"COSIGN_PASSWORD")) is not None:
         return given
     if not sys.stdin.isatty():

@@ -1,1 +1,1 @@
-"""``describe``: objects for people, in kubectl's forms; kinds without a form of their own come as a tree of their fields."""
+"""``describe`` output in kubectl's formats. Kinds without a describer are printed as a tree of fields."""

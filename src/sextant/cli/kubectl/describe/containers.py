@@ -1,4 +1,4 @@
-"""Containers and volumes as pods and pod templates show them."""
+"""``describe`` output for containers and volumes."""
 
 from sextant.cli.kubectl.describe.generic import date
 from sextant.cli.kubectl.describe.text import Lines

@@ -1,4 +1,4 @@
-"""The forms of ConfigMaps and Secrets; of a Secret only the sizes are shown."""
+"""``describe`` output for ConfigMaps and Secrets. Secret values are shown only as sizes."""
 
 import base64
 

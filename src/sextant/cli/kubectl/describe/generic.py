@@ -1,4 +1,4 @@
-"""What every form shares: the head with labels and annotations, conditions, events, and the tree of all fields."""
+"""The shared parts of ``describe`` output: metadata, conditions, events and the generic field tree."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -40,7 +40,7 @@ def annotations(lines: Lines, found: Mapping[str, str] | None) -> None:
 
 
 def describe_generic(lines: Lines, obj: JSONObject) -> None:
-    """A kind without a form of its own: everything it has, as a tree."""
+    """Describe an object that has no specific describer, as a tree of all its fields."""
     head(lines, obj)
     lines.field("API Version", obj["apiVersion"])
     lines.field("Kind", obj["kind"])
@@ -51,7 +51,7 @@ def describe_generic(lines: Lines, obj: JSONObject) -> None:
 
 
 def tree(lines: Lines, value: Mapping[str, Any], level: int) -> None:
-    """Fields with words for names, sorted, what is inside them indented."""
+    """Write fields as an indented tree, sorted, with names split into words."""
     for key in sorted(value):
         _branch(lines, title(key), value[key], level)
 
@@ -102,7 +102,7 @@ def date(timestamp: str | None) -> str:
 
 
 def events(lines: Lines, found: Sequence[JSONObject]) -> None:
-    """What happened to the object, the oldest first."""
+    """Write the object's Events, oldest first."""
     if not found:
         lines.put("Events:\t<none>")
         return
@@ -112,7 +112,7 @@ def events(lines: Lines, found: Sequence[JSONObject]) -> None:
 
 
 def _when(event: JSONObject) -> tuple[str, str]:
-    """Timestamps have whole seconds; among equal ones the order of creation says more than the names."""
+    """Return an Event's sort key. Timestamps have one-second resolution, so creation order breaks ties."""
     metadata = event["metadata"]
     version = str(metadata.get("resourceVersion") or "").zfill(20)
     return (event.get("lastTimestamp") or event.get("eventTime") or metadata.get("creationTimestamp") or "", version)

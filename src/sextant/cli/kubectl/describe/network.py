@@ -1,4 +1,4 @@
-"""The form of a service."""
+"""``describe`` output for Services."""
 
 from sextant.cli.kubectl.describe.generic import head
 from sextant.cli.kubectl.describe.text import Lines
@@ -9,7 +9,7 @@ MOST_SHOWN = 3
 
 
 def describe_service(lines: Lines, service: JSONObject, slices: list[JSONObject]) -> None:
-    """``slices`` are the service's endpoint slices."""
+    """Describe a Service, given its EndpointSlices."""
     spec = service["spec"]
     head(lines, service)
     lines.field("Selector", ",".join(f"{key}={value}" for key, value in sorted((spec.get("selector") or {}).items())))

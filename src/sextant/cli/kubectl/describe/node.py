@@ -1,4 +1,4 @@
-"""The form of a node, with the pods on it and what they ask for."""
+"""``describe`` output for Nodes, including their pods and resource requests."""
 
 from sextant.apimachinery.quantity import Quantity
 from sextant.cli.kubectl.describe.generic import annotations, conditions, date, title

@@ -1,4 +1,4 @@
-"""The form of a pod."""
+"""``describe`` output for Pods."""
 
 from sextant.cli.kubectl.describe.containers import containers, volumes
 from sextant.cli.kubectl.describe.generic import annotations, conditions, date

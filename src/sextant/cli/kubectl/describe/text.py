@@ -1,4 +1,4 @@
-"""Lines of tab-separated cells, aligned as Go's tabwriter does: neighbours that have a cell share its width."""
+"""Aligning tab-separated cells in columns, like Go's ``tabwriter``."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""The forms of deployments and of what else makes pods from a template."""
+"""``describe`` output for Deployments and other workloads."""
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.cli.kubectl.describe.containers import containers, volumes
@@ -11,7 +11,7 @@ REVISION = "deployment.kubernetes.io/revision"
 
 
 def describe_deployment(lines: Lines, deployment: JSONObject, replica_sets: list[JSONObject]) -> None:
-    """``replica_sets`` are those that the deployment owns."""
+    """Describe a Deployment, given its ReplicaSets."""
     spec, status = deployment["spec"], deployment.get("status") or {}
     metadata = deployment["metadata"]
     lines.field("Name", metadata["name"])
@@ -55,7 +55,7 @@ def _replicas(replica_set: JSONObject) -> str:
 
 
 def describe_workload(lines: Lines, workload: JSONObject) -> None:
-    """Replica sets, stateful sets, daemon sets and jobs."""
+    """Describe a ReplicaSet, StatefulSet, DaemonSet or Job."""
     spec, status = workload["spec"], workload.get("status") or {}
     head(lines, workload)
     if spec.get("selector"):

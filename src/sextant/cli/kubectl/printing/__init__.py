@@ -1,1 +1,1 @@
-"""How objects become output: tables drawn by the server, and the formats of ``-o``."""
+"""Output printers: server-side tables and the ``-o`` formats."""

@@ -57,7 +57,7 @@ def _with_argument(name: str, argument: str, *, headers: bool) -> Printer:
 
 
 def _braced(text: str) -> str:
-    """Kubectl takes a path without braces as well, unless the template holds any."""
+    """Wrap a JSONPath in braces if it has none, as kubectl does."""
     return text if "{" in text else jsonpath.relaxed(text)
 
 

@@ -1,4 +1,4 @@
-"""Tables as the server draws them, put together to what ``get`` prints for people."""
+"""Formatting server-side Tables as the output of ``get``."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -70,7 +70,7 @@ class TableWriter:
 
 
 def _text(cell: Any) -> str:
-    """A cell on one line; what could move the cursor of a terminal is made harmless."""
+    """Format a cell on one line, neutralising terminal control characters."""
     if cell is None:
         return "<none>"
     if isinstance(cell, bool):
@@ -81,7 +81,7 @@ def _text(cell: Any) -> str:
 
 
 def table_of(document: JSONObject, now: float) -> JSONObject:
-    """``document`` itself, or where a server cannot draw tables, one of names and ages."""
+    """Return ``document`` if it is a Table; otherwise build one with names and ages."""
     if document.get("kind") == "Table":
         return document
     items = document.get("items", [document])

@@ -1,4 +1,4 @@
-"""``--sort-by``: rows and objects in the order of what a path finds in them."""
+"""``--sort-by``: sorting rows and objects by a JSONPath."""
 
 import re
 from collections.abc import Callable
@@ -12,7 +12,7 @@ Key = tuple[int, float, list[tuple[int, int | str]]]
 
 
 def sort_key(path: str) -> Callable[[JSONObject], Key]:
-    """A key function: numbers by value, texts with their numbers by value, what lacks the field first."""
+    """Return a sort key function: missing fields first, numbers numerically, strings in natural order."""
     try:
         template = jsonpath.compile_template(path if "{" in path else jsonpath.relaxed(path))
     except jsonpath.JSONPathError as error:
