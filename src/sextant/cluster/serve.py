@@ -32,7 +32,7 @@ Chore = Callable[[Mapping[str, Any]], Coroutine[Any, Any, None]]
 """Background work that runs for as long as the systems serve, and is given them by name."""
 
 SWITCH_SECONDS = 0.0005
-"""How long a busy thread keeps the interpreter from another: the store's writer asks for it several times a commit."""
+"""The GIL switch interval. It is short because the store's writer needs the GIL several times per commit."""
 
 
 def run_loop(work: Coroutine[Any, Any, int]) -> int:
@@ -47,7 +47,7 @@ def run_loop(work: Coroutine[Any, Any, int]) -> int:
 
 
 def _report_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """All but one: uvloop finishes a TLS handshake on a connection that a time-out has just closed, and calls that fatal."""
+    """Log event loop errors, except uvloop's spurious one for a TLS handshake on a connection that just timed out."""
     is_tls = context.get("message") == "Fatal error on SSL protocol"
     if not (is_tls and str(context.get("exception")).endswith("the handler is closed")):
         loop.default_exception_handler(context)
@@ -63,8 +63,8 @@ def serve(
 ) -> int:
     """Run systems until SIGTERM or SIGINT and return the exit code.
 
-    Each stage gives names of systems with their configurations; it is asked, and its modules are loaded, only when the
-    stages before it serve, and its systems may require theirs.
+    Each stage returns system names with their configurations. It is evaluated and imported only after the earlier
+    stages are serving, and may depend on their systems.
     """
     logs.configure(format="json" if log_format == "json" else "text", level=level)
     sys.setswitchinterval(SWITCH_SECONDS)
@@ -79,12 +79,12 @@ def serve(
 
 
 def serve_systems(systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:
-    """Run systems as ``serve`` does, all in one stage: what programs in an original's place are given."""
+    """Like ``serve`` with a single stage. This is the ``Serve`` callback passed to drop-in programs."""
     return serve([lambda: systems], log_format=log_format, level=level)
 
 
 def _is_unforeseen(error: Exception) -> bool:
-    """A defect of our own: where it happened belongs into a daemon's log."""
+    """Whether the error is a bug, whose traceback should be logged."""
     return any(not isinstance(leaf, SextantError | OSError) for leaf in flatten(error))
 
 

@@ -1,4 +1,4 @@
-"""Files that are whole or absent, and locks that say who holds them."""
+"""Atomic file writes, and lock files that identify their holder."""
 
 import contextlib
 import errno
@@ -13,7 +13,7 @@ from sextant.foundation.errors import SextantError
 
 
 def fsync_dir(path: Path) -> None:
-    """Make the names in directory ``path`` durable."""
+    """Fsync directory ``path`` so that its entries are durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
@@ -22,7 +22,7 @@ def fsync_dir(path: Path) -> None:
 
 
 def make_dir(path: Path) -> None:
-    """Make the directory ``path`` for this user alone, with its parents, unless it exists, durably."""
+    """Durably create the owner-only directory ``path`` and its parents, if missing."""
     missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     for folder in missing:
@@ -32,7 +32,7 @@ def make_dir(path: Path) -> None:
 
 
 def write_atomic(path: Path, data: bytes | str, mode: int = 0o600) -> None:
-    """Replace ``path`` by ``data``: after a crash at any moment it holds the old content or the new, durably."""
+    """Atomically and durably replace ``path``: after a crash it holds either the old content or ``data``."""
     payload = data.encode() if isinstance(data, str) else data
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
     try:
@@ -62,11 +62,11 @@ class LockHeldError(SextantError):
 
 
 class LockFile:
-    """An exclusive lock that ends with the process, whatever way it ends.
+    """An exclusive flock that is released when the process exits, even by a crash.
 
-    The file stays when the lock is released: removing it would let two processes hold "the" lock. Where somebody may remove it
-    all the same, ``locks_folder`` holds the folder as well. The lock is flock's: unlike a record lock it excludes a second
-    holder inside this process too, and survives the closing of other descriptors.
+    The file is never deleted, since two processes could then lock different files of the same name. ``locks_folder``
+    also locks the directory, in case something else deletes the file. Unlike a POSIX record lock, flock excludes a
+    second holder in the same process and survives the closing of other descriptors.
     """
 
     def __init__(self, path: Path, *, locks_folder: bool = False) -> None:
@@ -106,7 +106,7 @@ class LockFile:
             os.pwrite(descriptor, f"pid {os.getpid()} {note}".strip().encode() + b"\n", 0)
 
     def release(self) -> None:
-        """Give the lock back. Safe when not held."""
+        """Release the lock, if it is held."""
         if self._descriptor is not None:
             with contextlib.suppress(OSError):
                 os.ftruncate(self._descriptor, 0)
@@ -127,7 +127,7 @@ class LockFile:
 
 
 def _locked_folder(path: Path) -> int | None:
-    """Lock the folder ``path`` itself and return its descriptor; None where only files can be locked, as on NFS."""
+    """Lock the directory ``path`` and return its descriptor; None where directories cannot be locked, as on NFS."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

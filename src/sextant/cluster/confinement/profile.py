@@ -114,7 +114,7 @@ def _registry_hosts() -> set[Path]:
 
 
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterator[Grant]:
-    """Yield what lies outside the directories that the system writes. Inside them it could put a link to anywhere."""
+    """Yield grants for configured paths, except in writable directories, where the system could plant links."""
     written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 
     def outside(paths: Iterable[Path]) -> list[Path]:

@@ -1,4 +1,4 @@
-"""Hearing from a child process that it serves, as systemd does: sd_notify(3)."""
+"""Receiving a child process's readiness notification through sd_notify(3)."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ import socket
 
 
 class ReadySocket:
-    """``address`` is the child's ``NOTIFY_SOCKET``."""
+    """A readiness notification socket. ``address`` is the child's ``NOTIFY_SOCKET``."""
 
     def __init__(self) -> None:
         # an abstract address needs no file; nobody else knows it

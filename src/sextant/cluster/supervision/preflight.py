@@ -1,4 +1,4 @@
-"""What a cluster needs of the machine before it starts: programs, ports and room; missing ones are told with their remedy."""
+"""Preflight checks before a cluster starts: programs, ports and disk space. Failures suggest a fix."""
 
 import os
 import shutil
@@ -86,7 +86,7 @@ def can_run_rootless() -> bool:
 
 
 def require_api_files(layout: Layout) -> None:
-    """Raise where a configuration file would end every start of the API server. Only the readers in use are loaded."""
+    """Raise if a configuration file would crash the API server at start. Only the needed parsers are imported."""
     for name, reader in _API_FILES.items():
         if (layout.root / name).exists():
             resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)
@@ -100,7 +100,7 @@ def require_node_files(layout: Layout) -> None:
 
 
 def require_room(layout: Layout) -> None:
-    """Raise where the disk is too full for a cluster: it would start, and end with its first writes."""
+    """Raise if there is too little disk space for a cluster to survive its first writes."""
     make_room(layout)
     free = shutil.disk_usage(layout.root).free
     # A cluster that exists starts anyway: its node and its API are the means of freeing space.
@@ -112,7 +112,7 @@ def require_room(layout: Layout) -> None:
 
 
 def require_extras(settings: ClusterSettings) -> None:
-    """Raise where a system lacks its library: before the choice is kept for every later start."""
+    """Raise if a selected system's extra is not installed, before the selection is saved."""
     if lacking := [system for system in chosen(settings) if system.extra and not extras.is_installed(system.extra)]:
         names = ",".join(system.name for system in lacking)
         remedy = extras.how_to_install(",".join(system.extra for system in lacking))
@@ -136,7 +136,7 @@ def require_node(settings: ClusterSettings, layout: Layout) -> None:
 
 
 def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:
-    """Say at once that a port is taken: a part that cannot listen would only be started again and again."""
+    """Raise if a port is in use, since the process that needs it would only crash-loop."""
     names = [system.name for system in chosen(settings)]
     last = (load_settings(layout) if layout else None) or ClusterSettings()
     if CONTROL_PLANE in names:
@@ -153,7 +153,7 @@ def _require(layout: Layout | None, flags: list[str], port: int, otherwise: str 
 
 
 def without_taken_ports(settings: ClusterSettings) -> list[str]:
-    """Return the systems that can be done without and whose ports others have; says so."""
+    """Return the non-essential systems whose ports are in use, and warn about each."""
     left_out = []
     for system in chosen(settings):
         if system.name in (CONTROL_PLANE, NODE):

@@ -1,7 +1,7 @@
-"""The supervisor of ``sextant up``: one child process per part, started in order, restarted when they die.
+"""The supervisor of ``sextant up``: one child process per system, started in order and restarted on exit.
 
-Promises: a child that ends unasked is started again with back-off; stop ends children in reverse order within a deadline.
-Does not: touch containers; they belong to their monitors and outlive both children and supervisor until ``sextant down``.
+Promises: a child that exits unexpectedly is restarted with back-off; children are stopped in reverse order within a
+deadline. Does not: touch containers, which belong to their pod monitors and keep running until ``sextant down``.
 """
 
 import asyncio
@@ -35,10 +35,10 @@ _SAVE_SECONDS = 5.0
 
 @dataclass(slots=True)
 class Part:
-    """One child process.
+    """The specification of a supervised child process.
 
-    ``ready``, given the Unix time of the start, returns once it serves, however long that takes; without it the process
-    says so itself.
+    ``ready`` takes the Unix start time and returns once the process serves. Without it, the process reports readiness
+    through sd_notify.
     """
 
     name: str
@@ -96,7 +96,7 @@ class Part:
             process.kill()
 
     async def wait_ready(self, since: float) -> None:
-        """Return when the process serves that was spawned last."""
+        """Wait until the most recently spawned process is ready."""
         if self.ready is not None:
             await self.ready(since)
         elif self._channel is not None:
@@ -108,7 +108,7 @@ class Part:
             self._channel = None
 
     def why_ended(self, code: int) -> str:
-        """The signal that killed it, else the last line of this run's log: the reason as far as it could say."""
+        """Return the exit reason: the fatal signal, or else the last line that this run logged."""
         if self.has_hung:
             return f"did not answer for {self.watchdog_seconds:.0f} s and was killed; its stacks are in {self.log_file}"
         if code < 0:
@@ -136,7 +136,7 @@ class Part:
 
 
 class Supervisor:
-    """Keeps parts running until a signal or ``request_stop``; ``state_file`` always says how they are."""
+    """Keeps the child processes running until a signal or ``request_stop``, and their states in ``state_file``."""
 
     def __init__(self, parts: Sequence[Part], clock: Clock, state_file: Path) -> None:
         self._parts = parts

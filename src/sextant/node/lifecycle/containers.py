@@ -32,7 +32,7 @@ RETRY_SECONDS = 5.0
 
 
 class StartError(Exception):
-    """The container was not started. ``reason`` is its waiting reason, ``retry_seconds`` when to try again."""
+    """A container failed to start. ``reason`` is its waiting reason, and ``retry_seconds`` the retry delay."""
 
     def __init__(self, reason: str, message: str, retry_seconds: float = RETRY_SECONDS) -> None:
         super().__init__(message)
@@ -41,7 +41,7 @@ class StartError(Exception):
 
 
 class ContainerStarter:
-    """Starts the containers of one pod. ``wake`` is called when an image that one waits for has come."""
+    """Starts the containers of one pod. ``wake`` is called when a pending image pull finishes."""
 
     def __init__(self, services: PodServices, wake: Callable[[], None]) -> None:
         self._services = services
@@ -49,11 +49,11 @@ class ContainerStarter:
         self._volume_images: dict[tuple[str, int, str], JSONObject] = {}  # by container, attempt and volume
 
     async def start(self, pod: JSONObject, start: Start, volumes: Mapping[str, Path], observed: Observed) -> None:
-        """Start one run in the newest sandbox.
+        """Start a container instance in the newest sandbox.
 
         Raises:
-            ImagePending: later, when its image is there.
-            StartError: with the waiting reason; an event tells it too.
+            ImagePending: the image is still being pulled.
+            StartError: the start failed; an event is recorded too.
 
         """
         container = find_container(pod, start.name)
@@ -71,7 +71,7 @@ class ContainerStarter:
             raise
 
     async def _images_of_volumes(self, pod: JSONObject, container: JSONObject, start: Start) -> dict[str, JSONObject]:
-        """Make the images present that the container mounts; returns the CRI ImageSpecs by volume."""
+        """Pull the images of the container's image volumes, and return their CRI ImageSpecs by volume."""
         sources = {
             volume["name"]: volume["image"] for volume in pod["spec"].get("volumes") or () if volume.get("image")
         }
@@ -91,7 +91,7 @@ class ContainerStarter:
     async def _image(
         self, pod: JSONObject, wanted: JSONObject, start: Start, container: JSONObject | None, waiter: str = ""
     ) -> PresentImage:
-        """Make the image present that ``wanted`` names; events are told of ``container``, or of the pod."""
+        """Ensure that the image of ``wanted`` is present. Events are recorded for ``container``, or for the pod."""
         services, name = self._services, wanted.get("image") or ""
         credentials = every_credential(name, await services.pull_secrets(pod))
         try:
@@ -213,14 +213,14 @@ class ContainerStarter:
 
 
 def _default_user(security: JSONObject, image: Mapping[str, Any]) -> None:
-    """The CRI takes no group without a user: that is the image's then."""
+    """Default the user to the image's if only a group is set, since the CRI rejects a group without a user."""
     if "runAsGroup" in security and "runAsUser" not in security:
         name = image.get("username")
         security |= {"runAsUsername": name} if name else {"runAsUser": image.get("uid") or {"value": 0}}
 
 
 def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Mapping[str, Any]) -> str:
-    """Why a container that must not run as root would, or might; "" when all is well."""
+    """Check ``runAsNonRoot``: return why the container would or might run as root, or ""."""
     merged = {**(pod["spec"].get("securityContext") or {}), **(container.get("securityContext") or {})}
     if not merged.get("runAsNonRoot"):
         return ""
@@ -241,5 +241,5 @@ def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Ma
 
 
 def _event_text(error: StartError) -> str:
-    """Pull errors are told in full by an event of their own."""
+    """Return the event message for a start error. Pull errors have their own, detailed event."""
     return error.reason if error.reason in {"ErrImagePull", "ImagePullBackOff"} else str(error)

@@ -1,4 +1,4 @@
-"""What the node says of itself at ``/metrics``, with the kubelet's names. Upstream counterpart: kubelet's ``metrics``."""
+"""The node agent's ``/metrics``, with the kubelet's names. Upstream counterpart: kubelet's ``metrics``."""
 
 import os
 from collections import Counter
@@ -21,7 +21,7 @@ _RUNNING = {"running": "running", "terminated": "exited", "waiting": "created"}
 def kubelet_metrics(
     name: str, pods: Iterable[JSONMapping], counts: OperationCounts, claims: Iterable[tuple[str, str, Path]]
 ) -> str:
-    """The text of ``/metrics``; ``claims`` are in use: namespace, name and place of each."""
+    """Render ``/metrics``. ``claims`` holds the namespace, name and path of each PVC in use."""
     samples, pods = Samples(), list(pods)
     samples.add("kubelet_node_name", "gauge", 1, {"node": name})
     running = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
@@ -61,7 +61,7 @@ def certificate_metrics(file: Path, now: float) -> str:
 
 
 def _durations(counts: OperationCounts) -> list[str]:
-    """One histogram in the exposition's sense: its label goes into every line."""
+    """Render the runtime operation durations as one labelled histogram family."""
     name = "kubelet_runtime_operations_duration_seconds"
     lines = [f"# HELP {name} {_HELP}", f"# TYPE {name} histogram"]
     for kind, histogram in sorted(counts.seconds.items()):
@@ -73,7 +73,7 @@ def _durations(counts: OperationCounts) -> list[str]:
 
 
 def _add_volume(samples: Samples, labels: Mapping[str, str], place: Path) -> None:
-    """How full the file system behind a claim is."""
+    """Add the volume stats of a PVC's file system."""
     try:
         found = os.statvfs(place)
     except OSError:

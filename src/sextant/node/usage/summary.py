@@ -1,4 +1,4 @@
-"""What the kubelet API measures: the node, its pods and itself, as JSON and in Prometheus' text format."""
+"""The kubelet API's stats and metrics endpoints, as JSON and in the Prometheus text format."""
 
 import asyncio
 import os
@@ -22,7 +22,7 @@ TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class NodeMeasures:
-    """Measures when asked. ``claims`` lists the persistent volumes in use."""
+    """Collects node and pod stats on demand. ``claims`` lists the persistent volumes in use."""
 
     def __init__(
         self,
@@ -43,14 +43,14 @@ class NodeMeasures:
         self._tree = CgroupTree(config.cgroup_root) if config.cgroup_root is not None else None
 
     async def summary(self) -> JSONObject:
-        """What ``/stats/summary`` answers."""
+        """Return the ``/stats/summary`` response."""
         usage = await asyncio.to_thread(read_node_usage, self._config.data_dir)
         rate = self._rate.of(usage.cpu_ns, self._clock.monotonic())
         stats = await self._cri.pod_stats()
         return summary(self._config.name, usage, rate, self._pods(), stats, self._clock.now())
 
     async def text(self, which: str) -> bytes:
-        """The metrics of one of ``METRICS``."""
+        """Render one of the endpoints in ``METRICS``."""
         if which == "resource":
             document = await self.summary()
             return resource_metrics(document, _starts(document)).encode()
@@ -85,7 +85,7 @@ def _starts(document: JSONObject) -> dict[tuple[str, str, str], float]:
 
 
 class _Rate:
-    """CPU time used per second, over the time since it was last asked for."""
+    """The CPU usage rate since the previous reading."""
 
     def __init__(self) -> None:
         self._before: tuple[int, float] | None = None

@@ -1,4 +1,4 @@
-"""The plug-ins that the runtime consists of."""
+"""The runtime's built-in plug-ins."""
 
 from collections.abc import Callable
 from functools import partial
@@ -49,7 +49,7 @@ class Metadata(NamedTuple):
 
 
 class Pods(NamedTuple):
-    """The life cycle of sandboxes and of what runs in them."""
+    """The services that manage sandboxes and their containers."""
 
     sandboxes: SandboxService
     containers: ContainerService

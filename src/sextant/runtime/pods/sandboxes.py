@@ -39,10 +39,10 @@ _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 
 
 class SandboxContainers(Protocol):
-    """Who looks after the containers of sandboxes."""
+    """The container operations that the sandbox service needs."""
 
     def watch(self, sandbox: Sandbox) -> None:
-        """Take note of a sandbox that has become ready."""
+        """Start watching a sandbox that has become ready."""
         ...
 
     async def stop_all(self, sandbox: Sandbox) -> None: ...
@@ -51,7 +51,7 @@ class SandboxContainers(Protocol):
 
 
 class SandboxService:
-    """Makes and unmakes sandboxes; ``containers`` is set before the first call."""
+    """Manages the pod sandbox lifecycle. ``containers`` must be set before the first call."""
 
     containers: SandboxContainers
 
@@ -92,7 +92,7 @@ class SandboxService:
         return MonitorLink(self._state.directory(sandbox))
 
     async def run(self, config: dict[str, Any], handler: str) -> Sandbox:
-        """Make the sandbox; a failure leaves nothing behind."""
+        """Create and start a sandbox. A failure is rolled back."""
         if handler and handler not in self._handlers:
             remedy = f": {how_to_install('wasm')} and restart" if handler == "wasm" and not is_installed("wasm") else ""
             raise InvalidArgumentError(
@@ -139,7 +139,7 @@ class SandboxService:
         sandbox.state = READY
 
     async def stop(self, sandbox: Sandbox) -> None:
-        """Kill what runs in it and give back its network and namespaces; may be repeated."""
+        """Kill the sandbox's containers and release its network and namespaces. Idempotent."""
         async with self.locks.hold(sandbox.id):
             if sandbox.id not in self._state.sandboxes:
                 return
@@ -163,7 +163,7 @@ class SandboxService:
                 self._state.publish("CONTAINER_DELETED_EVENT", sandbox, self._now())
 
     async def discard(self, sandbox: Sandbox) -> None:
-        """Undo a sandbox that nobody has learnt of."""
+        """Roll back a sandbox whose id was never returned to a client."""
         try:
             await self._detach(sandbox)
         except CRIError as error:

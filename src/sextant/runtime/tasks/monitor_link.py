@@ -21,7 +21,7 @@ _MAIN = Path(__file__).parents[1] / "monitor" / "main.py"
 
 
 class MonitorGoneError(UnavailableError):
-    """The monitor does not answer: it has died, or was shut down."""
+    """The pod monitor is unreachable: it has died or was shut down."""
 
 
 async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
@@ -34,7 +34,7 @@ async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
 
 
 class MonitorLauncher:
-    """Starts the monitors of directories below ``parent`` as forks of one process, which ends with this one."""
+    """A fork server that starts the pod monitors for directories below ``parent``. It exits with this process."""
 
     def __init__(self, parent: Path) -> None:
         self._parent = parent
@@ -83,9 +83,9 @@ class MonitorLauncher:
 
 
 def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
-    """Find the monitors (and their pause processes) that serve directories below ``parent``.
+    """Find the monitors and pause processes of the directories below ``parent``.
 
-    One that was started alone has the directory in its command line; a fork is named after it.
+    A standalone monitor is recognised by its command line, a forked one by its process name.
     """
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -102,16 +102,16 @@ def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
 
 
 class MonitorLink:
-    """Talks to one monitor; every request is a connection of its own."""
+    """A client for one pod monitor. Each request uses a new connection."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     async def request(self, operation: str, **fields: Any) -> dict[str, Any]:
-        """Send one request and return its one reply.
+        """Send a request and return its single reply.
 
         Raises:
-            MonitorGoneError: nobody serves there.
+            MonitorGoneError: the monitor is not running.
 
         """
         talk = await self.open(operation, **fields)

@@ -1,4 +1,4 @@
-"""``sextant image generate-key-pair``, ``sign``, ``attest``, ``verify`` and ``policy-crd``, in cosign's words."""
+"""The cosign-style ``sextant image`` commands for keys, signing, attestation and verification."""
 
 import os
 import sys
