@@ -11,8 +11,8 @@ import msgspec
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.go.durations import parse_seconds
-from sextant.node.eviction.thresholds import DEFAULT_HARD, Threshold, parse_thresholds
 from sextant.node.pod.resources import amount
+from sextant.node.thresholds import DEFAULT_HARD, Threshold, parse_thresholds
 
 _Reserved = dict[Literal["cpu", "memory", "ephemeral-storage", "pid"], str | int | float]
 

@@ -17,9 +17,9 @@ from sextant.cli.main import cli
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
+from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule, systemd
-from sextant.cluster.supervision.live_backup import add_changing, written_since
 from sextant.cluster.supervision.process_status import Phase, load_states
 from sextant.cluster.supervision.supervisor import Part, Supervisor
 from sextant.cluster.supervision.upkeep import rotate_log

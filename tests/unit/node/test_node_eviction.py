@@ -7,9 +7,9 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.wiring.nodeconfig import kubelet_configuration
 from sextant.foundation.config import ConfigError
 from sextant.node.eviction.ranking import PodUsage, pressure_rejection, rank
-from sextant.node.eviction.thresholds import Observation, PressureTracker
 from sextant.node.kubeletconfig import read_kubelet_configuration
 from sextant.node.machine.capacity import NodeCapacity
+from sextant.node.thresholds import Observation, PressureTracker
 from sextant.testing.fake_cri import CallError
 
 MI, GI = 1 << 20, 1 << 30

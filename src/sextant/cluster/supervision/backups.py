@@ -21,10 +21,11 @@ from typing import Literal
 import click
 import msgspec
 
+from sextant.cluster import live_backup
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import require_restore_finished, supervisor_pid
-from sextant.cluster.supervision import live_backup, xattrs
+from sextant.cluster.supervision import xattrs
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.systems import systems

@@ -23,9 +23,9 @@ from sextant.client.endpoint import RemoteEndpoint
 from sextant.client.kubeconfig import KubeconfigError, load_file
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
+from sextant.cluster.live_backup import serve_snapshots
 from sextant.cluster.serve import Chore, Stage
 from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
-from sextant.cluster.supervision.live_backup import serve_snapshots
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.foundation.clock import SystemClock

@@ -13,13 +13,13 @@ from sextant.api.podresources import pod_resources
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
-from sextant.node.eviction.ranking import CRITICAL_PRIORITY
 from sextant.node.pod.actions import FINAL_PHASES
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.spec import app_containers, sidecars
 from sextant.node.volumes.manager import VolumeManager
 
 STORAGE = "ephemeral-storage"
+CRITICAL_PRIORITY = 2_000_000_000
 
 
 class LocalStorageWatch:

@@ -14,7 +14,12 @@ from sextant.foundation.errors import one_sentence
 from sextant.node.cleanup.imagegc import ImageCollector
 from sextant.node.cri import CRIError
 from sextant.node.eviction.ranking import PodUsage, eviction_message, rank
-from sextant.node.eviction.thresholds import (
+from sextant.node.eviction.usage import pod_usage
+from sextant.node.lifecycle.shared import PodServices
+from sextant.node.lifecycle.worker import EVICTION_GRACE_SECONDS, PodWorker
+from sextant.node.machine.capacity import NodeCapacity
+from sextant.node.pod.spec import grace_seconds
+from sextant.node.thresholds import (
     MEMORY,
     PIDS,
     Observation,
@@ -22,11 +27,6 @@ from sextant.node.eviction.thresholds import (
     Threshold,
     with_allocatable,
 )
-from sextant.node.eviction.usage import pod_usage
-from sextant.node.lifecycle.shared import PodServices
-from sextant.node.lifecycle.worker import EVICTION_GRACE_SECONDS, PodWorker
-from sextant.node.machine.capacity import NodeCapacity
-from sextant.node.pod.spec import grace_seconds
 
 MONITOR_SECONDS = 2.0
 """The kubelet looks every 10 s; reading the signals here costs a few small files."""

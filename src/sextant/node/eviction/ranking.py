@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 
 from sextant.apimachinery.quantity import BINARY_SI, Quantity
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.node.eviction.thresholds import INODES, MEMORY, MEMORY_PRESSURE, PIDS, STORAGE, Observation, Threshold
+from sextant.node.cleanup.localstorage import CRITICAL_PRIORITY
 from sextant.node.pod.admission import Rejection
 from sextant.node.pod.criconfig import quality_of_service
 from sextant.node.pod.resources import amount, pod_amounts
 from sextant.node.pod.spec import app_containers, init_containers
+from sextant.node.thresholds import INODES, MEMORY, MEMORY_PRESSURE, PIDS, STORAGE, Observation, Threshold
 
-CRITICAL_PRIORITY = 2_000_000_000
 _MEMORY_TAINT = "node.kubernetes.io/memory-pressure"
 
 

@@ -8,9 +8,9 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.cleanup.localstorage import tree_usage
 from sextant.node.cri import CONTAINER_NAME, POD_UID, RUNTIME, CRIClient, CRIError
 from sextant.node.eviction.ranking import PodUsage
-from sextant.node.eviction.thresholds import INODES, MEMORY, PIDS
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.pod.criconfig import log_directory
+from sextant.node.thresholds import INODES, MEMORY, PIDS
 
 
 async def pod_usage(

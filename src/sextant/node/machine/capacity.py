@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
-from sextant.node.eviction.thresholds import MEMORY, STORAGE, Observation
 from sextant.node.kubeletconfig import KubeletConfiguration
+from sextant.node.thresholds import MEMORY, STORAGE, Observation
 
 DEFAULT_RESERVE = {MEMORY: 600 << 20, "pid": 1000}
 """Kept for Sextant's own processes unless ``kubeReserved`` is set; never more than half the capacity."""

@@ -10,8 +10,8 @@ from cryptography import x509
 from sextant.foundation.exposition import process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONMapping
-from sextant.node.eviction.thresholds import Observation, Threshold
 from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.thresholds import Observation, Threshold
 from sextant.node.usage.stats import Samples
 
 _HELP = "How long operations of the container runtime took, in seconds, by type."
