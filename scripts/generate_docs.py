@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[1]
 
 HEAD = """# The command line
 
-<!-- Made by scripts/generate_docs.py from the commands themselves; `make docs` writes it anew. -->
+<!-- Made by scripts/generate_docs.py from the commands themselves; `make docs` regenerates it. -->
 
 Words, flags, output and error texts are kubectl's where kubectl has them. Data goes to standard output, everything
 else to standard error. What the exit codes mean: [exit codes](exit-codes.md).
@@ -74,7 +74,7 @@ def _options(command: click.Command, context: click.Context) -> str:
 
 SYSTEMS_HEAD = """# Systems
 
-<!-- Made by scripts/generate_docs.py from cli/systems.py; `make docs` writes it anew. -->
+<!-- Made by scripts/generate_docs.py from cluster/systems.py; `make docs` regenerates it. -->
 
 `sextant up` starts these, one process each; `--only` and `--without` choose. `sextant run NAME` runs one in the foreground.
 Each logs to `logs/NAME.log` in the data directory. Other packages can [add systems](extension-points.md#systems).

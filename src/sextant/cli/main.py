@@ -23,46 +23,46 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Cluster": {
         "up": ("up:up", "Start the cluster on this machine."),
         "down": ("down:down", "Stop the cluster and every container it started."),
-        "status": ("status:status", "Say whether the cluster is ready, and if not, why."),
-        "token": ("token:token", "Make and revoke the tokens that let machines join."),
-        "join": ("join:join", "Make this machine a node of a cluster that runs elsewhere."),
+        "status": ("status:status", "Show whether the cluster is ready, and if not, why."),
+        "token": ("token:token", "Manage the bootstrap tokens that let nodes join."),
+        "join": ("join:join", "Join this machine to another cluster as a node."),
         "kubeconfig": ("kubeconfig:kubeconfig", "Print the path of the cluster's kubeconfig."),
-        "backup": ("backup:backup", "Write the cluster's state to one file."),
-        "restore": ("backup:restore", "Make a cluster of what 'backup' wrote."),
+        "backup": ("backup:backup", "Back up the cluster to an archive."),
+        "restore": ("backup:restore", "Restore a cluster from a backup."),
         "forget": ("backup:forget", "Delete the stopped cluster and everything in it."),
         "service": ("service:service", "Start the cluster at boot, with systemd."),
-        "certs": ("certs:certs", "Show when certificates expire, and rotate their authority."),
-        "doctor": ("doctor:doctor", "Say what this machine can and cannot run."),
+        "certs": ("certs:certs", "Check certificate expiry and rotate the cluster CA."),
+        "doctor": ("doctor:doctor", "Check this machine's prerequisites."),
     },
-    "Resources (kubectl's words)": {
+    "Resources (as in kubectl)": {
         "get": ("get:get", "Show one or many resources."),
         "describe": ("describe:describe", "Show resources in detail, with their events."),
-        "apply": ("apply:apply", "Create or change what manifests say (server-side apply)."),
+        "apply": ("apply:apply", "Apply manifests with server-side apply."),
         "delete": ("delete:delete", "Delete resources."),
         "logs": ("logs:logs", "Print the logs of containers."),
         "exec": ("exec:exec_command", "Run a command in a container."),
-        "port-forward": ("port_forward:port_forward", "Make ports of a pod ports of this machine."),
-        "explain": ("explain:explain", "Say why a pod is where it is, or goes nowhere."),
-        "whatif": ("explain:whatif", "Say what would happen if nodes left or came, or manifests were applied."),
-        "wait": ("wait:wait", "Wait until resources are as they should be."),
-        "api-resources": ("api_resources:api_resources", "List the types that the server knows."),
+        "port-forward": ("port_forward:port_forward", "Forward local ports to a pod."),
+        "explain": ("explain:explain", "Explain a pod's scheduling decision."),
+        "whatif": ("explain:whatif", "Simulate draining nodes, adding nodes or applying manifests."),
+        "wait": ("wait:wait", "Wait for a condition on resources."),
+        "api-resources": ("api_resources:api_resources", "List the API resources that the server supports."),
     },
     "Images": {
-        "image": ("image:image", "Build, push, sign and verify images; load, pull and list the node's."),
+        "image": ("image:image", "Build, push, sign and verify images; manage the node's images."),
         "pipeline": ("supply.pipeline:pipeline", "Print the catalogue of tasks, and follow a run's logs."),
-        "registry": ("supply.registry_maintenance:registry", "Check a registry's audit log, and free its space."),
+        "registry": ("supply.registry_maintenance:registry", "Verify a registry's audit log; collect garbage."),
     },
     "Single systems": {
         "run": ("run:run", "Run one system in the foreground."),
-        "store": ("store:store", "Read and change a store, or an etcd, in etcdctl's words."),
-        "promtool": ("promtool:promtool", "Check configurations and rules, and query metrics, in promtool's words."),
-        "telemetry": ("telemetry:telemetry", "Write components for the telemetry collector."),
-        "ctr": ("ctr:ctr", "List the container runtime's plug-ins, in ctr's words."),
-        "mesh": ("mesh:mesh", "Analyze and explain the service mesh, in istioctl's words."),
-        "components": ("components:components", "List what this installation can run."),
+        "store": ("store:store", "Access Sextant's store or etcd, like etcdctl."),
+        "promtool": ("promtool:promtool", "Check configurations and rules, and query metrics, like promtool."),
+        "telemetry": ("telemetry:telemetry", "Scaffold components for the telemetry collector."),
+        "ctr": ("ctr:ctr", "List the container runtime's plug-ins, like ctr."),
+        "mesh": ("mesh:mesh", "Analyze and explain the service mesh, like istioctl."),
+        "components": ("components:components", "List the installed components."),
     },
-    "The command itself": {
-        "version": ("version:version", "Print the versions of the command and of the server."),
+    "Other": {
+        "version": ("version:version", "Print the client and server versions."),
         "completion": ("completion:completion", "Print the shell's completion script."),
     },
 }
@@ -95,7 +95,7 @@ class RootGroup(LazyGroup):
 
 
 EPILOG = (
-    "The options stand before or after the verb of a resource command. Without --kubeconfig, $KUBECONFIG is read (a "
+    "The options may come before or after the verb of a resource command. Without --kubeconfig, $KUBECONFIG is read (a "
     "list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster that 'sextant up' started. "
     "kubectl's other verbs, such as scale, rollout and top, are passed to kubectl with that kubeconfig."
 )
@@ -116,7 +116,7 @@ def cli(**_options: Any) -> None:
       sextant dev                    run this folder in the cluster, and follow its changes
       sextant up --detach            start the cluster and leave it running
       sextant get pods -A -o wide    list every pod with its node and address
-      sextant apply -f app.yaml      create or change what the file says
+      sextant apply -f app.yaml      apply a manifest
       sextant down                   stop everything, containers too
     """
 

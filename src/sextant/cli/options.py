@@ -29,13 +29,9 @@ def _declarations(*, hidden: bool) -> list[Callable[[Any], Any]]:
         option("--kubeconfig", type=path, help="The kubeconfig to read."),
         option("--context", default="", help="The kubeconfig's context to use."),
         option("-n", "--namespace", default="", help="The namespace of the request."),
-        option(
-            "-s", "--server", default="", metavar="URL", help="The API server's address, in place of the context's."
-        ),
-        option("--as", "user", default="", metavar="USER", help="Act as this user."),
-        option(
-            "--as-group", "groups", multiple=True, metavar="GROUP", help="Act as a member of this group; repeatable."
-        ),
+        option("-s", "--server", default="", metavar="URL", help="The API server's address, overriding the context's."),
+        option("--as", "user", default="", metavar="USER", help="Impersonate this user."),
+        option("--as-group", "groups", multiple=True, metavar="GROUP", help="Impersonate this group; repeatable."),
         option("--request-timeout", default="", metavar="TIME", help="Give up on a request after this time (5s, 1m)."),
         option("-v", "--verbose", count=True, expose_value=False, help="Show the traceback of an unexpected error."),
     ]

@@ -13,10 +13,11 @@ from sextant.foundation.registry import Factory, Stability
 
 
 def etcd(arguments: Sequence[str], serve: Serve) -> int:
-    """The state store in etcd's place: with etcd's flags, ETCD_... variables and configuration file.
+    """A drop-in replacement for etcd, with its flags, ETCD_... variables and configuration file.
 
-    A link named etcd does the same, so units, manifests and scripts that start etcd need no change.
-    The data of a stopped etcd in --data-dir is gone on from; that etcd's own files stay there as member.old.
+    A symbolic link named etcd does the same, so units, manifests and scripts that start etcd need no change.
+    The data of
+    a stopped etcd in --data-dir is imported, and its original files are kept as member.old.
 
     \b
     Examples:
@@ -43,7 +44,7 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
 
 
 def etcdctl(arguments: Sequence[str], serve: Serve) -> int:
-    """A client of the store or of an etcd, in etcdctl's words; the same as sextant store."""
+    """A drop-in replacement for etcdctl; the same as sextant store."""
     del serve
     from sextant.cli.main import cli
 

@@ -45,7 +45,7 @@ class ProgramCommand(click.Command):
 
     def __init__(self, name: str, factory: Factory[Any, Program]) -> None:
         self._program = factory.create(factory.default_config(), {"registry": installed()})
-        text = inspect.getdoc(self._program) or f"What {name} does, with its flags."
+        text = inspect.getdoc(self._program) or f"A drop-in replacement for {name}."
         super().__init__(name, help=text, add_help_option=False, options_metavar="[ARGUMENTS]...")
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -105,7 +105,7 @@ def read_configuration(factory: Factory[Any, Any], default: Any, file: Path | No
 
 
 def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
-    """Return by flag what declares the option: for each field that is a text, a number, a path, a switch, or a list of these."""
+    """Return an option decorator, by flag, for each scalar or list field."""
     if not config.is_configuration(type(default)):
         return {}
     options = {}

@@ -9,19 +9,19 @@ log_format_option = click.option(
     type=click.Choice(["text", "json"]),
     default="text",
     show_default=True,
-    help="Form of the log lines.",
+    help="The log format.",
 )
 log_level_option = click.option(
     "--log-level",
     type=click.Choice(["debug", "info", "warning", "error"]),
     default="info",
     show_default=True,
-    help="The least important lines to log.",
+    help="The minimum log level.",
 )
 kubeconfig_option = click.option(
     "--kubeconfig",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="How to reach the API server.  [default: the one in the data directory]",
+    help="The kubeconfig to use. [default: the one in the data directory]",
 )
 config_option = click.option(
     "--config",

@@ -166,7 +166,7 @@ SYSTEMS = (
     ),
     System(
         "mesh",
-        "tells proxies where services are and who may reach them",
+        "configures Envoy and gRPC proxies over xDS, and issues their certificates",
         ("istiod",),
         ports=(15010, 15012, 15014, 15017),
         after=(CONTROL_PLANE,),
@@ -177,7 +177,7 @@ SYSTEMS = (
     ),
     System(
         "metrics",
-        "asks the others for their metrics, keeps them, and answers queries",
+        "scrapes and stores metrics, and serves PromQL queries",
         ("Prometheus",),
         ports=(9090,),
         after=(CONTROL_PLANE,),
@@ -231,7 +231,7 @@ SYSTEMS = (
     ),
     System(
         "registry",
-        "keeps images and their signatures",
+        "an OCI registry for images and their signatures",
         ("distribution",),
         ports=(5000,),
         arguments=_registry,

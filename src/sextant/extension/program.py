@@ -24,7 +24,7 @@ def main(group: ApiGroup, arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--kubeconfig", type=Path, help="default: $KUBECONFIG, ~/.kube/config, the pod's account")
     parser.add_argument("--bind-address", default="127.0.0.1", help="default: %(default)s")
     parser.add_argument("--secure-port", type=int, default=0, help="default: a free one")
-    parser.add_argument("--tls-cert-file", default="", help="default: a self-made certificate")
+    parser.add_argument("--tls-cert-file", default="", help="default: a self-signed certificate")
     parser.add_argument("--tls-private-key-file", default="")
     parser.add_argument("--external-name", default="localhost", help="this host as the API server reaches it")
     parser.add_argument("--no-register", action="store_true", help="leave Service and APIService to your manifests")

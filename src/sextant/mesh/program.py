@@ -84,10 +84,16 @@ def version() -> None:
     "-n", "--namespace", envvar="POD_NAMESPACE", default="istio-system", help="The control plane's namespace."
 )
 @click.option(
-    "--registries", type=click.Choice(["Kubernetes", "Mock", ""]), help="Kubernetes reads a cluster beside --configDir."
+    "--registries",
+    type=click.Choice(["Kubernetes", "Mock", ""]),
+    help="Set to Kubernetes to read a cluster in addition to --configDir.",
 )
 @click.option("--patch", multiple=True, help=_TYPES["patch"][1].description)
-@click.option("--log_output_level", default="default:info", help="[SCOPE:]LEVEL,...; the scopes default and all count.")
+@click.option(
+    "--log_output_level",
+    default="default:info",
+    help="[SCOPE:]LEVEL,...; only the scopes default and all have an effect.",
+)
 @click.option("--log_as_json", type=bool, is_flag=False, flag_value="true", default=False, help="Log as JSON.")
 @click.pass_obj
 def discovery(serve: Serve, /, **options: Any) -> int:

@@ -37,7 +37,7 @@ _LEVELS = {
 
 
 def containerd(arguments: Sequence[str], serve: Serve) -> int:
-    """The container runtime in containerd's place: with its flags and config.toml, serving the CRI."""
+    """A drop-in replacement for containerd, with its flags and config.toml, serving the CRI."""
     try:
         given = _parser().parse_args(arguments)
     except SystemExit as end:
@@ -54,8 +54,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--config", "-config", "-c", type=Path, help=f"the configuration file (default: {CONFIG_FILE})")
     parser.add_argument("--log-level", "-log-level", "-l", choices=_LEVELS)
     parser.add_argument("--address", "-address", "-a", help=f"the socket to serve on (default: {DEFAULTS.socket})")
-    parser.add_argument("--root", "-root", help=f"the directory of what is kept (default: {DEFAULTS.data_dir})")
-    parser.add_argument("--state", "-state", help=f"the directory of what is not (default: {DEFAULTS.state_dir})")
+    parser.add_argument("--root", "-root", help=f"the directory for persistent data (default: {DEFAULTS.data_dir})")
+    parser.add_argument("--state", "-state", help=f"the directory for runtime state (default: {DEFAULTS.state_dir})")
     parser.add_argument("--version", "-v", action="version", version=f"containerd sextant {__version__}")
     config = parser.add_subparsers().add_parser("config", help="print the default or the effective configuration")
     config.add_argument("shown", choices=("default", "dump"))

@@ -28,7 +28,7 @@ class Spec(Struct, rename="camel"):
     mutating: bool = False
     settings: Any = None
     mode: Literal["protect", "monitor"] = "protect"
-    message: Annotated[str, Meta(description="Told instead of the module's reason for a refusal.")] = ""
+    message: Annotated[str, Meta(description="The rejection message, used instead of the module's own.")] = ""
     failure_policy: Literal["Fail", "Ignore"] = "Fail"
     match_policy: Literal["Exact", "Equivalent"] = "Equivalent"
     match_conditions: list[dict[str, str]] = field(default_factory=list)

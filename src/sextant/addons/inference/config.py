@@ -24,23 +24,25 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     model_control_mode: Annotated[
         str,
         Meta(
-            description="poll (default) follows the directory; none reads it once; explicit lets clients load.",
+            description="poll (default) watches the directory; none reads it once; explicit lets clients load models.",
             pattern="^(poll|none|explicit)$",
         ),
     ] = "poll"
     load_model: Annotated[
-        tuple[str, ...], Meta(description="In explicit mode: a model to load at the start, or *.")
+        tuple[str, ...], Meta(description="In explicit mode, a model to load at start-up, or * for all.")
     ] = ()
-    repository_poll_secs: Annotated[float, Meta(description="Between looks at the directory; 2 by default.", gt=0)] = 2
+    repository_poll_secs: Annotated[
+        float, Meta(description="The interval between scans of the directory; 2 by default.", gt=0)
+    ] = 2
     address: Annotated[str, Meta(description="Where to listen; 127.0.0.1 by default.")] = "127.0.0.1"
-    http_port: Annotated[int, Meta(description="8000 by default.", ge=0, le=65535)] = 8000
-    grpc_port: Annotated[int, Meta(description="8001 by default.", ge=0, le=65535)] = 8001
+    http_port: Annotated[int, Meta(description="The HTTP port; 8000 by default.", ge=0, le=65535)] = 8000
+    grpc_port: Annotated[int, Meta(description="The gRPC port; 8001 by default.", ge=0, le=65535)] = 8001
     tls_certificate: Annotated[str, Meta(description="Serve TLS with this certificate file.")] = ""
     tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
-    tls_client_ca: Annotated[str, Meta(description="Let in only clients with a certificate of this authority.")] = ""
-    runners: Annotated[int, Meta(description="Threads that compute; one a processor by default.", ge=0)] = 0
-    max_queue: Annotated[int, Meta(description="Requests that may wait; 256 by default.", ge=0)] = 256
-    max_request_bytes: Annotated[int, Meta(description="64 MiB by default.", gt=0)] = 64 << 20
+    tls_client_ca: Annotated[str, Meta(description="Require client certificates signed by this CA.")] = ""
+    runners: Annotated[int, Meta(description="The number of inference threads; one per CPU by default.", ge=0)] = 0
+    max_queue: Annotated[int, Meta(description="The maximum number of queued requests; 256 by default.", ge=0)] = 256
+    max_request_bytes: Annotated[int, Meta(description="The maximum request size; 64 MiB by default.", gt=0)] = 64 << 20
     kubeconfig: Annotated[str, Meta(description="Also serve the InferenceServices of this cluster.")] = ""
     image_policy: Annotated[str, Meta(description="A file of ClusterImagePolicies that their models must pass.")] = ""
     canary: dict[str, Annotated[int, Meta(ge=0, le=100)]] = field(default_factory=dict)

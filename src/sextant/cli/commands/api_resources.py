@@ -8,15 +8,17 @@ from sextant.foundation import exit_codes
 
 
 @click.command("api-resources", cls=ResourceCommand)
-@click.option("--api-group", default=None, help="Only types of this group; '' is the core group.")
-@click.option("--namespaced", type=bool, default=None, help="Only types that have (true) or have no (false) namespace.")
-@click.option("-o", "--output", type=click.Choice(["wide", "name"]), default=None, help="More columns, or only names.")
-@click.option("--no-headers", is_flag=True, help="Leave out the header.")
+@click.option("--api-group", default=None, help="Only resources in this API group; '' is the core group.")
+@click.option(
+    "--namespaced", type=bool, default=None, help="Only namespaced (true) or cluster-scoped (false) resources."
+)
+@click.option("-o", "--output", type=click.Choice(["wide", "name"]), default=None, help="Output format.")
+@click.option("--no-headers", is_flag=True, help="Do not print headers.")
 @connection_options
 def api_resources(
     api_group: str | None, namespaced: bool | None, output: str | None, no_headers: bool, connection: Connection
 ) -> int:
-    """List the types that the server knows.
+    """List the API resources that the server supports.
 
     \b
     Examples:

@@ -17,28 +17,30 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     metavar="FILE",
     help="A file, a folder, a URL, or - for standard input; repeatable.",
 )
-@click.option("-R", "--recursive", is_flag=True, help="Take the folders inside a folder too.")
+@click.option("-R", "--recursive", is_flag=True, help="Process directories recursively.")
 @click.option(
     "--dry-run",
     type=click.Choice(["none", "client", "server"]),
     default="none",
     show_default=True,
-    help="Change nothing: guess (client), or let the server check everything (server).",
+    help="Change nothing: only print (client), or validate on the server (server).",
 )
 @click.option("--force-conflicts", is_flag=True, help="Take over fields that other managers own.")
-@click.option("--field-manager", default="sextant", show_default=True, help="The owner of the applied fields.")
+@click.option("--field-manager", default="sextant", show_default=True, help="The name of the field manager.")
 @click.option(
     "--validate",
     type=click.Choice(["strict", "warn", "ignore", "true", "false"]),
     default="strict",
     show_default=True,
-    help="What to do about fields that the server does not know.",
+    help="How to handle unknown fields.",
 )
 @click.option("-o", "--output", default="", metavar="FORMAT", help="Print the result as json, yaml, name or jsonpath=.")
-@click.option("--server-side", is_flag=True, hidden=True, help="Accepted for kubectl's sake: it is always so.")
+@click.option(
+    "--server-side", is_flag=True, hidden=True, help="Accepted for kubectl compatibility; apply is always server-side."
+)
 @connection_options
 def apply(files: tuple[str, ...], recursive: bool, connection: Connection, server_side: bool, **options: Any) -> int:
-    """Create or change what manifests say, by server-side apply.
+    """Apply manifests with server-side apply.
 
     \b
     Examples:

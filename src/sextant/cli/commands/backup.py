@@ -14,7 +14,7 @@ from sextant.foundation import exit_codes
 @click.argument("archive", type=click.Path(path_type=Path, dir_okay=False))
 @data_dir_option
 def backup(archive: Path, data_dir: Path) -> int:
-    """Write the state of the cluster to ARCHIVE: objects, keys, and the data of persistent volumes.
+    """Back up the cluster's objects, keys and persistent volume data to ARCHIVE.
 
     \b
     Examples:
@@ -36,7 +36,7 @@ def backup(archive: Path, data_dir: Path) -> int:
 @click.argument("archive", type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @data_dir_option
 def restore(archive: Path, data_dir: Path) -> int:
-    """Make a stopped cluster of what 'sextant backup' wrote, where there is none.
+    """Restore a backup into a data directory that has no cluster. It is not started.
 
     \b
     Examples:
@@ -54,7 +54,7 @@ def restore(archive: Path, data_dir: Path) -> int:
 
 
 @click.command()
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @data_dir_option
 def forget(yes: bool, data_dir: Path) -> int:
     """Delete the stopped cluster with all its objects, images and volumes.

@@ -13,7 +13,7 @@ from sextant.foundation.clock import SystemClock
 
 @click.group()
 def certs() -> None:
-    """Show when the cluster's certificates expire, and rotate their authority. They renew themselves.
+    """Check certificate expiry and rotate the cluster CA. Certificates are renewed automatically.
 
     \b
     Examples:
@@ -24,7 +24,7 @@ def certs() -> None:
 @certs.command("check-expiration")
 @data_dir_option
 def check_expiration(data_dir: Path) -> int:
-    """List the certificates and their expiry; the exit code is 1 if clients cannot connect for that reason.
+    """List the certificates and their expiry. Exits with 1 if an expired one keeps clients from connecting.
 
     \b
     Examples:
@@ -47,9 +47,9 @@ def check_expiration(data_dir: Path) -> int:
 
 @certs.command("rotate-ca")
 @data_dir_option
-@click.option("--revoke", is_flag=True, help="Stop trusting the former authority, as after a leak of its key.")
+@click.option("--revoke", is_flag=True, help="Stop trusting the previous CA, for example after its key has leaked.")
 def rotate_ca(data_dir: Path, revoke: bool) -> int:
-    """Give the stopped cluster a new authority and new certificates.
+    """Replace the stopped cluster's CA and certificates.
 
     Copies of the kubeconfig must be made again, and other machines must join again.
 

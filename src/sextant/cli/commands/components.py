@@ -8,7 +8,7 @@ from sextant.foundation import exit_codes
 
 @click.command()
 def components() -> int:
-    """List what this installation can run, third-party packages included.
+    """List the installed components, including those of third-party packages.
 
     \b
     Example:

@@ -17,7 +17,7 @@ _FIELDS = ("type", "id", "status")
 @address_option
 @click.pass_context
 def ctr(context: click.Context, address: Path | None) -> None:
-    """List the container runtime's plug-ins, in ctr's words.
+    """List the container runtime's plug-ins, like containerd's ctr.
 
     \b
     Examples:
@@ -29,17 +29,17 @@ def ctr(context: click.Context, address: Path | None) -> None:
 
 @ctr.group()
 def plugins() -> None:
-    """The runtime's plug-ins."""
+    """Inspect the runtime's plug-ins."""
 
 
 @plugins.command("ls")
 @click.argument("filters", nargs=-1)
 @click.option("--quiet", "-q", is_flag=True, help="Print only the ids.")
-@click.option("--detailed", "-d", is_flag=True, help="Print what each requires, and why it does not run.")
+@click.option("--detailed", "-d", is_flag=True, help="Also print each plug-in's dependencies and errors.")
 @data_dir_option
 @click.pass_context
 def list_plugins(context: click.Context, filters: tuple[str, ...], quiet: bool, detailed: bool, data_dir: Path) -> int:
-    """List them in the order of their start; a filter is type==VALUE, id==VALUE or status==VALUE."""
+    """List the plug-ins in start order. A filter is type==VALUE, id==VALUE or status==VALUE."""
     found = _ask(context.meta["address"] or Layout(data_dir.absolute()).cri_socket)
     chosen = [entry for entry in found if not filters or any(_matches(entry, text) for text in filters)]
     if quiet or detailed:

@@ -16,11 +16,11 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     "files",
     multiple=True,
     metavar="FILE",
-    help="What the manifests name, in place of words; - is standard input.",
+    help="Delete the objects in these manifests; - is standard input.",
 )
-@click.option("-R", "--recursive", is_flag=True, help="Take the folders inside a folder too.")
-@click.option("-l", "--selector", default="", help="Every object with these labels.")
-@click.option("--field-selector", default="", help="Every object with these fields.")
+@click.option("-R", "--recursive", is_flag=True, help="Process directories recursively.")
+@click.option("-l", "--selector", default="", help="Label selector.")
+@click.option("--field-selector", default="", help="Field selector.")
 @click.option("--all", is_flag=True, help="Every object of the type.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="With -l or --all: in every namespace.")
 @click.option(
@@ -28,16 +28,23 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     type=click.Choice(["background", "foreground", "orphan"]),
     default="background",
     show_default=True,
-    help="What happens to what the object owns.",
+    help="The deletion policy for dependent objects.",
 )
-@click.option("--grace-period", default=-1, metavar="SECONDS", help="Time to end in; negative: as the object says.")
+@click.option(
+    "--grace-period",
+    default=-1,
+    metavar="SECONDS",
+    help="Seconds allowed for graceful termination; negative uses the object's default.",
+)
 @click.option("--now", is_flag=True, help="The same as --grace-period=1.")
-@click.option("--force", is_flag=True, help="Remove the object at once, whatever still runs.")
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Return when the objects are gone.")
+@click.option(
+    "--force", is_flag=True, help="Remove the object from the API immediately, even if its containers still run."
+)
+@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the objects are gone.")
 @click.option(
     "--timeout", type=DURATION, default=0.0, metavar="TIME", help="How long to wait (5s, 1m).  [default: no limit]"
 )
-@click.option("--ignore-not-found", is_flag=True, help="What does not exist is no failure.")
+@click.option("--ignore-not-found", is_flag=True, help="Treat a missing object as success.")
 @click.option(
     "--dry-run",
     type=click.Choice(["none", "client", "server"]),

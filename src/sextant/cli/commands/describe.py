@@ -7,11 +7,9 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="TYPE [NAME_PREFIX...] | TYPE/NAME...")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Every namespace.")
-@click.option("-l", "--selector", default="", help="Only objects with these labels.")
-@click.option(
-    "--show-events/--no-show-events", default=True, show_default=True, help="Add what happened to the object."
-)
+@click.option("-A", "--all-namespaces", is_flag=True, help="Search all namespaces.")
+@click.option("-l", "--selector", default="", help="Label selector.")
+@click.option("--show-events/--no-show-events", default=True, show_default=True, help="Show the object's events.")
 @connection_options
 def describe(
     words: tuple[str, ...], connection: Connection, all_namespaces: bool, selector: str, show_events: bool

@@ -60,14 +60,21 @@ def _ports(_context: click.Context, option: click.Parameter, text: str | None) -
 @click.option("-p", "--port", callback=_ports, metavar="LOCAL[:CONTAINER]", help="The ports of the main service.")
 @build_arg_option
 @click.option("--target", "stage", default="", metavar="STAGE", help="Build this stage of each Dockerfile.")
-@click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="How long a rollout may take.")
+@click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="The rollout timeout.")
 @click.option("--no-sync", is_flag=True, help="Rebuild the image for every change.")
 @click.option(
-    "--no-install", is_flag=True, help="Do not install runc, nftables or buildah with apt-get, as root would."
+    "--no-install", is_flag=True, help="When running as root, do not install runc, nftables or buildah with apt-get."
 )
 @click.option("--local", is_flag=True, help="Use this machine's cluster, whatever the kubeconfig's context is.")
-@click.option("--allow-context", metavar="NAME", help="Deploy to this context although it is another cluster's.")
-@click.option("--registry", default="", metavar="HOST/PATH", help="Push the images here; another cluster needs that.")
+@click.option(
+    "--allow-context", metavar="NAME", help="Allow deploying to this context although it is not the local cluster."
+)
+@click.option(
+    "--registry",
+    default="",
+    metavar="HOST/PATH",
+    help="Push the images to this registry; required for a remote cluster.",
+)
 @data_dir_option
 @connection_options
 def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: Connection, **flags: Any) -> int:

@@ -27,7 +27,7 @@ class Finding:
 
 @click.command()
 def doctor() -> int:
-    """Say what this machine can and cannot run.
+    """Check this machine's prerequisites and suggest fixes.
 
     The exit code is 0 when containers can run here, else 3.
 

@@ -10,8 +10,8 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.command("exec", cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="POD | TYPE/NAME -- COMMAND [ARG...]")
 @click.option("-c", "--container", default="", help="The container.  [default: the pod's first]")
-@click.option("-i", "--stdin", is_flag=True, help="Pass standard input on.")
-@click.option("-t", "--tty", is_flag=True, help="Give the command a terminal.")
+@click.option("-i", "--stdin", is_flag=True, help="Pass standard input to the container.")
+@click.option("-t", "--tty", is_flag=True, help="Allocate a TTY.")
 @connection_options
 def exec_command(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Run a command in a container; the exit code is the command's.

@@ -10,7 +10,7 @@ config_option = click.option(
     "--scheduler-config",
     "config",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="The KubeSchedulerConfiguration to judge by.  [default: the default profile]",
+    help="The KubeSchedulerConfiguration to use. [default: the default profile]",
 )
 
 
@@ -33,7 +33,7 @@ class ExplainGroup(click.Group):
 
 @click.group(cls=ExplainGroup)
 def explain() -> None:
-    """Say why a decision was made.
+    """Explain a scheduling decision.
 
     \b
     Examples:
@@ -43,11 +43,11 @@ def explain() -> None:
 
 @explain.command(cls=ResourceCommand)
 @click.argument("name", metavar="POD")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="The form of the answer.")
+@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
 @config_option
 @connection_options
 def pod(name: str, connection: Connection, output: str, config: Path | None) -> int:
-    """Say for each node what speaks for it and against it, for a pod that waits or that runs.
+    """Show each node's filter results and scores for a pending or running pod.
 
     \b
     Examples:
@@ -62,7 +62,7 @@ def pod(name: str, connection: Connection, output: str, config: Path | None) -> 
 
 @click.group()
 def whatif() -> None:
-    """Say what would happen, without doing it.
+    """Simulate scheduling without changing the cluster.
 
     \b
     Examples:
@@ -77,7 +77,7 @@ def whatif() -> None:
 @config_option
 @connection_options
 def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -> int:
-    """Say where the pods of these nodes would go.
+    """Show where the pods of these nodes would be rescheduled.
 
     \b
     Examples:
@@ -91,13 +91,11 @@ def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -
 
 @whatif.command("add-nodes", cls=ResourceCommand)
 @click.argument("count", type=click.IntRange(1, 10_000), metavar="N")
-@click.option(
-    "--like", default="", metavar="NODE", help="The node that the new ones are like.  [default: the first one]"
-)
+@click.option("--like", default="", metavar="NODE", help="The node to use as a template. [default: the first one]")
 @config_option
 @connection_options
 def add_nodes(count: int, connection: Connection, like: str, config: Path | None) -> int:
-    """Say which waiting pods would find a place on N more nodes.
+    """Show which pending pods would be scheduled with N more nodes.
 
     \b
     Examples:
@@ -115,7 +113,7 @@ def add_nodes(count: int, connection: Connection, like: str, config: Path | None
 @config_option
 @connection_options
 def apply(paths: tuple[str, ...], connection: Connection, files: tuple[str, ...], config: Path | None) -> int:
-    """Say where the pods of manifests would go: of Pods, and of what makes pods from a template.
+    """Show where the Pods and workloads in manifests would be scheduled.
 
     \b
     Examples:

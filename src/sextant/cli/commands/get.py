@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="TYPE[,TYPE...] [NAME...] | TYPE/NAME...")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Every namespace.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="List across all namespaces.")
 @click.option(
     "-o",
     "--output",
@@ -24,20 +24,20 @@ if TYPE_CHECKING:
         "custom-columns-file=."
     ),
 )
-@click.option("-l", "--selector", default="", help="Only objects with these labels (app=hello,tier!=db).")
-@click.option("--field-selector", default="", help="Only objects with these fields (status.phase=Running).")
-@click.option("-w", "--watch", is_flag=True, help="Go on and print what changes.")
-@click.option("--watch-only", is_flag=True, help="Print only what changes from now on.")
-@click.option("--output-watch-events", is_flag=True, help="With -w, say which kind of change it is.")
+@click.option("-l", "--selector", default="", help="Label selector (app=hello,tier!=db).")
+@click.option("--field-selector", default="", help="Field selector (status.phase=Running).")
+@click.option("-w", "--watch", is_flag=True, help="After listing, watch for changes.")
+@click.option("--watch-only", is_flag=True, help="Watch for changes without listing first.")
+@click.option("--output-watch-events", is_flag=True, help="With -w, also print the event type.")
 @click.option("--show-labels", is_flag=True, help="Add a column with all labels.")
 @click.option("-L", "--label-columns", multiple=True, metavar="LABEL", help="Add a column with this label; repeatable.")
-@click.option("--no-headers", is_flag=True, help="Leave out the header.")
-@click.option("--sort-by", default="", metavar="PATH", help="Order by this field ({.metadata.creationTimestamp}).")
+@click.option("--no-headers", is_flag=True, help="Do not print headers.")
+@click.option("--sort-by", default="", metavar="PATH", help="Sort by this JSONPath ({.metadata.creationTimestamp}).")
 @click.option("--show-kind", is_flag=True, help="Write the kind before each name.")
 @click.option("--show-managed-fields", is_flag=True, help="Keep managedFields in json and yaml.")
 @click.option("--ignore-not-found", is_flag=True, help="Exit with 0 when a name does not exist.")
-@click.option("--chunk-size", default=500, show_default=True, help="How many objects to ask for at a time; 0 for all.")
-@click.option("--raw", default="", metavar="PATH", help="Print the server's answer to GET on this path.")
+@click.option("--chunk-size", default=500, show_default=True, help="The page size of list requests; 0 disables paging.")
+@click.option("--raw", default="", metavar="PATH", help="GET this API path and print the raw response.")
 @connection_options
 def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any) -> int:
     """Show one or many resources.

@@ -19,7 +19,7 @@ from sextant.foundation import exit_codes
 
 @click.group(commands=[attest, build, generate_key_pair, policy_crd, push, sbom, sign, verify])
 def image() -> None:
-    """Build, push, sign and verify images; load, pull and list the node's.
+    """Build, push, sign and verify images, and manage the node's images.
 
     \b
     Examples:
@@ -50,7 +50,7 @@ def load(archive: Path, data_dir: Path) -> int:
 @click.argument("name")
 @data_dir_option
 def pull(name: str, data_dir: Path) -> int:
-    """Pull an image from its registry, every digest verified."""
+    """Pull an image from its registry, verifying all digests."""
     reply = _call(data_dir, "PullImage", {"image": {"image": name}})
     click.echo(f"pulled {name} ({reply.get('imageRef', '')})")
     return exit_codes.OK
@@ -59,7 +59,7 @@ def pull(name: str, data_dir: Path) -> int:
 @image.command("ls")
 @data_dir_option
 def list_images(data_dir: Path) -> int:
-    """List the images that are present."""
+    """List the node's images."""
     rows = [row for image in _call(data_dir, "ListImages", {}).get("images") or [] for row in _rows(image)]
     click.echo(format_table(["IMAGE", "ID", "SIZE"], rows))
     return exit_codes.OK

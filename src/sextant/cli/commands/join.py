@@ -28,19 +28,19 @@ from sextant.cluster.settings import (
     required=True,
     multiple=True,
     metavar="sha256:HEX",
-    help="The hash of the cluster's authority.",
+    help="The hash of the cluster CA's public key.",
 )
 @click.option("--node-name", default="", help="The node's name.  [default: the host's name]")
 @click.option(
     "--advertise-address",
     callback=checked_address,
-    help="Where the other machines reach this one.  [default: its address on the way to the server]",
+    help="The address at which other nodes reach this one. [default: the source address towards the server]",
 )
 @data_dir_option
 def join(
     server: str, token: str, pins: tuple[str, ...], node_name: str, advertise_address: str | None, data_dir: Path
 ) -> int:
-    """Make this machine a node of a cluster that runs elsewhere; 'sextant down' and 'up' stop and start it afterwards.
+    """Join this machine to another cluster as a node. Afterwards, use 'sextant down' and 'sextant up'.
 
     \b
     Examples:

@@ -14,7 +14,7 @@ from sextant.foundation import exit_codes
 @click.option(
     "--merge",
     is_flag=True,
-    help="Merge it into ~/.kube/config and make it the current context, under a name that no other cluster has there.",
+    help="Merge it into ~/.kube/config under a unique name, and make it the current context.",
 )
 def kubeconfig(data_dir: Path, merge: bool) -> int:
     """Print the path of the cluster's kubeconfig.

@@ -10,22 +10,22 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="POD | TYPE/NAME [CONTAINER]")
-@click.option("-f", "--follow", is_flag=True, help="Go on and print what is written.")
-@click.option("-p", "--previous", is_flag=True, help="The run before the present one.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new log lines.")
+@click.option("-p", "--previous", is_flag=True, help="Print the log of the previous container instance.")
 @click.option("-c", "--container", default="", help="The container.  [default: the pod's first]")
 @click.option("--all-containers", is_flag=True, help="Every container of the pod.")
+@click.option("-l", "--selector", default="", help="Label selector; prints ten lines per pod unless --tail is given.")
+@click.option("--tail", default=-1, metavar="LINES", help="The number of most recent lines to print; -1 for all.")
 @click.option(
-    "-l", "--selector", default="", help="Every pod with these labels, ten lines each unless --tail says more."
+    "--since", type=DURATION, default=0.0, metavar="TIME", help="Only lines newer than this duration (5s, 2m, 3h)."
 )
-@click.option("--tail", default=-1, metavar="LINES", help="Only the last lines; -1 for all.")
-@click.option(
-    "--since", type=DURATION, default=0.0, metavar="TIME", help="Only what is younger than this (5s, 2m, 3h)."
-)
-@click.option("--since-time", default="", metavar="RFC3339", help="Only what was written after this date.")
+@click.option("--since-time", default="", metavar="RFC3339", help="Only lines written after this time.")
 @click.option("--timestamps", is_flag=True, help="Begin each line with its time.")
 @click.option("--prefix", is_flag=True, help="Begin each line with its pod and container.")
-@click.option("--limit-bytes", default=0, help="At most so many bytes.  [default: no limit]")
-@click.option("--max-log-requests", default=5, show_default=True, help="How many logs to follow at once at most.")
+@click.option("--limit-bytes", default=0, help="The maximum number of bytes to print. [default: no limit]")
+@click.option(
+    "--max-log-requests", default=5, show_default=True, help="The maximum number of logs to follow concurrently."
+)
 @connection_options
 def logs(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Print the logs of containers.

@@ -37,7 +37,7 @@ _address = click.option(
     envvar="SEXTANT_MESH_MONITORING_ADDRESS",
     default="127.0.0.1:15014",
     show_default=True,
-    help="The control plane's HTTP port.",
+    help="The address of the mesh control plane's monitoring port.",
 )
 _files = click.option(
     "-f", "--filename", "files", multiple=True, help="A manifest, a directory of them, or - for standard input."
@@ -47,7 +47,7 @@ _output = click.option(
     "--output",
     type=click.Choice(["short", "log", "json", "yaml"]),
     default="short",
-    help="The form of the output.",
+    help="Output format.",
 )
 
 
@@ -62,7 +62,7 @@ class _Group(click.Group):
 
 @click.group(cls=_Group)
 def mesh() -> None:
-    """Inspect the service mesh, in istioctl's words.
+    """Inspect the service mesh, like istioctl.
 
     \b
     Examples:
@@ -148,8 +148,12 @@ def _show(output: str, data: object, text: str) -> None:
 @click.argument("files", nargs=-1)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Analyze all namespaces.")
 @click.option("-k", "--use-kube", type=bool, default=True, help="With false, analyze the files alone.")
-@click.option("--failure-threshold", type=_LEVELS, default="Error", help="The level from which the exit code is 3.")
-@click.option("-S", "--suppress", multiple=True, metavar="CODE=RESOURCE", help="Leave out, as in 'IST0103=Pod *.shop'.")
+@click.option(
+    "--failure-threshold", type=_LEVELS, default="Error", help="Exit with 3 for messages of this severity or higher."
+)
+@click.option(
+    "-S", "--suppress", multiple=True, metavar="CODE=RESOURCE", help="Suppress a message, as in 'IST0103=Pod *.shop'."
+)
 @_output
 @connection_options
 def analyze(
@@ -161,7 +165,7 @@ def analyze(
     output: str,
     connection: Connection,
 ) -> int:
-    """Find what is invalid, missing or shadowed in the cluster, with FILES as if they were applied."""
+    """Find invalid, missing or shadowed configuration in the cluster, as if FILES were applied."""
     from sextant.mesh.model.world import World
     from sextant.mesh.sources.cluster import follow_settings, read_cluster
     from sextant.mesh.sources.files import apply, configs_of
@@ -204,7 +208,7 @@ def analyze(
 @mesh.command()
 @_files
 def validate(files: Sequence[str]) -> int:
-    """Check each object by itself, as the webhook does."""
+    """Validate each object in isolation, as the webhook does."""
     from sextant.mesh.sources.files import configs_of
     from sextant.mesh.validation.checks import file_problems
 
@@ -255,7 +259,7 @@ def proxy_status(name: str, output: str, address: str, connection: Connection) -
 def proxy_config(
     what: str, proxy: str, level: str, output: str, address: str, connection: Connection, **filters: str | None
 ) -> int:
-    """Show what a proxy is served, or its log levels. PROXY is [TYPE/]NAME[.NAMESPACE]; except for log also an application."""
+    """Show a proxy's configuration or log levels. PROXY is [TYPE/]NAME[.NAMESPACE] or, except for log, an app."""
     from sextant.mesh.debug.dumps import VIEWS
 
     if what == "log":
@@ -293,7 +297,7 @@ def proxy_config(
     "kind",
     type=click.Choice(["server", "clusters"]),
     default="server",
-    help="With clusters, by endpoint.",
+    help="The kind of statistics; clusters shows them per endpoint.",
 )
 @connection_options
 def envoy_stats(proxy: str, kind: str, connection: Connection) -> int:
@@ -311,7 +315,10 @@ def _is_wanted(columns: Sequence[str], row: Sequence[object], wanted: dict[str, 
 @mesh.command()
 @click.argument("url")
 @click.option(
-    "--from", "source", default="", help="The pod, application or gateway that sends it; by default any sidecar."
+    "--from",
+    "source",
+    default="",
+    help="The pod, application or gateway that sends the request. [default: any sidecar]",
 )
 @click.option("-X", "--method", default="GET", help="The request's method.")
 @click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="A header of the request.")
@@ -329,7 +336,7 @@ def explain(
     address: str,
     connection: Connection,
 ) -> None:
-    """Say where a request goes, and which object and field send it there. With -f, by these manifests alone."""
+    """Show how a request is routed, and by which object and field. With -f, use only these manifests."""
     if malformed := [header for header in headers if ":" not in header]:
         raise click.UsageError(f"header {malformed[0]!r} is not 'NAME: VALUE'")
     pairs = {name.strip(): value.strip() for name, _, value in (header.partition(":") for header in headers)}
@@ -369,7 +376,7 @@ def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
 @_address
 @connection_options
 def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: str, connection: Connection) -> int:
-    """Say what applying manifests would change in which proxies. Exits with 3 if it would bring new errors."""
+    """Show how applying manifests would change each proxy's configuration. Exits with 3 on new errors."""
     found = _ask(
         address, "plan", {"documents": _documents(files), "namespace": _namespace(connection), "delete": delete}
     )
@@ -389,7 +396,7 @@ def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: s
 @_address
 @connection_options
 def inject(files: Sequence[str], address: str, connection: Connection) -> None:
-    """Print manifests with a proxy in each pod template."""
+    """Print manifests with a sidecar proxy injected into each pod template."""
     documents, namespace = _documents(files), _namespace(connection)
     try:
         injected = _ask(address, "inject", {"documents": documents, "namespace": namespace})
@@ -408,7 +415,7 @@ def inject(files: Sequence[str], address: str, connection: Connection) -> None:
 @mesh.command()
 @click.argument("name", default="istio-ingressgateway")
 @click.option(
-    "-n", "--namespace", default="istio-system", show_default=True, help="Where it runs and finds its Secrets."
+    "-n", "--namespace", default="istio-system", show_default=True, help="The namespace of the gateway and its Secrets."
 )
 @click.option(
     "--service-type",

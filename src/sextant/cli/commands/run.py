@@ -40,14 +40,14 @@ store_option = click.option(
 listen_option = click.option(
     "--listen",
     metavar="HOST:PORT",
-    help="Where to serve, besides loopback.  [default: as 'sextant up' was told, else 127.0.0.1:6443]",
+    help="The listen address, in addition to loopback. [default: as in 'sextant up', else 127.0.0.1:6443]",
 )
 names_option = click.option(
     "--tls-san",
     "names",
     multiple=True,
     metavar="NAME",
-    help="A host name or address that clients use, for the server's certificate; repeatable.",
+    help="An additional host name or IP for the server's certificate; repeatable.",
 )
 
 
@@ -69,7 +69,7 @@ class RunGroup(click.Group):
 
 @click.group(cls=RunGroup)
 def run() -> None:
-    """Run one system, or a program in its original's place, in the foreground.
+    """Run one system, or a drop-in replacement such as etcd or prometheus, in the foreground.
 
     \b
     Examples:
@@ -81,33 +81,31 @@ def run() -> None:
 
 
 @run.command()
-@click.option("--listen", default="127.0.0.1:2379", show_default=True, metavar="HOST:PORT", help="Where to serve.")
+@click.option("--listen", default="127.0.0.1:2379", show_default=True, metavar="HOST:PORT", help="The listen address.")
 @click.option("--cert-file", default="", metavar="FILE", help="Serve TLS with this certificate.")
 @click.option("--key-file", default="", metavar="FILE", help="The certificate's key.")
-@click.option(
-    "--trusted-ca-file", default="", metavar="FILE", help="Admit only clients with a certificate of this authority."
-)
+@click.option("--trusted-ca-file", default="", metavar="FILE", help="Require client certificates signed by this CA.")
 @click.option(
     "--quota-backend-bytes",
     type=click.IntRange(min=1),
     default=2 << 30,
     show_default=True,
     metavar="BYTES",
-    help="Beyond this only reads, deletions and compaction are answered.",
+    help="The storage quota. Above it, only reads, deletions and compaction are accepted.",
 )
 @click.option(
     "--keep-history",
     type=Duration(),
     default=0.0,
     metavar="DURATION",
-    help="Compact by itself, keeping the history of this long, such as 30m.  [default: compact only when asked]",
+    help="Compact automatically, retaining this much history, such as 30m. [default: no auto-compaction]",
 )
 @click.option(
     "--keep-revisions",
     type=click.IntRange(min=0),
     default=0,
     metavar="NUMBER",
-    help="Compact by itself, keeping at least this many revisions.",
+    help="Compact automatically, retaining at least this many revisions.",
 )
 @data_dir_option
 @log_format_option
@@ -124,7 +122,7 @@ def store(
     log_format: str,
     log_level: str,
 ) -> int:
-    """The state store, served as etcd's API: gRPC and JSON on one port.
+    """Run the etcd-compatible store, with gRPC and JSON on one port.
 
     \b
     Examples:
@@ -163,7 +161,7 @@ def store(
 def control_plane(
     listen: str | None, names: tuple[str, ...], store: str, data_dir: Path, log_format: str, log_level: str
 ) -> int:
-    """Store, API server, controllers and scheduler in one process."""
+    """Run the store, API server, controllers and scheduler in one process."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
@@ -182,7 +180,7 @@ def control_plane(
 def apiserver(
     listen: str | None, names: tuple[str, ...], store: str, data_dir: Path, log_format: str, log_level: str
 ) -> int:
-    """The API server with its embedded store."""
+    """Run the API server with its embedded store."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
@@ -197,7 +195,7 @@ def apiserver(
 @log_format_option
 @log_level_option
 def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
-    """The scheduler, against any API server."""
+    """Run the scheduler against any API server."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import remote_endpoint
 
@@ -211,7 +209,7 @@ def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_leve
 @log_format_option
 @log_level_option
 def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
-    """The controllers, against any API server."""
+    """Run the controllers against any API server."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import remote_controllers, remote_endpoint
 
@@ -227,7 +225,7 @@ def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_le
 @log_level_option
 @address_option
 def runtime(address: Path | None, data_dir: Path, log_format: str, log_level: str) -> int:
-    """The container runtime, serving CRI on a unix socket."""
+    """Run the container runtime, serving the CRI on a Unix socket."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.nodeconfig import runtime_config
 
@@ -248,10 +246,10 @@ def runtime(address: Path | None, data_dir: Path, log_format: str, log_level: st
     "socket",
     metavar="SOCKET",
     callback=socket_path,
-    help="Use the CRI runtime that serves there, such as containerd.  [default: start our own]",
+    help="The socket of an external CRI runtime, such as containerd. [default: the built-in runtime]",
 )
 def node(socket: Path | None, data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
-    """The node: the agent and its container runtime. Without root it runs in namespaces of its own."""
+    """Run the node agent and its container runtime; rootless for users other than root."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import remote_endpoint
     from sextant.cluster.wiring.identity import node_kubeconfig

@@ -43,7 +43,7 @@ def service() -> None:
 @name_option
 @click.option("--dry-run", is_flag=True, help="Print the unit and change nothing.")
 def install(data_dir: Path, name: str, dry_run: bool) -> int:
-    """Write, enable and start a unit that runs 'sextant up' as it ran the last time; without root, a user unit.
+    """Install, enable and start a unit for 'sextant up' with its last settings; without root, a user unit.
 
     \b
     Examples:

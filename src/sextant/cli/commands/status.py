@@ -28,10 +28,10 @@ ANSWER_SECONDS = 20.0
     "--output",
     type=click.Choice(["wide", "short"]),
     default=None,
-    help="With the processes or without.  [default: with them on a terminal]",
+    help="Whether to list the processes too. [default: yes on a terminal]",
 )
 def status(data_dir: Path, output: str | None) -> int:
-    """Say whether the cluster is ready; the exit code is 0 when it is, else 1.
+    """Show whether the cluster is ready. Exits with 0 if it is, else 1.
 
     \b
     Examples:

@@ -10,7 +10,7 @@ from sextant.foundation import exit_codes
 
 @click.group()
 def telemetry() -> None:
-    """Write components for the telemetry collector.
+    """Scaffold components for the telemetry collector.
 
     \b
     Example:
@@ -21,7 +21,9 @@ def telemetry() -> None:
 @telemetry.command()
 @click.argument("kind", type=click.Choice(["receiver", "processor", "exporter", "connector", "extension"]))
 @click.argument("name")
-@click.option("--directory", type=click.Path(path_type=Path, file_okay=False), default=".", help="Where to put it.")
+@click.option(
+    "--directory", type=click.Path(path_type=Path, file_okay=False), default=".", help="The output directory."
+)
 def new(kind: str, name: str, directory: Path) -> int:
     """Write a Python project with a working component and its test."""
     from sextant.telemetry.scaffold import new_component

@@ -30,7 +30,7 @@ _GRANTS = {
 
 @click.group()
 def token() -> None:
-    """Make and revoke the tokens that let machines join.
+    """Manage the bootstrap tokens that let nodes join.
 
     \b
     Examples:
@@ -40,11 +40,11 @@ def token() -> None:
 
 
 @token.command()
-@click.option("--ttl", type=Duration(), default="24h", show_default=True, help="How long it is good; 0 is for ever.")
+@click.option("--ttl", type=Duration(), default="24h", show_default=True, help="The token's lifetime; 0 never expires.")
 @click.option("--print-join-command", is_flag=True, help="Print the whole command for the other machine.")
 @data_dir_option
 def create(ttl: float, print_join_command: bool, data_dir: Path) -> int:
-    """Make a token. Whoever has it can become any node."""
+    """Create a bootstrap token. Anyone who has it can join as any node."""
     from cryptography import x509
 
     from sextant.apimachinery.meta import rfc3339

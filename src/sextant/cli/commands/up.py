@@ -62,30 +62,27 @@ _SYSTEM_LIST: dict[str, Any] = {"type": SystemNames(), "metavar": "NAME,...", "m
 @click.option(
     "--node-ip",
     callback=checked_address,
-    help="The address the node gives as its own.  [default: the last one, else 10.88.0.1, on the pod bridge]",
+    help="The node's InternalIP. [default: the last one, else 10.88.0.1, on the pod bridge]",
 )
 @click.option(
     "--advertise-address",
     callback=checked_address,
-    help=(
-        "Serve the API at this address too, and let other machines join there; '' ends that.  [default: the last "
-        "one, else none]"
-    ),
+    help=("Also serve the API at this address, for other nodes to join; '' disables it. [default: the last one]"),
 )
 @click.option(
     "--node/--no-node",
     "with_node",
     default=None,
-    help="Run a node that can start containers.  [default: as the last time, else with one]",
+    help="Run a node for containers. [default: the last setting, else yes]",
 )
-@click.option("--only", **_SYSTEM_LIST, help="Start these systems and what they need.")
+@click.option("--only", **_SYSTEM_LIST, help="Start only these systems and their dependencies.")
 @click.option("--with", "added", **_SYSTEM_LIST, help="Start these optional systems as well.")
-@click.option("--without", **_SYSTEM_LIST, help="Leave these systems out; '' leaves none out.")
+@click.option("--without", **_SYSTEM_LIST, help="Do not start these systems; '' clears the list.")
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
-@click.option("--supervise", is_flag=True, hidden=True, help="Start what was prepared: for 'up --detach'.")
+@click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: Any) -> int:
-    """Start the cluster on this machine, as it was the last time unless told otherwise.
+    """Start the cluster on this machine. Options default to those of the previous start.
 
     \b
     Examples:

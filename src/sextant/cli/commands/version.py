@@ -10,10 +10,10 @@ from sextant.foundation import exit_codes
 
 
 @click.command(cls=ResourceCommand)
-@click.option("--client", is_flag=True, help="Only the command's version; no server is asked.")
+@click.option("--client", is_flag=True, help="Print only the client version, without contacting the server.")
 @connection_options
 def version(client: bool, connection: Connection) -> int:
-    """Print the versions of the command and of the server.
+    """Print the client and server versions.
 
     \b
     Examples:

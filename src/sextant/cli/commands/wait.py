@@ -18,13 +18,13 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     help="delete, create, condition=NAME[=VALUE] or jsonpath='{PATH}'[=VALUE].",
 )
 @click.option("--timeout", type=DURATION, default=30.0, metavar="TIME", help="How long to wait.  [default: 30s]")
-@click.option("-l", "--selector", default="", help="Every object with these labels.")
-@click.option("--field-selector", default="", help="Every object with these fields.")
+@click.option("-l", "--selector", default="", help="Label selector.")
+@click.option("--field-selector", default="", help="Field selector.")
 @click.option("--all", is_flag=True, help="Every object of the type.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="With -l or --all: in every namespace.")
 @connection_options
 def wait(words: tuple[str, ...], connection: Connection, wish: str, **options: Any) -> int:
-    """Wait until resources are as they should be.
+    """Wait for a condition on one or more resources.
 
     \b
     Examples:

@@ -13,9 +13,9 @@ from sextant.foundation.registry import Factory, Stability
 
 
 def kube_apiserver(arguments: Sequence[str], serve: Serve) -> int:
-    """The API server in kube-apiserver's place: with its flags and files, on an etcd or on Sextant's store.
+    """A drop-in replacement for kube-apiserver, with its flags and files, on etcd or on Sextant's store.
 
-    A link named kube-apiserver does the same, so Go's envtest starts it from KUBEBUILDER_ASSETS.
+    A symbolic link named kube-apiserver does the same, so Go's envtest starts it from KUBEBUILDER_ASSETS.
 
     \b
     Examples:

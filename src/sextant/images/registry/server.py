@@ -40,14 +40,14 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     port: Annotated[int, Meta(description="The port; 5000 by default.", ge=0, le=65535)] = 5000
     tls_certificate: Annotated[str, Meta(description="Serve HTTPS with this certificate file.")] = ""
     tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
-    htpasswd: Annotated[str, Meta(description="Let in only the users of this file (bcrypt).")] = ""
-    anonymous_pull: Annotated[bool, Meta(description="With --htpasswd: let everybody read.")] = False
-    read_only: Annotated[bool, Meta(description="Refuse every change.")] = False
+    htpasswd: Annotated[str, Meta(description="Require basic authentication against this htpasswd file (bcrypt).")] = ""
+    anonymous_pull: Annotated[bool, Meta(description="With --htpasswd, allow anonymous reads.")] = False
+    read_only: Annotated[bool, Meta(description="Reject all writes.")] = False
     allow_delete: Annotated[bool, Meta(description="Let clients delete tags, manifests and blobs.")] = False
     insecure: Annotated[bool, Meta(description="Listen beyond loopback without both TLS and --htpasswd.")] = False
-    max_blob_bytes: Annotated[int, Meta(description="The largest blob; 16 GiB by default.", gt=0)] = 16 << 30
+    max_blob_bytes: Annotated[int, Meta(description="The maximum blob size; 16 GiB by default.", gt=0)] = 16 << 30
     runtime_directory: Annotated[
-        str, Meta(description="A node's runtime directory: blobs that both have are stored once.")
+        str, Meta(description="A node's runtime directory, with which identical blobs are shared.")
     ] = ""
     serve_node_images: Annotated[bool, Meta(description="Serve that node's images too, below node/.")] = False
     keep_untagged: Annotated[

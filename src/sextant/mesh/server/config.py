@@ -10,7 +10,8 @@ class MeshConfig(Struct, frozen=True):
     """Settings of the control plane. Addresses are ``HOST:PORT``, and an empty one disables that server."""
 
     kubeconfig: Annotated[
-        Path | None, Meta(description="The cluster; by default $KUBECONFIG, ~/.kube/config or the pod's own.")
+        Path | None,
+        Meta(description="The kubeconfig; by default $KUBECONFIG, ~/.kube/config or the in-cluster configuration."),
     ] = None
     config_dir: Annotated[
         Path | None, Meta(description="A directory of manifests. Without --kubeconfig no cluster is used.")
@@ -21,10 +22,14 @@ class MeshConfig(Struct, frozen=True):
     ] = None
     namespace: Annotated[str, Meta(description="The control plane's namespace.")] = "istio-system"
     domain: Annotated[str, Meta(description="The cluster's DNS suffix.")] = "cluster.local"
-    grpc_address: Annotated[str, Meta(description="xDS in plain text.")] = "127.0.0.1:15010"
-    secure_grpc_address: Annotated[str, Meta(description="xDS and certificates over TLS.")] = "127.0.0.1:15012"
-    monitoring_address: Annotated[str, Meta(description="The page, /debug and /metrics.")] = "127.0.0.1:15014"
-    https_address: Annotated[str, Meta(description="The admission webhooks.")] = "127.0.0.1:15017"
+    grpc_address: Annotated[str, Meta(description="The address for plain-text xDS.")] = "127.0.0.1:15010"
+    secure_grpc_address: Annotated[str, Meta(description="The address for xDS and the CA over TLS.")] = (
+        "127.0.0.1:15012"
+    )
+    monitoring_address: Annotated[str, Meta(description="The address for the status page, /debug and /metrics.")] = (
+        "127.0.0.1:15014"
+    )
+    https_address: Annotated[str, Meta(description="The address for the admission webhooks.")] = "127.0.0.1:15017"
     http_address: Annotated[str, Meta(description="A second address for /ready and /debug.")] = ""
     discovery_address: Annotated[
         str, Meta(description="Where pods reach the TLS port; by default the Service istiod.")
@@ -36,10 +41,10 @@ class MeshConfig(Struct, frozen=True):
     bridge_address: Annotated[
         str, Meta(description="Serve a cluster on this machine, whose pods reach it at this IP address.")
     ] = ""
-    certificate_seconds: Annotated[float, Meta(ge=1, description="How long workloads' certificates last.")] = 86400.0
+    certificate_seconds: Annotated[float, Meta(ge=1, description="The lifetime of workload certificates.")] = 86400.0
     patch: Annotated[tuple[str, ...], Meta(description="A Python patch: a registered name, or FILE.py:CLASS.")] = ()
     tls_cert_file: Annotated[
-        Path | None, Meta(description="The TLS ports' certificate, in place of one of the mesh.")
+        Path | None, Meta(description="A certificate for the TLS ports, instead of one from the mesh CA.")
     ] = None
-    tls_key_file: Annotated[Path | None, Meta(description="Its key.")] = None
-    ca_cert_file: Annotated[Path | None, Meta(description="The roots of that certificate.")] = None
+    tls_key_file: Annotated[Path | None, Meta(description="That certificate's key.")] = None
+    ca_cert_file: Annotated[Path | None, Meta(description="That certificate's root CAs.")] = None

@@ -73,9 +73,9 @@ def _parser() -> _Parser:
         "--authorization-kubeconfig",
         dest="reviewer",
         metavar="FILE",
-        help="the cluster that checks the port's callers; default: that of --kubeconfig",
+        help="the cluster that authenticates and authorizes callers; default: that of --kubeconfig",
     )
-    flag("--feature-gates", action="append", metavar="GATES", help="no effect, and a warning says so")
+    flag("--feature-gates", action="append", metavar="GATES", help="ignored, with a warning")
     flag("--logging-format", choices=("text", "json"), default="text")
     flag("-v", "--v", type=int, default=0, metavar="LEVEL", help=f"from {DEBUG_FROM}: debug messages")
     for name in _WITHOUT_EFFECT:

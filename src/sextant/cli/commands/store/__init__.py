@@ -19,33 +19,33 @@ class StoreGroup(Group, LazyGroup):
             "get": ("keys:get", "Print keys and their values."),
             "put": ("keys:put", "Set a key."),
             "del": ("keys:delete", "Delete keys and print how many."),
-            "txn": ("txn:txn", "Carry out several requests at once, under conditions."),
-            "watch": ("watch:watch", "Print changes as they happen."),
-            "lease": ("leases:lease", "Grant, keep, show and revoke leases."),
+            "txn": ("txn:txn", "Run a transaction."),
+            "watch": ("watch:watch", "Watch keys for changes."),
+            "lease": ("leases:lease", "Grant, renew, inspect and revoke leases."),
         },
-        "Several clients": {
+        "Concurrency": {
             "lock": ("concurrency:lock", "Hold a lock, while a command runs or until interrupted."),
             "elect": ("concurrency:elect", "Take part in an election, or watch one."),
         },
         "Users": {
-            "auth": ("auth:auth", "Ask users who they are, or do not."),
+            "auth": ("auth:auth", "Enable or disable authentication."),
             "user": ("auth:user", "Add, change and delete users."),
-            "role": ("auth:role", "Say what roles may read and write."),
+            "role": ("auth:role", "Manage roles and their permissions."),
         },
         "Servers": {
-            "endpoint": ("endpoints:endpoint", "Health, status and hashes of servers."),
-            "status": ("endpoints:status", "Print the status of servers: endpoint status."),
+            "endpoint": ("endpoints:endpoint", "Show the health, status and hashes of endpoints."),
+            "status": ("endpoints:status", "A shortcut for 'endpoint status'."),
             "member": ("members:member", "List and change the members of a cluster."),
-            "move-leader": ("members:move_leader", "Make another member the leader."),
+            "move-leader": ("members:move_leader", "Transfer leadership to another member."),
             "alarm": ("maintenance:alarm", "List and clear alarms."),
-            "compaction": ("maintenance:compaction", "Forget what was before a revision."),
-            "defrag": ("maintenance:defrag", "Give free space of the files back."),
-            "check": ("check:check", "Measure whether a server is fast enough."),
+            "compaction": ("maintenance:compaction", "Compact the history before a revision."),
+            "defrag": ("maintenance:defrag", "Defragment the storage to release free space."),
+            "check": ("check:check", "Check a server's performance."),
             "version": ("maintenance:version", "Print the version of this command."),
         },
-        "Copies": {
-            "snapshot": ("snapshots:snapshot", "Save, examine and restore whole stores."),
-            "make-mirror": ("mirror:make_mirror", "Keep a copy of keys in another store."),
+        "Snapshots and migration": {
+            "snapshot": ("snapshots:snapshot", "Save, inspect and restore snapshots."),
+            "make-mirror": ("mirror:make_mirror", "Replicate keys to another store."),
             "migrate": ("migration:migrate_command", "Copy everything from one store into another."),
             "history": ("history:history", "Print the changes in a store's files."),
         },
@@ -64,7 +64,7 @@ class StoreGroup(Group, LazyGroup):
 
 @click.group(cls=StoreGroup)
 def store() -> None:
-    """Read and change a store: ours, or any etcd; in etcdctl's words.
+    """An etcdctl-compatible client for Sextant's store and for etcd.
 
     \b
     Examples:
@@ -76,6 +76,5 @@ def store() -> None:
       sextant store snapshot save backup.db
       sextant store migrate ./cluster/store etcd://10.0.0.1:2379,10.0.0.2:2379
 
-    The options below stand before or after a command's name; without them ETCDCTL_ENDPOINTS, ETCDCTL_USER and
-    so on are read.
+    The options below may come before or after the command. They default to ETCDCTL_ENDPOINTS, ETCDCTL_USER and so on.
     """

@@ -33,7 +33,7 @@ def carry_out(settings: Settings, change: Change, line: str) -> int:
 
 @click.group(cls=Group)
 def auth() -> None:
-    """Ask users who they are, or do not.
+    """Enable or disable authentication.
 
     \b
     Examples:
@@ -45,7 +45,7 @@ def auth() -> None:
 @auth.command()
 @click.pass_obj
 def enable(settings: Settings) -> int:
-    """Refuse whoever is no user; there must be a user root, who gets the role root."""
+    """Enable authentication. The user root must exist, and is granted the root role."""
 
     async def work(client: Client) -> None:
         await client.auth_enable()
@@ -57,7 +57,7 @@ def enable(settings: Settings) -> int:
 @auth.command()
 @click.pass_obj
 def disable(settings: Settings) -> int:
-    """Let everybody do everything."""
+    """Disable authentication."""
 
     async def work(client: Client) -> None:
         await client.auth_disable()
@@ -69,7 +69,7 @@ def disable(settings: Settings) -> int:
 @auth.command("status")
 @click.pass_obj
 def auth_status(settings: Settings) -> int:
-    """Print whether users are asked who they are."""
+    """Print whether authentication is enabled."""
 
     async def work(client: Client) -> None:
         found = await client.auth_status()
@@ -96,10 +96,12 @@ def user() -> None:
 
 @user.command("add")
 @click.argument("name", metavar="NAME[:PASSWORD]")
-@click.option("--new-user-password", default="", metavar="PASSWORD", help="The password, in place of being asked.")
-@click.option("--no-password", is_flag=True, help="Known by the common name of a client certificate only.")
+@click.option("--new-user-password", default="", metavar="PASSWORD", help="The password, instead of prompting for it.")
 @click.option(
-    "--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input."
+    "--no-password", is_flag=True, help="Create a user that authenticates only by a client certificate's common name."
+)
+@click.option(
+    "--interactive/--no-interactive", default=True, help="Prompt for the password, or read it from standard input."
 )
 @click.pass_obj
 def user_add(settings: Settings, name: str, new_user_password: str, no_password: bool, interactive: bool) -> int:
@@ -128,7 +130,7 @@ def _new_password(name: str, *, interactive: bool) -> str:
 @user.command("passwd")
 @click.argument("name")
 @click.option(
-    "--interactive/--no-interactive", default=True, help="Ask for the password, or read it from standard input."
+    "--interactive/--no-interactive", default=True, help="Prompt for the password, or read it from standard input."
 )
 @click.pass_obj
 def user_passwd(settings: Settings, name: str, interactive: bool) -> int:
@@ -150,7 +152,7 @@ def user_delete(settings: Settings, name: str) -> int:
 @click.argument("role")
 @click.pass_obj
 def user_grant_role(settings: Settings, name: str, role: str) -> int:
-    """Give a user a role."""
+    """Grant a role to a user."""
     line = f"Role {role} is granted to user {name}"
     return carry_out(settings, lambda client: client.user_grant_role(name, role), line)
 
@@ -160,7 +162,7 @@ def user_grant_role(settings: Settings, name: str, role: str) -> int:
 @click.argument("role")
 @click.pass_obj
 def user_revoke_role(settings: Settings, name: str, role: str) -> int:
-    """Take a role from a user."""
+    """Revoke a role from a user."""
     line = f"Role {role} is revoked from user {name}"
     return carry_out(settings, lambda client: client.user_revoke_role(name, role), line)
 
@@ -168,7 +170,7 @@ def user_revoke_role(settings: Settings, name: str, role: str) -> int:
 @user.command("list")
 @click.pass_obj
 def user_list(settings: Settings) -> int:
-    """Print every user."""
+    """List all users."""
 
     async def work(client: Client) -> None:
         settings.show(client, await client.users())
@@ -178,7 +180,7 @@ def user_list(settings: Settings) -> int:
 
 @user.command("get")
 @click.argument("name")
-@click.option("--detail", is_flag=True, help="With what the roles permit.")
+@click.option("--detail", is_flag=True, help="Also print the roles' permissions.")
 @click.pass_obj
 def user_get(settings: Settings, name: str, detail: bool) -> int:
     """Print a user's roles."""
@@ -201,7 +203,7 @@ def user_get(settings: Settings, name: str, detail: bool) -> int:
 
 @click.group(cls=Group)
 def role() -> None:
-    """Say what roles may read and write.
+    """Manage roles and their permissions.
 
     \b
     Examples:
@@ -215,7 +217,7 @@ def role() -> None:
 @click.argument("name")
 @click.pass_obj
 def role_add(settings: Settings, name: str) -> int:
-    """Add a role, which may do nothing yet."""
+    """Add a role without permissions."""
     return carry_out(settings, lambda client: client.role_add(name), f"Role {name} created")
 
 
@@ -223,14 +225,14 @@ def role_add(settings: Settings, name: str) -> int:
 @click.argument("name")
 @click.pass_obj
 def role_delete(settings: Settings, name: str) -> int:
-    """Delete a role; who had it has it no more."""
+    """Delete a role and revoke it from its users."""
     return carry_out(settings, lambda client: client.role_delete(name), f"Role {name} deleted")
 
 
 @role.command("list")
 @click.pass_obj
 def role_list(settings: Settings) -> int:
-    """Print every role."""
+    """List all roles."""
 
     async def work(client: Client) -> None:
         settings.show(client, await client.roles())
@@ -242,7 +244,7 @@ def role_list(settings: Settings) -> int:
 @click.argument("name")
 @click.pass_obj
 def role_get(settings: Settings, name: str) -> int:
-    """Print what a role permits."""
+    """Print a role's permissions."""
 
     async def work(client: Client) -> None:
         settings.show(client, role_lines(name, await client.role_permissions(name)))
@@ -258,7 +260,7 @@ def role_get(settings: Settings, name: str) -> int:
 @click.option("--from-key", is_flag=True, help="For every key from KEY on.")
 @click.pass_obj
 def grant_permission(settings: Settings, /, name: str, kind: str, words: tuple[str, ...], **given: bool) -> int:
-    """Let a role read or write keys."""
+    """Grant a role read or write permission on keys."""
     if kind.upper() not in PermissionType.__members__:
         raise click.UsageError(f"invalid permission type: {kind} (want read, write or readwrite)")
     permission = Permission(PermissionType[kind.upper()], *permitted_range(words, **given))
@@ -272,7 +274,7 @@ def grant_permission(settings: Settings, /, name: str, kind: str, words: tuple[s
 @click.option("--from-key", is_flag=True, help="For every key from KEY on.")
 @click.pass_obj
 def revoke_permission(settings: Settings, /, name: str, words: tuple[str, ...], **given: bool) -> int:
-    """Take a permission from a role, exactly as it was given."""
+    """Revoke a permission from a role. The key range must match the grant exactly."""
     key, range_end = permitted_range(words, **given)
     what = f"key {words[0]}"
     if range_end:

@@ -44,7 +44,7 @@ class Measured(NamedTuple):
 
 @click.group(cls=Group)
 def check() -> None:
-    """Measure whether a server is fast enough.
+    """Check a server's performance.
 
     \b
     Examples:
@@ -66,7 +66,7 @@ def check() -> None:
     default="/etcdctl-check-perf/",
     show_default=True,
     metavar="KEY",
-    help="Where the keys are written; they are deleted afterwards.",
+    help="The prefix of the test keys, which are deleted afterwards.",
 )
 @click.option(
     "--duration",
@@ -77,10 +77,10 @@ def check() -> None:
     help="How long to write.",
 )
 @click.option("--auto-compact", is_flag=True, help="Compact the store afterwards.")
-@click.option("--auto-defrag", is_flag=True, help="Give free space of its files back afterwards.")
+@click.option("--auto-defrag", is_flag=True, help="Defragment the store afterwards.")
 @click.pass_obj
 def perf(settings: Settings, load: str, prefix: str, duration: int, auto_compact: bool, auto_defrag: bool) -> int:
-    """Write for a minute as much as is expected, and judge how long it took."""
+    """Run a write benchmark, by default for a minute, and report pass or fail."""
     wanted, start = LOADS[_NAMES[load]], os.fsencode(prefix)
 
     async def work(client: Client) -> int:

@@ -25,13 +25,13 @@ ELECTION_TTL = 60
     default=10,
     show_default=True,
     metavar="SECONDS",
-    help="When others may have the lock, should this command vanish.",
+    help="The session's TTL: the lock is released this long after the command dies.",
 )
 @click.pass_obj
 def lock(settings: Settings, name: str, command: tuple[str, ...], ttl: int) -> int:
-    """Hold a lock while COMMAND runs, and end with its exit code; without one, until interrupted.
+    """Hold a lock while COMMAND runs, and exit with its code. Without COMMAND, hold it until interrupted.
 
-    COMMAND finds the lock's key in ETCD_LOCK_KEY and the revision at which it was had in ETCD_LOCK_REV.
+    COMMAND receives the lock's key in ETCD_LOCK_KEY, and the revision of its acquisition in ETCD_LOCK_REV.
 
     \b
     Examples:
@@ -76,10 +76,10 @@ async def _show_until(interrupted: asyncio.Event, settings: Settings, client: Cl
 @click.command(cls=Command)
 @click.argument("name")
 @click.argument("proposal", required=False)
-@click.option("-l", "--listen", is_flag=True, help="Only tell who leads, now and whenever that changes.")
+@click.option("-l", "--listen", is_flag=True, help="Only observe: print the leader and each change of leader.")
 @click.pass_obj
 def elect(settings: Settings, name: str, proposal: str | None, listen: bool) -> int:
-    """Wait until this command leads the election, and lead until interrupted.
+    """Campaign in an election, and stay leader until interrupted.
 
     \b
     Examples:

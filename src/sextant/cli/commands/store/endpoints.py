@@ -38,7 +38,7 @@ def cluster_option(*, hidden: bool = False) -> Callable[[Any], Any]:
         hidden=hidden,
         expose_value=False,
         callback=remember,
-        help="Ask every member of the cluster, not only --endpoints.",
+        help="Query all cluster members, not only --endpoints.",
     )
 
 
@@ -73,7 +73,7 @@ def told_failures(answers: Sequence[Answer], what: str) -> int:
 @click.group(cls=Group)
 @cluster_option(hidden=True)
 def endpoint() -> None:
-    """Health, status and hashes of servers.
+    """Show the health, status and hashes of endpoints.
 
     \b
     Examples:
@@ -111,7 +111,7 @@ class Health(NamedTuple):
 @cluster_option()
 @click.pass_obj
 def health(settings: Settings) -> int:
-    """Print whether servers answer, and raise no alarm."""
+    """Check that endpoints respond and have no alarms."""
 
     async def work(client: Client) -> None:
         options = settings.options()
@@ -277,7 +277,7 @@ def size_text(size: float) -> str:
 @cluster_option()
 @click.pass_obj
 def hashkv(settings: Settings, rev: int) -> int:
-    """Print a hash of every server's keys and their history: equal where the same is held."""
+    """Print each endpoint's hash of its key-value history, for comparing members."""
 
     async def work(client: Client) -> int:
         answers = await ask_each(settings, client, lambda one: one.hash_kv(rev))

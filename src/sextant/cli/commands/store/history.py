@@ -29,7 +29,7 @@ LINES = 1000
     type=click.Path(path_type=Path, exists=True),
     default=default_data_dir,
     metavar="PATH",
-    help="A directory of a cluster or a store, or a snapshot's file.  [default: the cluster's]",
+    help="A cluster's or store's data directory, or a snapshot file. [default: the cluster's]",
 )
 @click.option("--prefix", default="", metavar="KEY", help="Only keys that start with KEY.")
 @click.option("--revision", default=0, metavar="NUMBER", help="From this revision on.")
@@ -44,7 +44,7 @@ LINES = 1000
 def history(settings: Settings, data_dir: Path, prefix: str, revision: int, limit: int) -> int:
     """Print the changes in a store's files, oldest first, without changing them.
 
-    The store may be stopped, or run, or be a copy. What was compacted away may still be there for a while.
+    The store may be stopped, running or a copy. Compacted revisions may remain visible for a while.
 
     \b
     Examples:

@@ -63,28 +63,28 @@ def key_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[by
 @click.argument("words", nargs=-1, required=True, metavar="KEY [RANGE_END]")
 @click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
 @click.option("--from-key", is_flag=True, help="Every key from KEY on.")
-@click.option("--rev", default=0, help="As it was at this revision.")
-@click.option("--limit", default=0, help="At most so many keys.")
+@click.option("--rev", default=0, help="Read at this revision.")
+@click.option("--limit", default=0, help="The maximum number of keys.")
 @click.option(
     "--order",
     type=click.Choice(["ASCEND", "DESCEND"], case_sensitive=False),
     metavar="ASCEND|DESCEND",
-    help="Order of the keys.",
+    help="The sort order.",
 )
 @click.option(
     "--sort-by",
     type=click.Choice(list(_TARGETS), case_sensitive=False),
     metavar="|".join(_TARGETS),
-    help="What the order is of.  [default: KEY]",
+    help="The field to sort by. [default: KEY]",
 )
-@click.option("--keys-only", is_flag=True, help="Without the values.")
-@click.option("--count-only", is_flag=True, help="Only how many there are.")
-@click.option("--print-value-only", is_flag=True, help="Without the keys.")
+@click.option("--keys-only", is_flag=True, help="Print only the keys.")
+@click.option("--count-only", is_flag=True, help="Print only the number of keys.")
+@click.option("--print-value-only", is_flag=True, help="Print only the values.")
 @click.option(
     "--consistency",
     type=click.Choice(["l", "s"]),
     default="l",
-    help="Linearizable, or serializable: cheaper, perhaps old.",
+    help="Linearizable, or serializable (cheaper, but possibly stale).",
 )
 @click.option("--min-mod-rev", default=0, help="Only keys changed at this revision or later.")
 @click.option("--max-mod-rev", default=0, help="Only keys changed at this revision or before.")
@@ -155,7 +155,7 @@ def lease_id(text: str) -> int:
 @click.command(cls=Command)
 @click.argument("words", nargs=-1, required=True, metavar="KEY [VALUE]")
 @click.option("--lease", default="0", metavar="ID", help="Attach the key to this lease (hexadecimal).")
-@click.option("--prev-kv", is_flag=True, help="Print what was there before.")
+@click.option("--prev-kv", is_flag=True, help="Print the previous key-value pair.")
 @click.option("--ignore-value", is_flag=True, help="Keep the value.")
 @click.option("--ignore-lease", is_flag=True, help="Keep the lease.")
 @click.pass_obj
@@ -195,8 +195,8 @@ def put_request(words: Sequence[str], *, lease: str, ignore_value: bool, **given
 @click.argument("words", nargs=-1, required=True, metavar="KEY [RANGE_END]")
 @click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
 @click.option("--from-key", is_flag=True, help="Every key from KEY on.")
-@click.option("--range", "is_meant", is_flag=True, help="Delete from KEY to RANGE_END without a pause to think.")
-@click.option("--prev-kv", is_flag=True, help="Print what was deleted.")
+@click.option("--range", "is_meant", is_flag=True, help="Delete from KEY to RANGE_END without the safety delay.")
+@click.option("--prev-kv", is_flag=True, help="Print the deleted key-value pairs.")
 @click.pass_obj
 def delete(settings: Settings, /, words: tuple[str, ...], is_meant: bool, **given: bool) -> int:
     """Delete keys and print how many.

@@ -19,7 +19,7 @@ from sextant.wire.proto.codec import Fields
 
 @click.group(cls=Group)
 def lease() -> None:
-    """Grant, keep, show and revoke leases.
+    """Grant, renew, inspect and revoke leases.
 
     \b
     Examples:
@@ -62,10 +62,10 @@ def revoke(settings: Settings, lease: str) -> int:
 
 @lease.command()
 @click.argument("lease", metavar="ID")
-@click.option("--keys", is_flag=True, help="With the keys attached.")
+@click.option("--keys", is_flag=True, help="Also print the attached keys.")
 @click.pass_obj
 def timetolive(settings: Settings, lease: str, keys: bool) -> int:
-    """Print how long a lease still lives."""
+    """Print a lease's remaining TTL."""
     wanted = lease_id(lease)
 
     def document(reply: Fields) -> dict[str, object]:
@@ -90,7 +90,7 @@ def _status_lines(status: LeaseStatus, *, with_keys: bool) -> Iterator[Line]:
 @lease.command("list")
 @click.pass_obj
 def list_leases(settings: Settings) -> int:
-    """Print every lease."""
+    """List all leases."""
 
     def document(reply: Fields) -> dict[str, object]:
         return _flat(reply) | {"leases": [{"id": item["ID"]} for item in reply.get("leases", ())]}

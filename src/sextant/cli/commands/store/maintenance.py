@@ -15,7 +15,7 @@ API_VERSION = "3.6"
 
 @click.group(cls=Group)
 def alarm() -> None:
-    """List and clear alarms; while one is on, a store refuses what would make it grow.
+    """List and clear alarms. While an alarm is active, the store rejects writes that need space.
 
     \b
     Examples:
@@ -27,7 +27,7 @@ def alarm() -> None:
 @alarm.command("list")
 @click.pass_obj
 def list_alarms(settings: Settings) -> int:
-    """Print the alarms that are on."""
+    """List the active alarms."""
 
     async def work(client: Client) -> None:
         settings.show(client, map(_alarm_line, await client.alarms()))
@@ -57,10 +57,10 @@ def _alarm_line(found: tuple[int, Alarm]) -> str:
 
 @click.command(cls=Command)
 @click.argument("revision", type=int)
-@click.option("--physical", is_flag=True, help="Wait until the space is free.")
+@click.option("--physical", is_flag=True, help="Wait until the compacted revisions are physically removed.")
 @click.pass_obj
 def compaction(settings: Settings, revision: int, physical: bool) -> int:
-    """Forget what was before REVISION.
+    """Compact the history before REVISION.
 
     \b
     Examples:
@@ -78,7 +78,7 @@ def compaction(settings: Settings, revision: int, physical: bool) -> int:
 @cluster_option()
 @click.pass_obj
 def defrag(settings: Settings) -> int:
-    """Give free space of a server's files back; it answers nobody meanwhile.
+    """Defragment a server's storage to release free space. The server blocks requests meanwhile.
 
     \b
     Examples:

@@ -22,7 +22,7 @@ def member_id(text: str) -> int:
 
 @click.group(cls=Group)
 def member() -> None:
-    """List and change the members of a cluster; our own store is its only one.
+    """Manage the members of an etcd cluster. Sextant's store always has one member.
 
     \b
     Examples:
@@ -36,11 +36,11 @@ def member() -> None:
     "--consistency",
     type=click.Choice(["l", "s"]),
     default="l",
-    help="Linearizable, or serializable: of the server that is asked.",
+    help="Linearizable, or serializable (the queried server's local view).",
 )
 @click.pass_obj
 def list_members(settings: Settings, consistency: str) -> int:
-    """Print every member."""
+    """List all members."""
 
     async def work(client: Client) -> None:
         found = await client.members(linearizable=consistency == "l")
@@ -61,11 +61,11 @@ def _row(one: Fields) -> list[str]:
 
 @member.command()
 @click.argument("name")
-@click.option("--peer-urls", required=True, metavar="URL,...", help="Where the others reach the new member.")
-@click.option("--learner", is_flag=True, help="Without a vote at first.")
+@click.option("--peer-urls", required=True, metavar="URL,...", help="The new member's peer URLs.")
+@click.option("--learner", is_flag=True, help="Add it as a non-voting learner.")
 @click.pass_obj
 def add(settings: Settings, name: str, peer_urls: str, learner: bool) -> int:
-    """Announce a new member, and print with which settings it is to be started."""
+    """Add a member, and print the settings to start it with."""
 
     async def work(client: Client) -> None:
         new_id = await client.member_add(peer_urls.split(","), is_learner=learner)
@@ -113,10 +113,10 @@ def remove(settings: Settings, member: str) -> int:
 
 @member.command()
 @click.argument("member", metavar="ID")
-@click.option("--peer-urls", required=True, metavar="URL,...", help="Where the others reach the member now.")
+@click.option("--peer-urls", required=True, metavar="URL,...", help="The member's new peer URLs.")
 @click.pass_obj
 def update(settings: Settings, member: str, peer_urls: str) -> int:
-    """Tell the others where a member is now."""
+    """Update a member's peer URLs."""
     wanted = member_id(member)
 
     async def work(client: Client) -> None:
@@ -130,7 +130,7 @@ def update(settings: Settings, member: str, peer_urls: str) -> int:
 @click.argument("member", metavar="ID")
 @click.pass_obj
 def promote(settings: Settings, member: str) -> int:
-    """Give a learner a vote."""
+    """Promote a learner to a voting member."""
     wanted = member_id(member)
 
     async def work(client: Client) -> None:
@@ -144,7 +144,7 @@ def promote(settings: Settings, member: str) -> int:
 @click.argument("member", metavar="ID")
 @click.pass_obj
 def move_leader(settings: Settings, member: str) -> int:
-    """Make another member the leader; --endpoints must name the present one too.
+    """Transfer leadership to another member. --endpoints must include the current leader.
 
     \b
     Examples:

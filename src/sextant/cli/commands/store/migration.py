@@ -18,9 +18,9 @@ from sextant.store.migration import MigrationResult, migrate
 @click.argument("source")
 @click.argument("target")
 def migrate_command(source: str, target: str) -> int:
-    """Copy everything from one store into another, empty one, and compare.
+    """Copy all data from one store to an empty one, and verify the copy.
 
-    SOURCE and TARGET are directories of embedded stores that nobody uses, or etcd://HOST:PORT,...
+    SOURCE and TARGET are directories of stopped embedded stores, or etcd://HOST:PORT,...
 
     \b
     Examples:

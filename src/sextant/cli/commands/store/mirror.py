@@ -73,28 +73,26 @@ class Mirror:
 @click.command(cls=Command)
 @click.argument("destination", metavar="HOST:PORT")
 @click.option("--prefix", default="", metavar="KEY", help="Only keys that start with KEY.")
-@click.option("--dest-prefix", default="", metavar="KEY", help="What they start with in the copy, in place of that.")
-@click.option("--no-dest-prefix", is_flag=True, help="Leave the prefix away in the copy.")
-@click.option("--rev", default=0, help="Only changes from this revision on, not what is there now.")
+@click.option("--dest-prefix", default="", metavar="KEY", help="Replace the prefix with this one in the destination.")
+@click.option("--no-dest-prefix", is_flag=True, help="Strip the prefix in the destination.")
+@click.option("--rev", default=0, help="Replicate changes from this revision on, without the initial copy.")
 @click.option(
     "--max-txn-ops",
     type=click.IntRange(min=1),
     default=128,
     show_default=True,
-    help="How many changes the destination takes in a transaction.",
+    help="The maximum number of operations per transaction in the destination.",
 )
-@click.option("--dest-user", default="", metavar="NAME[:PASSWORD]", help="Who to be there.")
+@click.option("--dest-user", default="", metavar="NAME[:PASSWORD]", help="The user name for the destination.")
 @click.option("--dest-password", metavar="PASSWORD", help="That user's password.")
-@click.option(
-    "--dest-cacert", type=click.Path(exists=True), help="Trust a destination with a certificate of this authority."
-)
-@click.option("--dest-cert", type=click.Path(exists=True), help="Show the destination this client certificate.")
+@click.option("--dest-cacert", type=click.Path(exists=True), help="The CA that verifies the destination's certificate.")
+@click.option("--dest-cert", type=click.Path(exists=True), help="The client certificate for the destination.")
 @click.option("--dest-key", type=click.Path(exists=True), help="That certificate's key.")
 @click.pass_obj
 def make_mirror(settings: Settings, /, destination: str, prefix: str, rev: int, max_txn_ops: int, **given: Any) -> int:
-    """Copy keys into another store, and every change of them from then on, until interrupted.
+    """Copy keys to another store and replicate their changes until interrupted.
 
-    Prints every 30 seconds how many changes were copied. Leases stay behind; what else the destination holds stays.
+    Prints the number of copied changes every 30 seconds. Leases are not copied. Other keys in the destination are kept.
 
     \b
     Examples:

@@ -110,19 +110,19 @@ _File = click.Path(exists=True, dir_okay=False)
 _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
     (
         ("--endpoints",),
-        {"metavar": "HOST:PORT,...", "help": "Members of the store, or unix:///path.  [default: 127.0.0.1:2379]"},
+        {"metavar": "HOST:PORT,...", "help": "The endpoints, or unix:///path.  [default: 127.0.0.1:2379]"},
     ),
-    (("--user",), {"metavar": "NAME[:PASSWORD]", "help": "Who to be; asks for the password."}),
+    (("--user",), {"metavar": "NAME[:PASSWORD]", "help": "The user name; prompts for a missing password."}),
     (("--password",), {"metavar": "PASSWORD", "help": "The user's password."}),
-    (("--cacert",), {"type": _File, "help": "Trust servers with certificates of this authority."}),
-    (("--cert",), {"type": _File, "help": "Show this client certificate."}),
+    (("--cacert",), {"type": _File, "help": "The CA that verifies server certificates."}),
+    (("--cert",), {"type": _File, "help": "The client certificate."}),
     (("--key",), {"type": _File, "help": "The certificate's key."}),
-    (("--insecure-skip-tls-verify",), {"is_flag": True, "help": "Trust any server: for tests only."}),
+    (("--insecure-skip-tls-verify",), {"is_flag": True, "help": "Skip server verification; for tests only."}),
     (("--command-timeout",), {"type": DURATION, "help": "Give up on a request after this time.  [default: 5s]"}),
     (("--dial-timeout",), {"type": DURATION, "help": "Give up on a connection after this time.  [default: 2s]"}),
     (("-w", "-o", "--write-out"), {"type": click.Choice(FORMS), "help": "Form of the output.  [default: simple]"}),
     (("--hex",), {"is_flag": True, "help": "Print keys, values and ids in hexadecimal."}),
-    (("--debug",), {"is_flag": True, "help": "Tell what the client does."}),
+    (("--debug",), {"is_flag": True, "help": "Enable debug logging."}),
 )
 HINT = "Takes the options of 'sextant store' as well: --endpoints, --user, -w json and others."
 _SILENT = ("--keepalive-time", "--keepalive-timeout", "--max-request-bytes", "--max-recv-bytes")

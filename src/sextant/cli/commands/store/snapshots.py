@@ -23,7 +23,7 @@ from sextant.store.snapshot import DIGEST_BYTES, advance_revision, restore
 
 @click.group(cls=Group)
 def snapshot() -> None:
-    """Save, examine and restore whole stores.
+    """Save, inspect and restore snapshots.
 
     \b
     Examples:
@@ -37,7 +37,7 @@ def snapshot() -> None:
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 @click.pass_obj
 def save(settings: Settings, file: Path) -> int:
-    """Write the store of this moment to FILE, which appears when it is whole."""
+    """Save a snapshot to FILE atomically."""
 
     async def work(client: Client) -> None:
         part = file.with_name(file.name + ".part")
@@ -91,13 +91,15 @@ def status(settings: Settings, file: Path) -> int:
     type=click.IntRange(0, 1 << 40),
     default=0,
     metavar="NUMBER",
-    help="Go on this many revisions later, without history, so that watchers notice and read anew.",
+    help="Advance the revision by this much and mark the history compacted, so that watchers relist.",
 )
 @click.option(
-    "--skip-hash-check", is_flag=True, help="Take an etcd database without a checksum: a copy of member/snap/db."
+    "--skip-hash-check",
+    is_flag=True,
+    help="Accept an etcd database without a checksum, such as a copy of member/snap/db.",
 )
 def restore_command(file: Path, data_dir: Path, bump_revision: int, *, skip_hash_check: bool) -> int:
-    """Make an embedded store from a snapshot, of one or of an etcd."""
+    """Restore a snapshot of Sextant's store or of etcd into a new data directory."""
 
     def move(directory: Path) -> None:
         advance_revision(FileLog(directory), bump_revision)

@@ -57,13 +57,13 @@ _REQUESTS: dict[str, tuple[click.Command, Callable[..., Operation]]] = {
 
 
 @click.command(cls=Command)
-@click.option("-i", "--interactive", is_flag=True, help="Say what is to be typed next.")
+@click.option("-i", "--interactive", is_flag=True, help="Prompt for each section.")
 @click.pass_obj
 def txn(settings: Settings, interactive: bool) -> int:
-    """Carry out several requests at once, under conditions.
+    """Run a transaction.
 
-    Standard input has three parts, an empty line after each: comparisons; requests for when all of them hold; requests
-    for when one does not. What can be compared are value, version, create, mod and lease.
+    Standard input has three sections, each ended by an empty line: comparisons, success requests and failure requests.
+    Comparisons can test value, version, create, mod and lease.
 
     \b
     Examples:

@@ -56,15 +56,15 @@ def split_command(args: Sequence[str]) -> tuple[list[str], tuple[str, ...]]:
 @click.argument("words", nargs=-1, metavar="[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]...]")
 @click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
 @click.option("--rev", default=0, help="From this revision on.  [default: from now on]")
-@click.option("--prev-kv", is_flag=True, help="Print what was there before.")
-@click.option("--progress-notify", is_flag=True, help="Print now and then up to which revision everything has come.")
-@click.option("-i", "--interactive", is_flag=True, help="Read from standard input what to watch.")
+@click.option("--prev-kv", is_flag=True, help="Also print the previous key-value pair.")
+@click.option("--progress-notify", is_flag=True, help="Print periodic progress notifications.")
+@click.option("-i", "--interactive", is_flag=True, help="Read watch commands from standard input.")
 @click.pass_obj
 def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **given: Any) -> int:
-    """Print changes as they happen, until interrupted; or run COMMAND for each.
+    """Watch keys and print their changes until interrupted, or run COMMAND for each change.
 
-    Without KEY it is taken from ETCDCTL_WATCH_KEY, and RANGE_END from ETCDCTL_WATCH_RANGE_END. COMMAND finds the change in
-    ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (in quotes) and ETCD_WATCH_REVISION.
+    KEY defaults to ETCDCTL_WATCH_KEY, and RANGE_END to ETCDCTL_WATCH_RANGE_END. COMMAND receives the event in
+    ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted) and ETCD_WATCH_REVISION.
 
     \b
     Examples:

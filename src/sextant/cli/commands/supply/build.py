@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @click.option("-f", "--file", type=FILE, help="The Dockerfile; PATH is its build context.")
 @build_arg_option
 @click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
-@click.option("--base", metavar="NAME", help="Start from this image, whatever the recipe says.")
+@click.option("--base", metavar="NAME", help="Override the recipe's base image.")
 @click.option("--load", "is_loaded", is_flag=True, help="Load the image into this machine's node.")
 @click.option("--push", "is_pushed", is_flag=True, help="Push the image to its registry.")
 @click.option("-o", "--output", type=NEW_FILE, help="Write an OCI archive, for 'sextant image load'.")

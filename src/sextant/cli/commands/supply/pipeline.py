@@ -25,10 +25,10 @@ def pipeline() -> None:
 
 @pipeline.command()
 @click.option(
-    "--image", required=True, metavar="NAME", help="The steps' image: it has sh, git, sextant, ruff and pytest."
+    "--image", required=True, metavar="NAME", help="The steps' image, which needs sh, git, sextant, ruff and pytest."
 )
 def catalogue(image: str) -> None:
-    """Print the tasks that fetch, lint, test, build, describe, sign, verify and deploy, for 'sextant apply -f -'."""
+    """Print Tasks that fetch, lint, test, build, make SBOMs, sign, verify and deploy, for 'sextant apply -f -'."""
     from sextant.images.oci.reference import parse_reference
 
     text = resources.files("sextant.addons.pipelines").joinpath("catalogue.yaml").read_text()

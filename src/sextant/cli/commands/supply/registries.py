@@ -45,12 +45,12 @@ def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
         multiple=True,
         metavar="HOST",
         envvar="SEXTANT_INSECURE_REGISTRY",
-        help="Speak plain HTTP to this registry, as to loopback.",
+        help="Use plain HTTP for this registry, as for loopback ones.",
     )
     @click.option(
         "--hosts-dir",
         type=click.Path(path_type=Path, exists=True, file_okay=False),
-        help="Mirrors and certificates, in containerd's form.",
+        help="A directory of mirrors and certificates, like containerd's certs.d.",
     )
     @functools.wraps(command)
     def run(insecure_registry: tuple[str, ...], hosts_dir: Path | None, **options: Any) -> int:

@@ -9,7 +9,7 @@ _directory_argument = click.argument("directory", type=click.Path(path_type=Path
 
 @click.group()
 def registry() -> None:
-    """Check a registry's audit log, and free its space.
+    """Verify a registry's audit log, and collect its garbage.
 
     \b
     Example:
@@ -19,9 +19,7 @@ def registry() -> None:
 
 @registry.command()
 @_directory_argument
-@click.option(
-    "--head", metavar="DIGEST", help="A head that an earlier check printed: the log must still lead through it."
-)
+@click.option("--head", metavar="DIGEST", help="A head digest from an earlier check, which must still be in the chain.")
 def audit(directory: Path, head: str | None) -> None:
     """Verify the hash chain of the audit log; names the first broken link."""
     from sextant.images.registry.audit import GENESIS, verify_log
@@ -32,10 +30,10 @@ def audit(directory: Path, head: str | None) -> None:
 
 @registry.command("garbage-collect")
 @_directory_argument
-@click.option("-d", "--dry-run", is_flag=True, help="Only count.")
-@click.option("-m", "--delete-untagged", is_flag=True, help="First delete the manifests that no tag leads to.")
+@click.option("-d", "--dry-run", is_flag=True, help="Count the blobs without removing them.")
+@click.option("-m", "--delete-untagged", is_flag=True, help="First delete untagged manifests.")
 def garbage_collect(directory: Path, dry_run: bool, delete_untagged: bool = False) -> None:
-    """Remove the blobs that no manifest names. The registry must be stopped."""
+    """Remove blobs that no manifest references. The registry must be stopped."""
     from sextant.images.registry.storage import Storage
 
     _audit_log(directory)

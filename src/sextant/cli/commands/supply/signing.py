@@ -21,13 +21,13 @@ _form_option = click.option(
     type=click.Choice(["referrers", "tag"]),
     default="referrers",
     show_default=True,
-    help="Store it as cosign 3 does, or as cosign 2.",
+    help="Store it as a referrer (cosign 3) or under a tag (cosign 2).",
 )
 
 
 @click.command("generate-key-pair")
 @click.option(
-    "--output-key-prefix", "prefix", default="cosign", show_default=True, help="The files' name before .key and .pub."
+    "--output-key-prefix", "prefix", default="cosign", show_default=True, help="The prefix of the .key and .pub files."
 )
 def generate_key_pair(prefix: str) -> None:
     """Write a new key pair in cosign's format, the private key encrypted with $COSIGN_PASSWORD."""
@@ -90,16 +90,16 @@ async def attest(name: str, key: Path, predicate: Path, kind: str, form: "Form",
 @click.command()
 @click.argument("name")
 @click.option(
-    "--policy", type=FILE, multiple=True, help="A file of ClusterImagePolicies; one of them must cover the image."
+    "--policy", type=FILE, multiple=True, help="A file of ClusterImagePolicies; at least one must match the image."
 )
-@click.option("--key", type=FILE, help="The public key that must have signed.")
-@click.option("--certificate-identity", help="Keyless: who must have signed.")
-@click.option("--certificate-identity-regexp", help="Keyless: the same as a pattern.")
-@click.option("--certificate-oidc-issuer", help="Keyless: who must have vouched for the signer.")
-@click.option("--certificate-oidc-issuer-regexp", help="Keyless: the same as a pattern.")
+@click.option("--key", type=FILE, help="The public key to verify with.")
+@click.option("--certificate-identity", help="Keyless: the signer's identity.")
+@click.option("--certificate-identity-regexp", help="Keyless: a regular expression for the signer's identity.")
+@click.option("--certificate-oidc-issuer", help="Keyless: the signer's OIDC issuer.")
+@click.option("--certificate-oidc-issuer-regexp", help="Keyless: a regular expression for the signer's identity.")
 @click.option("--trusted-root", type=FILE, help="Keyless: the trusted_root.json of a private Sigstore.")
-@click.option("--type", "kind", help="Demand an attestation of this type in place of a signature.")
-@click.option("--builder-id", help="Demand SLSA provenance from this builder.")
+@click.option("--type", "kind", help="Require an attestation of this type instead of a signature.")
+@click.option("--builder-id", help="Require SLSA provenance from this builder.")
 @click.option(
     "-o",
     "--output",
@@ -130,7 +130,7 @@ async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Acce
 
 @click.command("policy-crd")
 def policy_crd() -> None:
-    """Print what a cluster needs to take ClusterImagePolicies, for 'sextant apply -f -'."""
+    """Print the manifests that enable ClusterImagePolicies, for 'sextant apply -f -'."""
     from sextant.addons.imagepolicy.definition import manifests
     from sextant.foundation import yamlio
 
