@@ -2,6 +2,7 @@
 
 By default a few faults hit a cluster of control plane and node. ``SEXTANT_FAULTS=200`` draws that many at random, with all
 systems running; ``SEXTANT_SEED`` chooses the order, and ``SEXTANT_FAULT_NAMES`` the faults to draw from.
+``SEXTANT_FAULT_SYSTEMS`` is another flag of ``up``, such as ``--only=node``; a busy host needs more ``SEXTANT_RECOVERY_SECONDS`` than 120.
 """
 
 # ruff: noqa: T201 - a long run shows its progress with pytest -s
@@ -213,7 +214,23 @@ def reboot_with_full_disk(site: Site) -> None:
     site.wait(lambda: site.kubectl("get pods").code == 0, "reads go on")
     reboot(site)
     site.wait(lambda: site.kubectl("get pods").code == 0, "the API starts on a full disk")
+    parts = site.machine.path(site.machine.cluster.data_dir / "run/parts.json")
+    site.wait(lambda: json.loads(parts.read_text())[1]["phase"] == "ready", "the node starts on a full disk")
     site.machine.path(site.machine.cluster.root / "filler").unlink()
+
+
+def store_runs_out_of_space(site: Site) -> None:
+    """Something takes the reserve too, as fast as it is given up, and the store needs to grow."""
+
+    def is_refused() -> bool:
+        site.machine.fill_disk()
+        large = {"metadata": {"generateName": "large-", "labels": {"large": "yes"}}, "data": {"text": "x" * 900_000}}
+        return site.kubectl("create --raw /api/v1/namespaces/default/configmaps -f -", large).code != 0
+
+    site.wait(is_refused, "a write is refused")
+    site.wait(lambda: site.kubectl("get pods").code == 0, "reads go on")
+    site.machine.path(site.machine.cluster.root / "filler").unlink()
+    site.wait(lambda: site.kubectl("delete configmaps -l large").code == 0, "deletions work")
 
 
 def clock_forward(site: Site) -> None:
@@ -275,6 +292,7 @@ FAULTS = (
     pod_takes_memory,
     fork_bomb,
     reboot_with_full_disk,
+    store_runs_out_of_space,
     clock_forward,
     clock_back,
     certificates_expire,

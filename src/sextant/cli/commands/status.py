@@ -14,6 +14,7 @@ from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.reserve import FULL_BYTES, is_full
 from sextant.foundation import exit_codes
+from sextant.foundation.processes import is_stopped
 
 __all__ = ["FULL_BYTES", "status"]
 
@@ -87,6 +88,8 @@ def why_not_ready(layout: Layout) -> str:
     for state in load_states(layout.parts_file):
         if state.phase is not Phase.READY:
             return f"{state.name} is {state.phase.value}{': ' if state.reason else ''}{state.reason}"
+        if is_stopped(state.pid):
+            return f"{state.name} (process {state.pid}) has been stopped by a signal; the supervisor will restart it"
 
     async def check() -> int:
         await check_cluster(layout, settings, SystemClock().now() - STALE_SECONDS)

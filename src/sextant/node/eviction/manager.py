@@ -81,6 +81,8 @@ class EvictionManager:
                 text = f'Failed to update Node Allocatable Limits "{self._services.kubelet.pods_cgroup}": {error}'
                 logger.warning("%s", text)
                 self._warn("FailedNodeAllocatableEnforcement", text)
+                if isinstance(error, FileNotFoundError):  # the kernel lacks the controller
+                    return
                 await self._services.clock.sleep(ENFORCE_SECONDS)
             else:
                 return

@@ -60,7 +60,8 @@ class NodeCapacity:
             return
         amounts = self.unreserved() if self._config.enforces_allocatable else {MEMORY: UNLIMITED, "pid": UNLIMITED}
         self._tree.create(self._config.pods_cgroup)
-        self._tree.set_limits(self._config.pods_cgroup, Limits(memory_bytes=amounts[MEMORY], pids=amounts["pid"]))
+        for limits in (Limits(pids=amounts["pid"]), Limits(memory_bytes=amounts[MEMORY])):  # the rarer controller last
+            self._tree.set_limits(self._config.pods_cgroup, limits)
 
     def observe(self, image_dir: Path | None = None) -> dict[str, Observation]:
         """Read every eviction signal that this machine has."""
