@@ -34,7 +34,7 @@ from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.machine.heartbeat import NodeHeartbeat
-from sextant.node.machine.registration import NodeFacts, NodeRegistration
+from sextant.node.machine.registration import NodeInfo, NodeRegistration
 from sextant.node.net.localports import LocalPortPublisher
 from sextant.node.net.network import NodeNetwork
 from sextant.node.net.policies import PolicyEnforcer
@@ -45,7 +45,7 @@ from sextant.node.plugins.watcher import PluginWatcher
 from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.runtime_metrics import OperationCounts
-from sextant.node.usage.summary import NodeMeasures
+from sextant.node.usage.summary import StatsProvider
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
@@ -65,7 +65,7 @@ class NodeAgent:
     def __init__(self, client: RestClient, config: NodeConfig) -> None:
         self._client = client
         self._config = config
-        self._facts = NodeFacts(
+        self._facts = NodeInfo(
             config.name,
             config.internal_ip,
             config.kubelet_port,
@@ -181,7 +181,7 @@ class NodeAgent:
 
     async def _serve(self, host: Host) -> None:
         if self._config.tls is not None:
-            measures = NodeMeasures(
+            measures = StatsProvider(
                 self._config, self._cri, self._pods, self._counts, self._services.volumes.claims, host.clock
             )
             self._server = KubeletServer(

@@ -15,7 +15,7 @@ from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA, code_name
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.runtime_metrics import OperationCounts
-from sextant.node.runtime_status import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 from sextant.wire.grpc.stubs import Stub
 from sextant.wire.http.messages import ClientStream, Transport, TransportError
@@ -199,7 +199,7 @@ class CRIClient:
     async def container_stats(self) -> list[JSONObject]:
         return list((await self.call(RUNTIME, "ListContainerStats", {}, seconds=30)).get("stats") or [])
 
-    async def observe(self, uid: str) -> Observed:
+    async def observe(self, uid: str) -> RuntimePodStatus:
         """Return the runtime status of one pod, newest first.
 
         Sandboxes are read last, so a container that died with its sandbox never appears next to a ready sandbox.
@@ -213,7 +213,7 @@ class CRIClient:
         found = [await _present(self._sandbox(item)) for item in await self.sandboxes(uid)]
         boxes = [box for box in found if box is not None]
         boxes.sort(key=lambda box: (box.attempt, box.created_at), reverse=True)
-        return Observed(tuple(boxes), {name: tuple(runs) for name, runs in by_name.items()})
+        return RuntimePodStatus(tuple(boxes), {name: tuple(runs) for name, runs in by_name.items()})
 
     async def _sandbox(self, item: JSONObject) -> Sandbox:
         reply = await self.call(RUNTIME, "PodSandboxStatus", {"podSandboxId": item["id"]}, seconds=30)

@@ -20,7 +20,7 @@ from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.foundation.programs import ProgramError, find_program, run_program
 from sextant.runtime.spec import apparmor
-from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec
+from sextant.runtime.spec.builder import HostLimits, SpecInput, build_spec
 from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
 from sextant.runtime.spec.mounts import PodFiles
 from sextant.runtime.spec.users import User
@@ -33,7 +33,7 @@ _HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
 
 
 @dataclass(slots=True)
-class Findings:
+class HostFeatures:
     """The detected host features.
 
     ``problem`` says why containers cannot run, if so; ``clamped`` lists disabled features.
@@ -47,7 +47,7 @@ class Findings:
     has_overlay: bool = False
     has_openat2: bool = False
     clamped: list[str] = field(default_factory=list)
-    clamps: Clamps = field(default_factory=lambda: Clamps(frozenset()))
+    clamps: HostLimits = field(default_factory=lambda: HostLimits(frozenset()))
     has_recursive_read_only: bool = False
     has_user_namespaces: bool = False
 
@@ -76,9 +76,9 @@ def own_oom_score_adj() -> int:
     return int(Path("/proc/self/oom_score_adj").read_text())
 
 
-async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: bool = True) -> Findings:
+async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: bool = True) -> HostFeatures:
     """Detect the host's features. Takes tens of milliseconds if all are available."""
-    findings = Findings(cgroup_version=cgroups.version, has_openat2=has_openat2())
+    findings = HostFeatures(cgroup_version=cgroups.version, has_openat2=has_openat2())
     mask = current_capabilities()
     minimum = -1000
     is_rootless = is_in_user_namespace()
@@ -90,7 +90,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     if not cgroups.version:
         findings.clamped.append("no control groups: limits of CPU and memory are not enforced, and usage is not known")
     has_swap_limit = cgroups.version == 2 or (cgroups.root / "memory/memory.memsw.limit_in_bytes").exists()
-    findings.clamps = Clamps(
+    findings.clamps = HostLimits(
         from_mask(mask), minimum, cgroup_version=cgroups.version, has_swap_limit=has_swap_limit, is_rootless=is_rootless
     )
     path = find_program(binary)
@@ -124,7 +124,7 @@ async def _clear(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
         unmount(merged)
 
 
-async def _try_apparmor(runc: Runc, root: Path, findings: Findings) -> None:
+async def _try_apparmor(runc: Runc, root: Path, findings: HostFeatures) -> None:
     confined = replace(findings.clamps, has_apparmor=True)
     try:
         await apparmor.load_default()
@@ -161,7 +161,7 @@ def _try_overlay(root: Path) -> bool:
     return True
 
 
-async def _try_containers(runc: Runc, root: Path, findings: Findings) -> None:
+async def _try_containers(runc: Runc, root: Path, findings: HostFeatures) -> None:
     """Run a /bin/true container with all features, and retry without seccomp if that fails."""
     error = await _smoke(runc, root, findings.clamps)
     if not error:
@@ -174,7 +174,7 @@ async def _try_containers(runc: Runc, root: Path, findings: Findings) -> None:
     findings.tier, findings.problem = "none", f"a test container did not run: {error}"
 
 
-async def _smoke(runc: Runc, root: Path, clamps: Clamps) -> str:
+async def _smoke(runc: Runc, root: Path, clamps: HostLimits) -> str:
     """Run a container of the machine's own /bin/true; returns why it failed, "" if it did not."""
     bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
     try:
@@ -190,7 +190,7 @@ async def _smoke(runc: Runc, root: Path, clamps: Clamps) -> str:
             shutil.rmtree(bundle)
 
 
-def _smoke_input(bundle: Path, clamps: Clamps) -> SpecInput:
+def _smoke_input(bundle: Path, clamps: HostLimits) -> SpecInput:
     rootfs = bundle / "rootfs"
     rootfs.mkdir()
     mounts: list[dict[str, Any]] = []

@@ -11,7 +11,7 @@ from sextant.foundation.registry import Registry
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.plugins.builtin import loaders
 from sextant.runtime.plugins.graph import Context, Plugins, start_plugins
-from sextant.runtime.probe import Findings, probe
+from sextant.runtime.probe import HostFeatures, probe
 
 
 class RuntimeServer:
@@ -22,7 +22,7 @@ class RuntimeServer:
 
     def __init__(self, config: RuntimeConfig, clock: Clock, registry: Registry | None = None) -> None:
         self.config = config
-        self.findings = Findings()
+        self.findings = HostFeatures()
         self._clock = clock
         self._registry = registry or Registry()
         self._cleanup = AsyncExitStack()

@@ -18,8 +18,8 @@ from sextant.cluster import layout as layout_module
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.cluster.supervision.ports import PortInUseError, require_free
-from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, load_states, save_states
-from sextant.cluster.supervision.supervisor import Part, Supervisor
+from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, load_states, save_states
+from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 
@@ -154,7 +154,7 @@ async def test_the_supervisor_tells_why_a_part_ended(tmp_path):
     async def never(_since):
         await SystemClock().sleep(3600)
 
-    part = Part("door", ["unknown-verb"], tmp_path / "door.log", never)
+    part = ProcessSpec("door", ["unknown-verb"], tmp_path / "door.log", never)
     supervisor = Supervisor([part], SystemClock(), tmp_path / "parts.json")
 
     async def stop_when_told():
@@ -172,7 +172,7 @@ async def test_the_supervisor_tells_why_a_part_ended(tmp_path):
 
 
 def test_states_survive_the_file(tmp_path):
-    states = [PartState("a", Phase.READY, 12, 1, 0, "", "/x"), PartState("b")]
+    states = [ProcessState("a", Phase.READY, 12, 1, 0, "", "/x"), ProcessState("b")]
     save_states(tmp_path / "parts.json", states)
     assert load_states(tmp_path / "parts.json") == states
     assert load_states(tmp_path / "none.json") == []

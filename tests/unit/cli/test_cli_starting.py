@@ -23,9 +23,9 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cluster.supervision import preflight, waiting
 from sextant.cluster.supervision.ports import PortInUseError, require_free
-from sextant.cluster.supervision.process_status import PartState, Phase, save_states
+from sextant.cluster.supervision.process_status import Phase, ProcessState, save_states
 from sextant.cluster.supervision.readiness import NeverReadyError
-from sextant.cluster.supervision.supervisor import Part
+from sextant.cluster.supervision.supervisor import ProcessSpec
 from sextant.cluster.systems import chosen, systems
 from sextant.cluster.wiring import identity
 from sextant.foundation import extras, yamlio
@@ -171,7 +171,7 @@ def test_a_slow_start_is_given_up_only_when_it_stalls(tmp_path, monkeypatch):
     watch = waiting._Watch(layout, ClusterSettings(), lambda: None, waiting.Progress())
     for name in ("control-plane", "node", "mesh"):
         now += 80
-        save_states(layout.parts_file, [PartState(name, Phase.READY)])
+        save_states(layout.parts_file, [ProcessState(name, Phase.READY)])
         watch.note_wait("the next is starting")
     now += 91
     with pytest.raises(NeverReadyError, match="after 90 s: metrics is starting"):
@@ -181,7 +181,7 @@ def test_a_slow_start_is_given_up_only_when_it_stalls(tmp_path, monkeypatch):
 async def test_files_in_the_working_directory_are_not_imported(tmp_path, monkeypatch):
     (tmp_path / "click.py").write_text("raise SystemExit(9)")
     monkeypatch.chdir(tmp_path)
-    part = Part("version", ["--version"], tmp_path / "log")
+    part = ProcessSpec("version", ["--version"], tmp_path / "log")
     code = await (await part.spawn()).wait()
     await part.stop()
     assert code == 0

@@ -7,7 +7,7 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision import waiting
-from sextant.cluster.supervision.process_status import PartState, save_states
+from sextant.cluster.supervision.process_status import ProcessState, save_states
 from sextant.cluster.supervision.readiness import BrokenServerError, NeverReadyError
 
 
@@ -21,6 +21,6 @@ async def test_connections_that_earlier_processes_dropped_do_not_count_against_t
     watch = waiting._Watch(layout, ClusterSettings(), lambda: None, waiting.Progress())
     for restarts, verdict in ((0, BrokenServerError), (1, BrokenServerError), (1, NeverReadyError)):
         now += waiting.BROKEN_SECONDS + 1
-        save_states(layout.parts_file, [PartState("control-plane", restarts=restarts)])
+        save_states(layout.parts_file, [ProcessState("control-plane", restarts=restarts)])
         with pytest.raises(verdict):
             await watch.check(0.0)

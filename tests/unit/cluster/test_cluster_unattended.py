@@ -21,7 +21,7 @@ from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule, systemd
 from sextant.cluster.supervision.process_status import Phase, load_states
-from sextant.cluster.supervision.supervisor import Part, Supervisor
+from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.cluster.supervision.upkeep import rotate_log
 from sextant.cluster.wiring.defaults import ALERTS_FILE
 from sextant.cluster.wiring.identity import ensure_identity
@@ -45,7 +45,7 @@ def sextant(*words):
 @pytest.mark.slow
 async def test_a_hung_system_logs_its_stacks_and_is_started_again(tmp_path):
     words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path / "store")]
-    part, clock = Part("store", words, tmp_path / "store.log"), VirtualClock()
+    part, clock = ProcessSpec("store", words, tmp_path / "store.log"), VirtualClock()
     supervisor = Supervisor([part], clock, tmp_path / "parts.json")
     async with asyncio.timeout(100), asyncio.TaskGroup() as group:
         ready = asyncio.Event()

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from sextant.node.pod.actions import NO_PROBES, Plan, Probes, backoff_seconds, compute, has_ended
-from sextant.node.runtime_status import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True)
 
@@ -27,11 +27,11 @@ def run(name: str, state: State = State.RUNNING, code: int = 0, attempt: int = 0
     return Container(f"{name}-{attempt}", name, attempt, state, more.pop("sandbox_id", "s0"), exit_code=code, **more)
 
 
-def seen(*runs: Container, sandbox: Sandbox | None = BOX) -> Observed:
+def seen(*runs: Container, sandbox: Sandbox | None = BOX) -> RuntimePodStatus:
     by_name: dict[str, tuple[Container, ...]] = {}
     for one in sorted(runs, key=lambda entry: -entry.attempt):
         by_name[one.name] = (*by_name.get(one.name, ()), one)
-    return Observed((sandbox,) if sandbox else (), by_name)
+    return RuntimePodStatus((sandbox,) if sandbox else (), by_name)
 
 
 def names(plan: Plan) -> list[tuple[str, int]]:
@@ -39,14 +39,14 @@ def names(plan: Plan) -> list[tuple[str, int]]:
 
 
 def test_a_new_pod_gets_a_sandbox_and_its_containers() -> None:
-    plan = compute(pod("a", "b"), Observed(), NO_PROBES, 0)
+    plan = compute(pod("a", "b"), RuntimePodStatus(), NO_PROBES, 0)
     assert plan.create_sandbox
     assert names(plan) == [("a", 0), ("b", 0)]
 
 
 def test_init_containers_run_one_after_another() -> None:
     wanted = pod("a", init=("i", "j"))
-    assert names(compute(wanted, Observed(), NO_PROBES, 0)) == [("i", 0)]
+    assert names(compute(wanted, RuntimePodStatus(), NO_PROBES, 0)) == [("i", 0)]
     assert compute(wanted, seen(run("i")), NO_PROBES, 0).is_idle
     assert names(compute(wanted, seen(run("i", State.EXITED)), NO_PROBES, 0)) == [("j", 0)]
     done = seen(run("i", State.EXITED), run("j", State.EXITED))
@@ -154,7 +154,7 @@ def test_the_agent_restarted_on_a_finished_pod_does_nothing_new() -> None:
     assert compute(pod("a", policy="Never"), seen(run("a", State.EXITED), sandbox=None), NO_PROBES, 0).finish
 
 
-def apply(plan: Plan, observed: Observed, now: float, outcome: dict[str, int]) -> Observed:
+def apply(plan: Plan, observed: RuntimePodStatus, now: float, outcome: dict[str, int]) -> RuntimePodStatus:
     """A world that obeys: kills end, sandboxes come up, init containers end, app containers end as told."""
     sandboxes = observed.sandboxes
     if plan.create_sandbox:
@@ -181,7 +181,7 @@ def apply(plan: Plan, observed: Observed, now: float, outcome: dict[str, int]) -
             finished_at=now if code is not None else 0,
         )
         containers[start.name] = (fresh, *containers.get(start.name, ()))
-    return Observed(sandboxes, containers)
+    return RuntimePodStatus(sandboxes, containers)
 
 
 @settings(max_examples=150)
@@ -203,7 +203,7 @@ def test_the_plan_comes_to_rest_and_keeps_its_invariants(
         name: code for name, code in zip(everything, codes, strict=False) if code is not None and name not in sidecars
     }
     outcome |= {name: 0 for name in init if name not in sidecars and outcome.get(name) is None}
-    observed, now, ended = Observed(), 1000.0, False
+    observed, now, ended = RuntimePodStatus(), 1000.0, False
     for _ in range(40):
         plan = compute(wanted, observed, NO_PROBES, now)
         ended = ended or has_ended(wanted, observed)
@@ -269,7 +269,7 @@ def test_the_deadline_ends_the_pod() -> None:
 def test_the_next_container_waits_for_the_hook_of_the_one_before() -> None:
     wanted = pod("a", "b")
     wanted["spec"]["containers"][0]["lifecycle"] = {"postStart": {"exec": {"command": ["x"]}}}
-    assert names(compute(wanted, Observed(), NO_PROBES, 0)) == [("a", 0)]
+    assert names(compute(wanted, RuntimePodStatus(), NO_PROBES, 0)) == [("a", 0)]
     held = Probes(in_post_start=frozenset({"a-0"}))
     assert compute(wanted, seen(run("a")), held, 0).is_idle
     assert names(compute(wanted, seen(run("a")), NO_PROBES, 0)) == [("b", 0)]
@@ -280,6 +280,6 @@ def test_the_next_container_waits_for_the_hook_of_the_one_before() -> None:
 def test_runs_that_only_the_api_remembers_are_counted() -> None:
     wanted = pod("a")
     wanted["status"] = {"containerStatuses": [{"name": "a", "restartCount": 4, "containerID": "x://1"}]}
-    assert names(compute(wanted, Observed(), NO_PROBES, 0)) == [("a", 5)]
+    assert names(compute(wanted, RuntimePodStatus(), NO_PROBES, 0)) == [("a", 5)]
     wanted["status"] = {"containerStatuses": [{"name": "a", "restartCount": 4}]}
-    assert names(compute(wanted, Observed(), NO_PROBES, 0)) == [("a", 4)]
+    assert names(compute(wanted, RuntimePodStatus(), NO_PROBES, 0)) == [("a", 4)]

@@ -8,7 +8,7 @@ import orjson
 import pytest
 
 from sextant.foundation.cgroups import UNLIMITED
-from sextant.node.cleanup.imagegc import Seen, to_remove
+from sextant.node.cleanup.imagegc import ImageRecord, to_remove
 from sextant.node.cri import CRIError
 from sextant.node.lifecycle.cgroup import pod_limits
 from sextant.node.lifecycle.containers import root_problem
@@ -333,7 +333,7 @@ def test_admission_by_ports(mine: dict[str, Any], theirs: dict[str, Any], is_fre
 # ------------------------------------------------------------------------------------------------------------- image GC
 def test_images_go_in_the_order_of_their_last_use_and_no_more_than_needed() -> None:
     images = [{"id": name, "size": 10} for name in "abcdef"] + [{"id": "pin", "size": 10, "pinned": True}]
-    seen = {image["id"]: Seen(0, 0) for image in images}
+    seen = {image["id"]: ImageRecord(0, 0) for image in images}
     for name, used in (("a", 50), ("b", 40), ("c", 30), ("d", 60)):
         seen[str(name)].used = used
     seen["f"].first = 950

@@ -15,16 +15,16 @@ from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.status_manager import StatusWriter
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
-from sextant.node.runtime_status import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 from sextant.node.volumes.manager import VolumeManager
 
 World = Any
 BOX = Sandbox("s", 0, is_ready=True)
 
 
-def ended(code: int, attempt: int = 0, message: str = "") -> Observed:
+def ended(code: int, attempt: int = 0, message: str = "") -> RuntimePodStatus:
     run = Container(f"c{attempt}", "c", attempt, State.EXITED, "s", exit_code=code, message=message)
-    return Observed((BOX,), {"c": (run,)})
+    return RuntimePodStatus((BOX,), {"c": (run,)})
 
 
 def pod(policy: str = "File") -> dict[str, Any]:

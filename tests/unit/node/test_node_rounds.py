@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from sextant.node.pod.actions import NO_PROBES, compute
 from sextant.node.pod.restart_all import current_round, with_rounds
-from sextant.node.runtime_status import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 RULES = [{"action": "RestartAllContainers", "exitCodes": {"operator": "NotIn", "values": [0]}}]
 INITS = [{"name": "init"}, {"name": "side", "restartPolicy": "Always", "restartPolicyRules": RULES}]
@@ -28,7 +28,7 @@ class Node:
         steps = []
         for _ in range(20):
             seen = with_rounds(
-                POD, Observed((Sandbox("s", 0, True),), {name: (run,) for name, run in self.runs.items()})
+                POD, RuntimePodStatus((Sandbox("s", 0, True),), {name: (run,) for name, run in self.runs.items()})
             )
             plan = compute(POD, seen, NO_PROBES, self.now)
             if plan.finish:

@@ -7,9 +7,9 @@ import pytest
 from sextant.apimachinery.meta import rfc3339
 from sextant.node.lifecycle.status_manager import status_patch
 from sextant.node.pod.actions import Plan, Probes, compute, garbage
-from sextant.node.pod.containerstatus import Trouble, View, go_duration
+from sextant.node.pod.containerstatus import StatusInputs, WaitingReason, go_duration
 from sextant.node.pod.status import merge_conditions, pod_status
-from sextant.node.runtime_status import Container, Observed, Sandbox, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True, addresses=("10.0.0.5",))
 NOW = 1_700_000_000.0
@@ -31,11 +31,11 @@ def run(name: str, state: State = RUN, code: int = 0, attempt: int = 0, **more: 
     return Container(f"{name}{attempt}", name, attempt, state, "s0", exit_code=code, **more)
 
 
-def view(*runs: Container, **more: Any) -> View:
+def view(*runs: Container, **more: Any) -> StatusInputs:
     by_name: dict[str, tuple[Container, ...]] = {}
     for one in sorted(runs, key=lambda entry: -entry.attempt):
         by_name[one.name] = (*by_name.get(one.name, ()), one)
-    return View(Observed((BOX,), by_name), **more)
+    return StatusInputs(RuntimePodStatus((BOX,), by_name), **more)
 
 
 def conditions(status: dict[str, Any]) -> dict[str, str]:
@@ -88,7 +88,7 @@ def test_a_final_phase_stays(phase: str) -> None:
     wanted = pod("a", status={"phase": phase, "reason": "Evicted", "message": "m"})
     status = pod_status(wanted, view(run("a")), NOW)
     assert (status["phase"], status["reason"], status["message"]) == (phase, "Evicted", "m")
-    assert compute(wanted, Observed(), Probes(), NOW).finish
+    assert compute(wanted, RuntimePodStatus(), Probes(), NOW).finish
 
 
 def test_a_status_names_the_image_as_the_pod_does() -> None:
@@ -137,7 +137,7 @@ def test_readiness_needs_probes_and_gates() -> None:
     }
 
 
-def container(wanted: dict[str, Any], seen: View) -> dict[str, Any]:
+def container(wanted: dict[str, Any], seen: StatusInputs) -> dict[str, Any]:
     return dict(pod_status(wanted, seen, NOW)["containerStatuses"][0])
 
 
@@ -146,7 +146,7 @@ def test_states_of_a_container() -> None:
     assert container(wanted, view())["state"] == {"waiting": {"reason": "ContainerCreating"}}
     held = container(pod("a", init=("i",)), view(run("i")))
     assert held["state"] == {"waiting": {"reason": "PodInitializing"}}
-    pulling = view(troubles={"a": Trouble("ErrImagePull", "no route")})
+    pulling = view(troubles={"a": WaitingReason("ErrImagePull", "no route")})
     assert container(wanted, pulling)["state"] == {"waiting": {"reason": "ErrImagePull", "message": "no route"}}
     running = container(wanted, view(run("a", started_at=NOW)))
     assert running["state"] == {"running": {"startedAt": rfc3339(NOW)}}
@@ -225,7 +225,7 @@ def test_the_patch_leaves_the_conditions_of_others_alone() -> None:
 def test_garbage_is_all_but_the_last_two_runs() -> None:
     runs = tuple(run("a", END if n < 4 else RUN, attempt=n) for n in range(5))[::-1]
     old = Sandbox("old", 0, is_ready=False)
-    observed = Observed((Sandbox("s0", 1, is_ready=True), old), {"a": runs})
+    observed = RuntimePodStatus((Sandbox("s0", 1, is_ready=True), old), {"a": runs})
     found, sandboxes = garbage(observed)
     assert [one.attempt for one in found] == [2, 1, 0]
     assert sandboxes == ["old"]

@@ -10,7 +10,7 @@ import pytest
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.pods.containers import stop_signal_number
 from sextant.runtime.spec import capabilities, mounts
-from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, command, oci_resources
+from sextant.runtime.spec.builder import HostLimits, SpecInput, build_spec, command, oci_resources
 from sextant.runtime.spec.mounts import PodFiles
 from sextant.runtime.spec.users import User, resolve_user
 
@@ -19,7 +19,7 @@ PINS = {"net": "/pins/net", "ipc": "/pins/ipc", "uts": "/pins/uts"}
 
 
 def given(
-    config: dict[str, Any], *, sandbox: dict[str, Any] | None = None, clamps: Clamps | None = None, **fields: Any
+    config: dict[str, Any], *, sandbox: dict[str, Any] | None = None, clamps: HostLimits | None = None, **fields: Any
 ) -> SpecInput:
     values: dict[str, Any] = {
         "config": {"command": ["/bin/app"], **config},
@@ -31,7 +31,7 @@ def given(
         "namespaces": PINS,
         "hostname": "pod-1",
         "files": PodFiles("/s/hostname", "/s/hosts", "/s/resolv.conf", "/s/shm"),
-        "clamps": clamps or Clamps(ALL),
+        "clamps": clamps or HostLimits(ALL),
     }
     return SpecInput(**{**values, **fields})
 
@@ -44,7 +44,7 @@ def context(**fields: Any) -> dict[str, Any]:
 def test_on_cgroup_v2_only_privileged_containers_see_the_hosts_cgroups(privileged: bool) -> None:
     config = context(privileged=privileged)
     config["linux"]["resources"] = {"unified": {"memory.oom.group": "1"}}
-    linux = build_spec(given(config, sandbox=config, clamps=Clamps(ALL, cgroup_version=2)))["linux"]
+    linux = build_spec(given(config, sandbox=config, clamps=HostLimits(ALL, cgroup_version=2)))["linux"]
     assert ({"type": "cgroup"} in linux["namespaces"]) is not privileged
     assert linux["resources"]["unified"] == {"memory.oom.group": "1"}
 
@@ -83,12 +83,12 @@ def test_command_and_args_join_as_in_kubernetes(
 
 def test_without_control_groups_nothing_asks_for_one() -> None:
     config = {"linux": {"resources": {"memoryLimitInBytes": 1 << 20}, **context()["linux"]}}
-    linux = build_spec(given(config, clamps=Clamps(ALL, cgroup_version=0)))["linux"]
+    linux = build_spec(given(config, clamps=HostLimits(ALL, cgroup_version=0)))["linux"]
     assert linux.keys().isdisjoint({"cgroupsPath", "resources"})
 
 
 def test_clamps_hold() -> None:
-    clamps = Clamps(ALL - {"SYS_ADMIN"}, oom_score_adj_minimum=0, has_seccomp=False)
+    clamps = HostLimits(ALL - {"SYS_ADMIN"}, oom_score_adj_minimum=0, has_seccomp=False)
     config = context(
         capabilities={"addCapabilities": ["SYS_ADMIN", "NET_ADMIN"]}, seccomp={"profileType": "RuntimeDefault"}
     )
@@ -260,7 +260,7 @@ def test_a_local_seccomp_profile_is_never_passed_over(tmp_path: Path) -> None:
     for text, message in (("{}", "no defaultAction"), ('{"defaultAction": "SCMP_ACT_LOG"}', "not supported")):
         (tmp_path / "p").write_text(text)
         with pytest.raises(InvalidArgumentError, match=message):
-            build_spec(given(config, clamps=Clamps(ALL, has_seccomp=False)))
+            build_spec(given(config, clamps=HostLimits(ALL, has_seccomp=False)))
 
 
 def test_the_hosts_network_brings_none_of_its_mounts() -> None:
@@ -271,8 +271,8 @@ def test_the_hosts_network_brings_none_of_its_mounts() -> None:
 
 def test_swap_is_limited_where_it_can_be() -> None:
     asked = {"memoryLimitInBytes": 5}
-    assert oci_resources(asked, Clamps(ALL, has_swap_limit=True)) == {"memory": {"limit": 5, "swap": 5}}
-    assert oci_resources({**asked, "memorySwapLimitInBytes": 9}, Clamps(ALL)) == {"memory": {"limit": 5}}
+    assert oci_resources(asked, HostLimits(ALL, has_swap_limit=True)) == {"memory": {"limit": 5, "swap": 5}}
+    assert oci_resources({**asked, "memorySwapLimitInBytes": 9}, HostLimits(ALL)) == {"memory": {"limit": 5}}
 
 
 def test_an_images_volumes_lie_inside_it(rootfs: Path) -> None:

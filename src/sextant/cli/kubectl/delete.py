@@ -54,7 +54,7 @@ class DeletionRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Victim:
+class DeletionTarget:
     """One object to delete."""
 
     resource: ResourceType
@@ -81,7 +81,7 @@ class Deleter:
             await self._wait(session, gone)
         return exit_codes.FAILURE if self._failed else exit_codes.OK
 
-    async def _from_files(self, session: Session) -> list[Victim]:
+    async def _from_files(self, session: Session) -> list[DeletionTarget]:
         found = []
         for manifest in await fetch_manifests(self._request.files, recursive=self._request.recursive):
             try:
@@ -90,31 +90,31 @@ class Deleter:
                 self._failed = self._failed or not self._request.ignore_not_found
                 click.echo(f'error: unable to recognize "{manifest.source}": {error}', err=True)
             else:
-                found.append(Victim(resource, obj["metadata"].get("namespace", ""), manifest.name))
+                found.append(DeletionTarget(resource, obj["metadata"].get("namespace", ""), manifest.name))
         return found
 
-    async def _from_words(self, session: Session, words: tuple[str, ...]) -> list[Victim]:
+    async def _from_words(self, session: Session, words: tuple[str, ...]) -> list[DeletionTarget]:
         request = self._request
         targets = await resolve(session, words)
         by_selection = bool(request.selector or request.field_selector or request.all)
-        found: list[Victim] = []
+        found: list[DeletionTarget] = []
         for target in targets:
             namespace = scope(target, session.namespace, all_namespaces=request.all_namespaces)
             if target.names and by_selection:
                 raise click.ClickException("name cannot be provided when a selector or --all is specified")
             if not target.names and not by_selection:
                 raise click.ClickException("resource(s) were provided, but no name was specified")
-            found += [Victim(target.type, namespace, name) for name in target.names]
+            found += [DeletionTarget(target.type, namespace, name) for name in target.names]
             if by_selection:
                 selection = Selection(request.selector, request.field_selector, metadata_only=True)
                 async for page in session.client.list_pages(target.type, namespace, selection=selection):
                     found += [
-                        Victim(target.type, item["metadata"].get("namespace", ""), item["metadata"]["name"])
+                        DeletionTarget(target.type, item["metadata"].get("namespace", ""), item["metadata"]["name"])
                         for item in page["items"]
                     ]
         return found
 
-    async def _delete(self, session: Session, victim: Victim) -> str | None:
+    async def _delete(self, session: Session, victim: DeletionTarget) -> str | None:
         """Delete an object and print the result. Return its UID, or None if it did not exist."""
         request = self._request
         options = DeleteOptions(
@@ -136,7 +136,7 @@ class Deleter:
         click.echo(self._verdict(victim))
         return uid
 
-    def _verdict(self, victim: Victim) -> str:
+    def _verdict(self, victim: DeletionTarget) -> str:
         if self._request.output == "name":
             return qualified(victim.resource, victim.name)
         forced = "force deleted" if self._request.force and self._request.grace_seconds == 0 else "deleted"
@@ -144,7 +144,7 @@ class Deleter:
         suffix = {"none": "", "client": " (dry run)", "server": " (server dry run)"}[self._request.dry_run]
         return f"{spoken(victim.resource, victim.name)} {forced}{where}{suffix}"
 
-    async def _wait(self, session: Session, gone: list[tuple[Victim, str]]) -> None:
+    async def _wait(self, session: Session, gone: list[tuple[DeletionTarget, str]]) -> None:
         deadline = session.clock.monotonic() + self._request.timeout if self._request.timeout > 0 else None
         for victim, uid in gone:
             while await _exists(session, victim, uid):
@@ -154,7 +154,7 @@ class Deleter:
                 await session.clock.sleep(POLL_SECONDS)
 
 
-async def _exists(session: Session, victim: Victim, uid: str) -> bool:
+async def _exists(session: Session, victim: DeletionTarget, uid: str) -> bool:
     """Whether the object is still there; another one of the same name does not count."""
     try:
         found = await session.client.get(victim.resource, victim.name, victim.namespace)

@@ -18,21 +18,21 @@ IDS_NEEDED = 65535
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingPrerequisite:
     """A missing prerequisite and the command that fixes it."""
 
     what: str
     remedy: str
 
 
-def missing() -> list[Missing]:
+def missing() -> list[MissingPrerequisite]:
     """Return the missing prerequisites of a rootless node."""
     packages = dict.fromkeys(package for program, package in PROGRAMS.items() if not find_program(program))
-    found = [Missing(", ".join(packages), f"apt-get install {' '.join(packages)}")] if packages else []
+    found = [MissingPrerequisite(", ".join(packages), f"apt-get install {' '.join(packages)}")] if packages else []
     if not has_ids():
-        found.append(Missing("65536 ids for this user in /etc/subuid and /etc/subgid", ids_remedy()))
+        found.append(MissingPrerequisite("65536 ids for this user in /etc/subuid and /etc/subgid", ids_remedy()))
     if not can_make_namespaces():
-        found.append(Missing("user namespaces", namespaces_remedy()))
+        found.append(MissingPrerequisite("user namespaces", namespaces_remedy()))
     return found
 
 
@@ -51,12 +51,12 @@ def _first_free(kind: str) -> int:
     return max((first + size for _, first, size in _ranges(kind)), default=0)
 
 
-def why_isolated() -> Missing | None:
+def why_isolated() -> MissingPrerequisite | None:
     """Why pods cannot reach other networks, None if they can."""
     if not find_program(OUTSIDE_PROGRAM):
-        return Missing(OUTSIDE_PROGRAM, f"apt-get install {OUTSIDE_PROGRAM}")
+        return MissingPrerequisite(OUTSIDE_PROGRAM, f"apt-get install {OUTSIDE_PROGRAM}")
     if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
-        return Missing("access to /dev/net/tun", "chmod 666 /dev/net/tun")
+        return MissingPrerequisite("access to /dev/net/tun", "chmod 666 /dev/net/tun")
     return None
 
 

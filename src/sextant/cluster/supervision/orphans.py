@@ -7,19 +7,19 @@ from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
-from sextant.cluster.supervision.process_status import PartState, load_states
+from sextant.cluster.supervision.process_status import ProcessState, load_states
 
 STOP_SECONDS = 20.0
 
 
-def leftovers(layout: Layout) -> list[PartState]:
+def leftovers(layout: Layout) -> list[ProcessState]:
     """Return the running children of a dead supervisor; empty while a supervisor is running."""
     if supervisor_pid(layout) is not None:
         return []
     return [state for state in load_states(layout.parts_file) if state.pid and _is_part(state, layout)]
 
 
-def _is_part(state: PartState, layout: Layout) -> bool:
+def _is_part(state: ProcessState, layout: Layout) -> bool:
     """Whether the pid still belongs to the supervisor's child, rather than having been reused."""
     try:
         words = Path(f"/proc/{state.pid}/cmdline").read_bytes().decode(errors="replace").split("\0")
@@ -28,7 +28,7 @@ def _is_part(state: PartState, layout: Layout) -> bool:
     return "sextant" in words and str(layout.root) in " ".join(words)
 
 
-def stop_leftovers(layout: Layout) -> list[PartState]:
+def stop_leftovers(layout: Layout) -> list[ProcessState]:
     """Stop the orphaned processes in reverse start order and return them. Containers keep running."""
     found = leftovers(layout)
     for state in reversed(found):

@@ -20,7 +20,7 @@ class Phase(StrEnum):
     STOPPED = "stopped"
 
 
-class PartState(msgspec.Struct, frozen=True):
+class ProcessState(msgspec.Struct, frozen=True):
     """The state of a supervised process. ``failures`` counts since it was last ready, ``restarts`` in total."""
 
     name: str
@@ -32,15 +32,15 @@ class PartState(msgspec.Struct, frozen=True):
     log_file: str = ""
 
 
-def save_states(path: Path, states: Iterable[PartState]) -> None:
+def save_states(path: Path, states: Iterable[ProcessState]) -> None:
     write_atomic(path, msgspec.json.encode(list(states)), mode=0o600)
 
 
-def load_states(path: Path) -> list[PartState]:
+def load_states(path: Path) -> list[ProcessState]:
     """Read the process states that the last supervisor wrote; empty if there was none."""
     if not path.exists():
         return []
-    return msgspec.json.decode(path.read_bytes(), type=list[PartState])
+    return msgspec.json.decode(path.read_bytes(), type=list[ProcessState])
 
 
 def last_lines(log_file: Path, count: int, offset: int = 0) -> list[str]:

@@ -20,7 +20,7 @@ from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.process_status import load_states
 from sextant.cluster.supervision.readiness import check_api, check_node, wait_until
-from sextant.cluster.supervision.supervisor import Part, Supervisor
+from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.cluster.supervision.waiting import wait_for_cluster
 from sextant.cluster.systems import CONFINE_VARIABLE, CONTROL_PLANE, NODE, System, chosen
 from sextant.foundation import exit_codes, logs
@@ -103,7 +103,7 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     return run_loop(run())
 
 
-def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
+def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
     """Return the processes of a cluster, in the order of their start."""
     name = settings.effective_node_name
     asked = {
@@ -113,7 +113,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[Part]:
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
     own_environment = {"telemetry": {ALLOWED_HOSTS_VARIABLE: _COLLECTOR_NAMES}} if os.geteuid() else {}
     return [
-        Part(
+        ProcessSpec(
             system.name,
             system.command(layout),
             system.log_file(layout),
@@ -131,11 +131,11 @@ def _is_to_be_confined(system: System) -> bool:
     return system.confinement is not None and sys.platform == "linux" and os.geteuid() == 0
 
 
-async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[Part]) -> None:
+async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[ProcessSpec]) -> None:
     """Keep the files that confined systems see current, until cancelled."""
     from sextant.cluster.confinement.follower import Follower
 
-    def pid_of(part: Part) -> int:
+    def pid_of(part: ProcessSpec) -> int:
         return part.process.pid if part.process is not None and part.process.returncode is None else 0
 
     async with asyncio.TaskGroup() as group:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.notification import ReadySocket
-from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, save_states
+from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, save_states
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.processes import is_stopped, set_oom_score_adj
@@ -34,7 +34,7 @@ _SAVE_SECONDS = 5.0
 
 
 @dataclass(slots=True)
-class Part:
+class ProcessSpec:
     """The specification of a supervised child process.
 
     ``ready`` takes the Unix start time and returns once the process serves. Without it, the process reports readiness
@@ -138,11 +138,11 @@ class Part:
 class Supervisor:
     """Keeps the child processes running until a signal or ``request_stop``, and their states in ``state_file``."""
 
-    def __init__(self, parts: Sequence[Part], clock: Clock, state_file: Path) -> None:
+    def __init__(self, parts: Sequence[ProcessSpec], clock: Clock, state_file: Path) -> None:
         self._parts = parts
         self._clock = clock
         self._state_file = state_file
-        self._states = {part.name: PartState(part.name, log_file=str(part.log_file)) for part in parts}
+        self._states = {part.name: ProcessState(part.name, log_file=str(part.log_file)) for part in parts}
         self._is_saved = True
         self._stop = asyncio.Event()
         self._served = {part.name: asyncio.Event() for part in parts}
@@ -177,7 +177,7 @@ class Supervisor:
             await self._served[part.name].wait()
         on_ready()
 
-    async def _keep_running(self, group: asyncio.TaskGroup, part: Part) -> None:
+    async def _keep_running(self, group: asyncio.TaskGroup, part: ProcessSpec) -> None:
         backoff = Backoff(initial=0.5, maximum=30.0)
         while True:
             started = self._clock.monotonic()
@@ -204,17 +204,17 @@ class Supervisor:
             logger.warning("%s %s; it is started again in %.1f s", part.name, reason, pause)
             await self._clock.sleep(pause)
 
-    async def _note_readiness(self, part: Part) -> None:
+    async def _note_readiness(self, part: ProcessSpec) -> None:
         await part.wait_ready(self._clock.now())
         self._note(part, phase=Phase.READY, failures=0, reason="")
         self._served[part.name].set()
 
-    def _note_end(self, part: Part, code: int) -> None:
+    def _note_end(self, part: ProcessSpec, code: int) -> None:
         state = self._states[part.name]
         counts = {"restarts": state.restarts + 1, "failures": state.failures + 1}
         self._note(part, phase=Phase.BACK_OFF, pid=0, reason=part.why_ended(code), **counts)
 
-    def _note(self, part: Part, **changes: object) -> None:
+    def _note(self, part: ProcessSpec, **changes: object) -> None:
         self._states[part.name] = replace(self._states[part.name], **changes)
         self._save()
 

@@ -9,7 +9,7 @@ import click
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision.process_status import PartState, Phase, last_lines, load_states
+from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, load_states
 from sextant.cluster.supervision.readiness import (
     BrokenServerError,
     NeverReadyError,
@@ -154,5 +154,5 @@ def _show_failing_log(layout: Layout) -> None:
         click.echo(f"  {line}", err=True)
 
 
-def _is_failing(state: PartState) -> bool:
+def _is_failing(state: ProcessState) -> bool:
     return state.phase is not Phase.READY

@@ -11,7 +11,7 @@ from sextant.images.policy.model import Attestation, Authority, Policy
 from sextant.images.remote.repository import Fetcher
 from sextant.images.signing.dsse import SIGNATURE, Statement, predicate_uri
 from sextant.images.signing.keyless import verified_signer
-from sextant.images.signing.lookup import Evidence, collect_evidence
+from sextant.images.signing.lookup import SignedPayload, collect_evidence
 
 _REASONS_TOLD = 4
 
@@ -39,7 +39,7 @@ async def verify_image(
     ]
     if must_be_covered and not covering:
         raise VerificationError(f"image {image}: no matching policies")
-    case, verdict = _Case(image, fetcher), Verdict()
+    case, verdict = _ImageVerification(image, fetcher), Verdict()
     for policy in covering:
         try:
             verdict.statements += await case.judge(policy)
@@ -53,13 +53,13 @@ async def verify_image(
     return verdict
 
 
-class _Case:
+class _ImageVerification:
     """The verification of one image. Signatures and attestations are fetched lazily."""
 
     def __init__(self, image: Reference, fetcher: Fetcher) -> None:
         self._image = image
         self._fetcher = fetcher
-        self._attached: tuple[list[Evidence], list[str]] | None = None
+        self._attached: tuple[list[SignedPayload], list[str]] | None = None
 
     async def judge(self, policy: Policy) -> list[Statement]:
         if not self._image.digest and policy.needs_digest(self._image):
@@ -83,7 +83,7 @@ class _Case:
         return await asyncio.to_thread(_weigh, authority, self._image.digest, *self._attached)
 
 
-def _weigh(authority: Authority, digest: str, attached: list[Evidence], unreadable: list[str]) -> list[Statement]:
+def _weigh(authority: Authority, digest: str, attached: list[SignedPayload], unreadable: list[str]) -> list[Statement]:
     trusted, problems = [], list(unreadable)
     for evidence in attached:
         try:
@@ -106,7 +106,7 @@ def _weigh(authority: Authority, digest: str, attached: list[Evidence], unreadab
     return accepted
 
 
-def _trusted_statement(authority: Authority, evidence: Evidence, digest: str) -> Statement:
+def _trusted_statement(authority: Authority, evidence: SignedPayload, digest: str) -> Statement:
     if authority.signature_format not in ("", "bundle" if evidence.bundle else "legacy"):
         raise VerificationError(f"not in the format {authority.signature_format}")
     if authority.keyless:

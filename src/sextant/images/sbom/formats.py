@@ -15,7 +15,7 @@ _UNKNOWN = "NOASSERTION"
 
 
 @dataclass(frozen=True, slots=True)
-class Bill:
+class SBOM:
     """The SBOM of ``name``, created at Unix time ``made``. ``digest`` is empty for a directory."""
 
     name: str

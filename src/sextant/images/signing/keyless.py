@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from sextant.foundation.extras import how_to_install
 from sextant.images.errors import UnavailableError, VerificationError
 from sextant.images.oci.documents import decode
-from sextant.images.signing.lookup import BUNDLE, Evidence
+from sextant.images.signing.lookup import BUNDLE, SignedPayload
 
 _ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
 _PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
@@ -36,7 +36,7 @@ class _AnyIdentity:
         return
 
 
-def verified_signer(evidence: Evidence, trusted_root: str) -> Signer:
+def verified_signer(evidence: SignedPayload, trusted_root: str) -> Signer:
     """Check certificate chain, certificate transparency, log entry, time and signature; return who signed.
 
     ``trusted_root`` is the text of a ``trusted_root.json``, empty for that of the public Sigstore instance.
@@ -77,7 +77,7 @@ class _Promise(msgspec.Struct, rename="pascal"):
     payload: _Logged
 
 
-def _bundle_of_annotations(evidence: Evidence) -> bytes:
+def _bundle_of_annotations(evidence: SignedPayload) -> bytes:
     certificate, promised = (
         evidence.annotations.get(f"dev.sigstore.cosign/{option}") for option in ("certificate", "bundle")
     )

@@ -31,7 +31,7 @@ _REFERRER_TYPES = (_ANY_BUNDLE, "application/vnd.dev.cosign.artifact.sig", OCI_E
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class SignedPayload:
     """A payload with its signatures. ``payload_type`` is None outside an envelope, ``bundle`` empty outside a bundle."""
 
     payload: bytes
@@ -67,7 +67,7 @@ class _Bundle(msgspec.Struct, rename="camel"):
     dsse_envelope: Envelope
 
 
-async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[Evidence], list[str]]:
+async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[SignedPayload], list[str]]:
     """Return the signatures and attestations of ``digest`` (referrers and tags), and errors for unreadable ones."""
     referrers = [
         descriptor
@@ -119,11 +119,13 @@ async def _signed_layers(fetcher: Fetcher, target: str, problems: list[str]) -> 
     return [layer for layer in layers if layer.media_type.startswith((_ANY_BUNDLE, ENVELOPE, SIMPLE_SIGNING))]
 
 
-def read_evidence(layer: Descriptor, data: bytes) -> Evidence:
+def read_evidence(layer: Descriptor, data: bytes) -> SignedPayload:
     if layer.media_type == SIMPLE_SIGNING:
         signature = from_base64(layer.annotations.get(SIGNATURE_ANNOTATION, ""), SIGNATURE_ANNOTATION)
-        return Evidence(data, None, (signature,), annotations=layer.annotations)
+        return SignedPayload(data, None, (signature,), annotations=layer.annotations)
     is_bundle = layer.media_type != ENVELOPE
     envelope = decode(data, _Bundle, "bundle").dsse_envelope if is_bundle else decode(data, Envelope, "envelope")
     signatures = tuple(from_base64(signature.sig, "envelope.signatures") for signature in envelope.signatures)
-    return Evidence(envelope.body, envelope.payload_type, signatures, data if is_bundle else b"", layer.annotations)
+    return SignedPayload(
+        envelope.body, envelope.payload_type, signatures, data if is_bundle else b"", layer.annotations
+    )

@@ -27,7 +27,7 @@ logger = logging.getLogger("sextant.node.imagegc")
 
 
 @dataclass(slots=True)
-class Seen:
+class ImageRecord:
     """An image's GC record: when it was first detected and last used."""
 
     first: float
@@ -35,7 +35,7 @@ class Seen:
 
 
 def to_remove(
-    images: Iterable[JSONObject], seen: dict[str, Seen], in_use: Collection[str], wanted_bytes: int, now: float
+    images: Iterable[JSONObject], seen: dict[str, ImageRecord], in_use: Collection[str], wanted_bytes: int, now: float
 ) -> list[JSONObject]:
     """Select images to free ``wanted_bytes``, least recently used first. Pure."""
     candidates = [
@@ -62,7 +62,7 @@ class ImageCollector:
         self._cri = cri
         self._pods = pods
         self._clock = clock
-        self._seen: dict[str, Seen] = {}
+        self._seen: dict[str, ImageRecord] = {}
 
     async def collect(self) -> None:
         """Remove images if disk usage is above the threshold."""
@@ -127,6 +127,6 @@ class ImageCollector:
         present = {image["id"] for image in images}
         self._seen = {key: seen for key, seen in self._seen.items() if key in present}
         for key in present:
-            seen = self._seen.setdefault(key, Seen(now, 0.0))
+            seen = self._seen.setdefault(key, ImageRecord(now, 0.0))
             if key in in_use:
                 seen.used = now

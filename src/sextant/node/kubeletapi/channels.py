@@ -18,7 +18,7 @@ ERROR = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Dialect:
+class Subprotocol:
     """The message encoding of one WebSocket subprotocol; "" if the client requested none."""
 
     protocol: str

@@ -18,13 +18,13 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletapi.access import ALLOWED_GROUP, ALLOWED_NAMES, authorize
-from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, Dialect
+from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, Subprotocol
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
 from sextant.node.runtime_metrics import OperationCounts
 from sextant.node.runtime_status import Container
-from sextant.node.usage.summary import METRICS, TEXT_FORMAT, NodeMeasures
+from sextant.node.usage.summary import METRICS, TEXT_FORMAT, StatsProvider
 from sextant.wire.http.messages import (
     Reply,
     Request,
@@ -49,7 +49,7 @@ class KubeletServer:
         cri: CRIClient,
         pods: Callable[[], list[JSONObject]],
         tls: KubeletTLS,
-        measures: NodeMeasures | None = None,
+        measures: StatsProvider | None = None,
         reviews: ReviewClient | None = None,
     ) -> None:
         self._reviews = reviews
@@ -67,7 +67,7 @@ class KubeletServer:
         )
         self._host: Host | None = None
         self._logs: PodLogs | None = None
-        self._measures = measures or NodeMeasures(
+        self._measures = measures or StatsProvider(
             config, cri, pods, OperationCounts(SystemClock()), list, SystemClock()
         )
 
@@ -153,7 +153,7 @@ class KubeletServer:
         )
         if protocol is None:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
-        dialect = Dialect(protocol)
+        dialect = Subprotocol(protocol)
         url = await self._cri.streaming_url(verb.title(), body)
         return await relay_websocket(url, protocol, dialect.runtime_protocol, dialect.to_runtime, dialect.to_client)
 
@@ -178,5 +178,5 @@ class KubeletServer:
         url = await self._cri.streaming_url("PortForward", {"podSandboxId": sandbox.id, "port": ports})
         if is_spdy(request) or protocol == TUNNEL_PROTOCOL:
             return await relay_spdy(request, url)
-        dialect = Dialect(protocol or V4)
+        dialect = Subprotocol(protocol or V4)
         return await relay_websocket(url, protocol, V4, dialect.to_runtime, dialect.to_client)

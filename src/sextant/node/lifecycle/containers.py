@@ -22,7 +22,7 @@ from sextant.node.pod.hostsfile import hosts_mount
 from sextant.node.pod.pullsecrets import every_credential
 from sextant.node.pod.restart_all import current_round
 from sextant.node.pod.spec import find_container
-from sextant.node.runtime_status import Observed
+from sextant.node.runtime_status import RuntimePodStatus
 from sextant.node.volumes.claims import read_only_claims
 from sextant.node.volumes.envfiles import file_variables
 from sextant.node.volumes.manager import container_mounts
@@ -48,7 +48,9 @@ class ContainerStarter:
         self._wake = wake
         self._volume_images: dict[tuple[str, int, str], JSONObject] = {}  # by container, attempt and volume
 
-    async def start(self, pod: JSONObject, start: Start, volumes: Mapping[str, Path], observed: Observed) -> None:
+    async def start(
+        self, pod: JSONObject, start: Start, volumes: Mapping[str, Path], observed: RuntimePodStatus
+    ) -> None:
         """Start a container instance in the newest sandbox.
 
         Raises:
@@ -118,7 +120,7 @@ class ContainerStarter:
         start: Start,
         image: PresentImage,
         volumes: Mapping[str, Path],
-        observed: Observed,
+        observed: RuntimePodStatus,
         parts: Mapping[str, JSONObject],
     ) -> JSONObject:
         services = self._services
@@ -178,7 +180,7 @@ class ContainerStarter:
         start: Start,
         volumes: Mapping[str, Path],
         env: Mapping[str, str],
-        observed: Observed,
+        observed: RuntimePodStatus,
         parts: Mapping[str, JSONObject],
     ) -> list[JSONObject]:
         services = self._services
@@ -191,7 +193,9 @@ class ContainerStarter:
             *hosts_mount(pod, container, addresses, services.dns.domain, pod_dir),
         ]
 
-    async def _run(self, pod: JSONObject, container: JSONObject, config: JSONObject, observed: Observed) -> None:
+    async def _run(
+        self, pod: JSONObject, container: JSONObject, config: JSONObject, observed: RuntimePodStatus
+    ) -> None:
         services, sandbox = self._services, observed.sandbox
         assert sandbox is not None, "a sandbox comes before containers"
         box = services.sandbox_config(pod, sandbox.attempt)

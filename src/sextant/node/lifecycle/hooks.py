@@ -15,7 +15,7 @@ from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
 from sextant.node.pod.spec import app_containers, init_containers
-from sextant.node.runtime_status import Container, Observed
+from sextant.node.runtime_status import Container, RuntimePodStatus
 from sextant.wire.http.messages import TransportError
 
 Report = Callable[[str, str], None]
@@ -63,7 +63,7 @@ class PostStartHooks:
         self.pending: set[str] = set()
         self.failed: set[str] = set()
 
-    def ensure(self, pod: JSONMapping, observed: Observed, address: str) -> None:
+    def ensure(self, pod: JSONMapping, observed: RuntimePodStatus, address: str) -> None:
         """Start the postStart hook of each container instance that has not run it yet."""
         for container in (*init_containers(pod), *app_containers(pod)):
             hook = (container.get("lifecycle") or {}).get("postStart")

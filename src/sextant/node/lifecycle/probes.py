@@ -20,7 +20,7 @@ from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt
 from sextant.node.pod.actions import Probes
 from sextant.node.pod.environment import expand
 from sextant.node.pod.spec import app_containers, init_containers
-from sextant.node.runtime_status import Container, Observed
+from sextant.node.runtime_status import Container, RuntimePodStatus
 from sextant.wire.http.messages import TransportError
 
 KINDS = ("startupProbe", "livenessProbe", "readinessProbe")
@@ -31,7 +31,7 @@ logger = logging.getLogger("sextant.node.probes")
 
 
 @dataclass(slots=True)
-class Verdict:
+class ProbeResult:
     """A probe's consecutive results. ``passed`` is None until the success or failure threshold is reached."""
 
     success_threshold: int
@@ -61,7 +61,7 @@ class ProbeManager:
         self._clock = clock
         self._changed = changed
         self._report = failed
-        self._verdicts: dict[tuple[str, str], Verdict] = {}
+        self._verdicts: dict[tuple[str, str], ProbeResult] = {}
         self._probing: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._started: dict[str, asyncio.Event] = {}
         self._running: frozenset[str] = frozenset()
@@ -69,7 +69,7 @@ class ProbeManager:
         self._tasks = TaskSet(lambda error: logger.error("a probe crashed", exc_info=error))
 
     def results(
-        self, pod: JSONMapping, observed: Observed, address: str, in_post_start: Collection[str] = ()
+        self, pod: JSONMapping, observed: RuntimePodStatus, address: str, in_post_start: Collection[str] = ()
     ) -> Probes:
         """Return current probe results.
 
@@ -126,7 +126,7 @@ class ProbeManager:
             probe = container.get(kind)
             if probe and (run.id, kind) not in self._verdicts:
                 successes = probe.get("successThreshold") or 1
-                verdict = Verdict(successes, probe.get("failureThreshold") or 3, _remembered(pod, run, kind))
+                verdict = ProbeResult(successes, probe.get("failureThreshold") or 3, _remembered(pod, run, kind))
                 self._verdicts[run.id, kind] = verdict
                 self._probing[run.id, kind] = self._tasks.create(
                     self._probe(kind, container, run, address), name=f"{kind} {run.name}"

@@ -14,7 +14,7 @@ from sextant.node.pod.admission import lacking
 from sextant.node.pod.criconfig import linux_resources
 from sextant.node.pod.resize import IN_PROGRESS, PENDING, desired_sizes, needs_restart, reported_sizes, with_sizes
 from sextant.node.pod.spec import find_container
-from sextant.node.runtime_status import Container, Observed
+from sextant.node.runtime_status import Container, RuntimePodStatus
 
 
 class PodResizer:
@@ -35,7 +35,7 @@ class PodResizer:
         """Return the pod with the resources that admission of other pods must count."""
         return with_sizes(pod, self._reserved)
 
-    def marked(self, observed: Observed) -> Observed:
+    def marked(self, observed: RuntimePodStatus) -> RuntimePodStatus:
         """Mark containers that need a restart for their resize as having a changed spec."""
         containers = {
             name: tuple(replace(run, spec_hash="outgrown") if run.id in self._outgrown else run for run in runs)
@@ -49,7 +49,7 @@ class PodResizer:
         generation = pod["metadata"].get("generation", 0)
         return [{"type": IN_PROGRESS, "status": "True", "observedGeneration": generation, **self._obstacle}]
 
-    async def sync(self, pod: JSONObject, observed: Observed) -> bool:
+    async def sync(self, pod: JSONObject, observed: RuntimePodStatus) -> bool:
         """Apply as much of the resize as is possible now; return whether any resources changed."""
         before, self._obstacle = self._sizes, {}
         if observed.is_empty and not (pod.get("status") or {}).get("startTime"):
@@ -80,7 +80,7 @@ class PodResizer:
         self._reserved = desired_sizes(pod)
         return True
 
-    async def _actuate(self, pod: JSONObject, observed: Observed) -> None:
+    async def _actuate(self, pod: JSONObject, observed: RuntimePodStatus) -> None:
         self._is_group_wide = True
         await asyncio.to_thread(self._services.cgroups.widen, self.actual(pod), pod)
         running = [run for run in observed.running() if run.name in self._sizes]

@@ -26,7 +26,7 @@ from sextant.node.pod.criconfig import sandbox_config
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.pod.environment import Source, service_variables
 from sextant.node.pod.spec import app_containers, init_containers
-from sextant.node.runtime_status import Observed
+from sextant.node.runtime_status import RuntimePodStatus
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.objects import ObjectStore
 from sextant.node.volumes.sources import Context, object_data
@@ -114,7 +114,7 @@ class PodServices:
     async def make_volumes(self, pod: JSONObject) -> dict[str, Path]:
         return await self.volumes.make(Context(pod, self.node(), self.objects))
 
-    def addressed(self, pod: JSONObject, observed: Observed) -> JSONObject:
+    def addressed(self, pod: JSONObject, observed: RuntimePodStatus) -> JSONObject:
         """Return the pod with its current IPs, for downward API variables."""
         addresses = observed.sandbox.addresses if observed.sandbox else ()
         if pod["spec"].get("hostNetwork"):

@@ -27,7 +27,7 @@ from sextant.node.cri import (
     CRIClient,
     CRIError,
 )
-from sextant.node.lifecycle.termination import PodEnder
+from sextant.node.lifecycle.termination import PodTerminator
 from sextant.node.pod.spec import DEFAULT_GRACE_SECONDS
 from sextant.node.runtime_status import State
 
@@ -82,7 +82,7 @@ class _Means:
 
 async def _end(pod: JSONObject, means: _Means) -> None:
     observed = await means.cri.observe(pod["metadata"]["uid"])
-    await PodEnder(means, pod).end(observed)
+    await PodTerminator(means, pod).end(observed)
 
 
 def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:

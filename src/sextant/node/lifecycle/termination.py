@@ -13,12 +13,12 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient
 from sextant.node.lifecycle.hooks import run_hook
 from sextant.node.pod.spec import every_container, grace_seconds, sidecars
-from sextant.node.runtime_status import Container, Observed, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 MINIMUM_GRACE_SECONDS = 2
 
 
-class Means(Protocol):
+class TerminationServices(Protocol):
     """The dependencies of pod termination."""
 
     @property
@@ -54,10 +54,10 @@ async def finished_before(work: Coroutine[Any, Any, None], event: asyncio.Event)
     return True
 
 
-class PodEnder:
+class PodTerminator:
     """Terminates one pod. ``hurried`` is set when the grace period is shortened, which restarts the termination."""
 
-    def __init__(self, services: Means, pod: JSONObject) -> None:
+    def __init__(self, services: TerminationServices, pod: JSONObject) -> None:
         self.hurried = asyncio.Event()
         self._services = services
         self._pod = pod
@@ -80,7 +80,7 @@ class PodEnder:
             self._grace = grace
             self.hurried.set()
 
-    async def end(self, observed: Observed) -> None:
+    async def end(self, observed: RuntimePodStatus) -> None:
         """Stop everything that still runs: app containers together, then sidecars in reverse, then the sandbox."""
         self._is_ending = True
         self.hurried.clear()
@@ -98,10 +98,12 @@ class PodEnder:
         for sandbox in observed.sandboxes:
             await self._services.cri.stop_sandbox(sandbox.id)
 
-    def _stopper(self, run: Container, left: Callable[[], int], observed: Observed) -> Callable[[], Awaitable[None]]:
+    def _stopper(
+        self, run: Container, left: Callable[[], int], observed: RuntimePodStatus
+    ) -> Callable[[], Awaitable[None]]:
         return lambda: self.stop_run(run, left() if self._grace else 0, observed)
 
-    async def stop_run(self, run: Container, grace: int, observed: Observed) -> None:
+    async def stop_run(self, run: Container, grace: int, observed: RuntimePodStatus) -> None:
         """Stop a container. The preStop hook counts against the grace period; the signal gets at least two seconds."""
         started = self._services.clock.monotonic()
         spec = next((container for container in every_container(self._pod) if container["name"] == run.name), {})
@@ -115,7 +117,7 @@ class PodEnder:
         await self._services.cri.stop_container(run.id, max(left, least))
 
     async def _pre_stop(
-        self, hook: JSONObject, spec: JSONObject, run: Container, observed: Observed, grace: int
+        self, hook: JSONObject, spec: JSONObject, run: Container, observed: RuntimePodStatus, grace: int
     ) -> None:
         """Run the preStop hook. A failure is reported and does not block termination."""
         address = observed.sandbox.addresses[0] if observed.sandbox and observed.sandbox.addresses else ""

@@ -27,19 +27,19 @@ from sextant.node.lifecycle.metrics import PodTimer
 from sextant.node.lifecycle.probes import ProbeManager
 from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
-from sextant.node.lifecycle.termination import PodEnder, finished_before
+from sextant.node.lifecycle.termination import PodTerminator, finished_before
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
 from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
-from sextant.node.pod.containerstatus import Trouble, View
+from sextant.node.pod.containerstatus import StatusInputs, WaitingReason
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
 from sextant.node.pod.ignored import ignored_fields
 from sextant.node.pod.restart_all import with_rounds
 from sextant.node.pod.spec import find_container, grace_seconds
 from sextant.node.pod.status import failed_status, merge_conditions, pod_status
-from sextant.node.runtime_status import Container, Observed
-from sextant.node.volumes.sources import NotYetError, VolumeSourceError
+from sextant.node.runtime_status import Container, RuntimePodStatus
+from sextant.node.volumes.sources import VolumePendingError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
 
 REFRESH_SECONDS = 60.0
@@ -71,7 +71,7 @@ class PodWorker:
         self._wake = asyncio.Event()
         self._ending = asyncio.Event()
         self.is_admitted = False
-        self._troubles: dict[str, Trouble] = {}
+        self._troubles: dict[str, WaitingReason] = {}
         self._held: set[str] = set()
         self._unhealthy: dict[str, str] = {}  # by container, the last run that was stopped for a probe
         self._reported_probes = Probes()
@@ -94,7 +94,7 @@ class PodWorker:
         self._starter = ContainerStarter(services, self.wake)
         self._timer = PodTimer(services.clock)
         self._resizer = PodResizer(services, pod)
-        self._ender = PodEnder(services, pod)
+        self._ender = PodTerminator(services, pod)
         self.update(pod)
 
     @property
@@ -261,7 +261,7 @@ class PodWorker:
         is_only_starts = not plan.kill and not plan.create_sandbox
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
-    async def _observe(self) -> Observed:
+    async def _observe(self) -> RuntimePodStatus:
         observed = await self._services.cri.observe(self.uid)
         observed = observed.with_unhealthy(self._unhealthy.values()).with_outdated(self._outdated.values())
         observed = with_rounds(self.pod, observed)
@@ -270,7 +270,7 @@ class PodWorker:
     def _current(self) -> JSONObject:
         return self._resizer.actual(self._services.statuses.current(self.pod))
 
-    def _plan(self, observed: Observed, probes: Probes) -> Plan:
+    def _plan(self, observed: RuntimePodStatus, probes: Probes) -> Plan:
         pod = self._current()
         if self._eviction:
             return Plan(finish=True, failure=("Evicted", self._eviction))
@@ -278,7 +278,7 @@ class PodWorker:
         moment = parse_rfc3339(started) if started else None
         return compute(pod, self._resizer.marked(observed), probes, self._services.clock.now(), moment)
 
-    def _ask_probes(self, observed: Observed) -> Probes:
+    def _ask_probes(self, observed: RuntimePodStatus) -> Probes:
         address = next(iter(self._addresses(observed)), "")
         self._hooks.ensure(self.pod, observed, address)
         probes = self._probes.results(self._current(), observed, address, self._hooks.pending)
@@ -290,7 +290,7 @@ class PodWorker:
             frozenset(self._hooks.failed),
         )
 
-    async def _admit(self, observed: Observed) -> bool:
+    async def _admit(self, observed: RuntimePodStatus) -> bool:
         """Run kubelet admission, unless the pod has already run on this node."""
         status = self._current().get("status") or {}
         is_new = (
@@ -308,7 +308,7 @@ class PodWorker:
         self._retry = REFRESH_SECONDS
         return False
 
-    async def _carry_out(self, plan: Plan, observed: Observed) -> None:
+    async def _carry_out(self, plan: Plan, observed: RuntimePodStatus) -> None:
         self._held, self._is_stuck = set(), False
         if plan.finish:
             if not self._is_finished or any(observed.running()):
@@ -323,7 +323,7 @@ class PodWorker:
         except VolumeSourceError as error:
             self._is_stuck = True
             # claims are often bound only now that the pod has its node
-            is_soon = isinstance(error, NotYetError) and self._claim_pause < RETRY_SECONDS
+            is_soon = isinstance(error, VolumePendingError) and self._claim_pause < RETRY_SECONDS
             self._retry = self._claim_pause if is_soon else RETRY_SECONDS
             self._claim_pause *= 2
             if not is_soon:
@@ -338,7 +338,7 @@ class PodWorker:
             if not self._ending.is_set():
                 await self._start(start, volumes, observed)
 
-    async def _new_sandbox(self, attempt: int, observed: Observed) -> None:
+    async def _new_sandbox(self, attempt: int, observed: RuntimePodStatus) -> None:
         services, pod = self._services, self._current()
         if attempt:
             services.event(pod, "Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.")
@@ -357,7 +357,7 @@ class PodWorker:
             self._warn("FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
             raise
 
-    async def _start(self, start: Start, volumes: dict[str, Path], observed: Observed) -> None:
+    async def _start(self, start: Start, volumes: dict[str, Path], observed: RuntimePodStatus) -> None:
         try:
             await self._starter.start(self._current(), start, volumes, observed)
         except ImagePending:
@@ -366,12 +366,12 @@ class PodWorker:
             if error.reason == "CreateContainerError":
                 self._start_fault = error.__cause__
             self._held.add(start.name)
-            self._troubles[start.name] = Trouble(error.reason, str(error))
+            self._troubles[start.name] = WaitingReason(error.reason, str(error))
             self._retry = min(self._retry, error.retry_seconds)
         else:
             self._troubles.pop(start.name, None)
 
-    async def _kill(self, kill: Kill, observed: Observed) -> None:
+    async def _kill(self, kill: Kill, observed: RuntimePodStatus) -> None:
         container = find_container(self.pod, kill.name)
         self._services.event(self.pod, "Normal", "Killing", kill.reason, container)
         if kill.cause:
@@ -386,7 +386,7 @@ class PodWorker:
             grace = grace_seconds(self.pod) if stated is None else int(stated)
             await finished_before(self._ender.stop_run(run, 0 if run.is_superseded else grace, observed), self._ending)
 
-    async def _refresh_volumes(self, observed: Observed) -> None:
+    async def _refresh_volumes(self, observed: RuntimePodStatus) -> None:
         """Update ConfigMap, Secret and token volumes of running containers."""
         now = self._services.clock.monotonic()
         if now - self._refreshed < REFRESH_SECONDS or not any(run.is_running for run in observed.runs()):
@@ -397,7 +397,7 @@ class PodWorker:
         except VolumeSourceError as error:
             logger.info("pod %s: volumes were not refreshed: %s", self.label, error)
 
-    async def _collect_garbage(self, observed: Observed) -> None:
+    async def _collect_garbage(self, observed: RuntimePodStatus) -> None:
         """Remove dead containers.
 
         A failure is logged and retried at the next sync, so it cannot block status updates.
@@ -421,15 +421,15 @@ class PodWorker:
         for path in log_files(directory, run.attempt):
             path.unlink(missing_ok=True)
 
-    def _addresses(self, observed: Observed) -> tuple[str, ...]:
+    def _addresses(self, observed: RuntimePodStatus) -> tuple[str, ...]:
         if self.pod["spec"].get("hostNetwork"):
             return (self._services.host_ip,)
         sandbox = observed.sandbox
         return sandbox.addresses if sandbox and sandbox.is_ready else ()
 
-    def _report(self, observed: Observed, plan: Plan, probes: Probes, *, is_ending: bool = False) -> None:
+    def _report(self, observed: RuntimePodStatus, plan: Plan, probes: Probes, *, is_ending: bool = False) -> None:
         services, pod = self._services, self._current()
-        view = View(
+        view = StatusInputs(
             self._resizer.marked(observed),
             plan,
             probes,
@@ -449,7 +449,7 @@ class PodWorker:
         self._timer.reported(status["phase"])
         services.statuses.set(self.pod, status)
 
-    def _tell_backoffs(self, plan: Plan, observed: Observed) -> None:
+    def _tell_backoffs(self, plan: Plan, observed: RuntimePodStatus) -> None:
         for name in plan.waiting:
             run = observed.latest(name)
             if run is not None and run.id not in self._told_backoffs:
@@ -463,7 +463,7 @@ class PodWorker:
         self._services.event(self.pod, "Warning", reason, message)
 
     # ------------------------------------------------------------------------------------------------------ terminating
-    async def _end(self, observed: Observed, plan: Plan) -> None:
+    async def _end(self, observed: RuntimePodStatus, plan: Plan) -> None:
         """Stop the containers while still reporting readiness, which drives the endpoint's ``serving`` condition."""
         if self.is_removed or not any(observed.running()):
             await self._ender.end(observed)
@@ -475,7 +475,7 @@ class PodWorker:
         finally:
             reporter.cancel()
 
-    async def _report_readiness(self, observed: Observed, plan: Plan) -> None:
+    async def _report_readiness(self, observed: RuntimePodStatus, plan: Plan) -> None:
         address = next(iter(self._addresses(observed)), "")
         in_post_start = self._reported_probes.in_post_start
         while not self.is_removed:
@@ -520,7 +520,7 @@ class PodWorker:
         if not self.is_removed:
             await services.delete_pod(self.pod)
 
-    async def _release(self, observed: Observed) -> None:
+    async def _release(self, observed: RuntimePodStatus) -> None:
         """Remove the containers, cgroup, volumes and logs of a pod in which nothing runs any more."""
         services = self._services
         for sandbox in observed.sandboxes:

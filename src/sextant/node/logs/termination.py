@@ -10,7 +10,7 @@ from typing import Any
 
 from sextant.node.logs.reader import LogOptions, log_files, tail_text
 from sextant.node.pod.spec import every_container
-from sextant.node.runtime_status import Container, Observed, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 MAX_FILE_BYTES = 4096
 MAX_POD_BYTES = 12 * 1024
@@ -26,7 +26,7 @@ class TerminationMessages:
         self._logs = logs
         self._known: dict[str, str] = {}
 
-    def fill(self, pod: Mapping[str, Any], observed: Observed) -> Observed:
+    def fill(self, pod: Mapping[str, Any], observed: RuntimePodStatus) -> RuntimePodStatus:
         """Return the runtime status with termination messages added to the exited containers."""
         limit = min(MAX_FILE_BYTES, MAX_POD_BYTES // max(1, sum(1 for _ in every_container(pod))))
         specs = {container["name"]: container for container in every_container(pod)}

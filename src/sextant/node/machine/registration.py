@@ -52,7 +52,7 @@ logger = logging.getLogger("sextant.node.registration")
 
 
 @dataclass(frozen=True, slots=True)
-class NodeFacts:
+class NodeInfo:
     """Static node information. ``kubelet_address`` is where the API server reaches the kubelet API."""
 
     name: str
@@ -93,7 +93,7 @@ def signature(status: JSONObject) -> str:
     return orjson.dumps([kept, images], option=orjson.OPT_SORT_KEYS).decode()
 
 
-def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
+def node_object(facts: NodeInfo, extra_labels: dict[str, str]) -> JSONObject:
     """Return the Node to create, with metadata and spec. The status is written separately."""
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     labels = {
@@ -116,7 +116,7 @@ def node_object(facts: NodeFacts, extra_labels: dict[str, str]) -> JSONObject:
 
 
 def node_status(
-    facts: NodeFacts,
+    facts: NodeInfo,
     runtime: JSONObject,
     images: list[JSONObject],
     health: Health,
@@ -236,7 +236,7 @@ def _ready(problem: str) -> JSONObject:
 class NodeRegistration:
     """Creates the Node and keeps its status and lease."""
 
-    def __init__(self, client: RestClient, clock: Clock, facts: NodeFacts) -> None:
+    def __init__(self, client: RestClient, clock: Clock, facts: NodeInfo) -> None:
         self._client = client
         self._clock = clock
         self.facts = facts

@@ -23,7 +23,7 @@ _SIDES = {"Egress": ("saddr", "daddr", "to"), "Ingress": ("daddr", "saddr", "fro
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class PolicyPod:
     """The pod attributes that NetworkPolicies match. ``ports`` holds the named ports by name and protocol."""
 
     address: IPv4Network
@@ -33,7 +33,7 @@ class Member:
     ports: Mapping[tuple[str, str], int]
 
 
-def member_of(pod: JSONObject) -> Member | None:
+def member_of(pod: JSONObject) -> PolicyPod | None:
     """Return a pod's policy attributes, or None if it has no IP of its own."""
     status, spec = pod.get("status") or {}, pod["spec"]
     addresses = _networks([status.get("podIP", "")])
@@ -45,17 +45,17 @@ def member_of(pod: JSONObject) -> Member | None:
         for port in container.get("ports") or ()
         if port.get("name")
     }
-    return Member(addresses[0], meta.namespace(pod), spec.get("nodeName", ""), meta.labels(pod), ports)
+    return PolicyPod(addresses[0], meta.namespace(pod), spec.get("nodeName", ""), meta.labels(pod), ports)
 
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
     """All pods, and the labels of namespaces by name."""
 
-    members: Sequence[Member]
+    members: Sequence[PolicyPod]
     namespaces: Mapping[str, Mapping[str, str]]
 
-    def selected(self, peer: JSONObject, home: str) -> list[Member]:
+    def selected(self, peer: JSONObject, home: str) -> list[PolicyPod]:
         spaces = {home}
         if peer.get("namespaceSelector") is not None:
             selector = selector_from_label_selector(peer["namespaceSelector"])
@@ -108,7 +108,7 @@ def _peers(rule: JSONObject, way: str, cluster: Cluster, home: str) -> Iterator[
             yield f"ip {side} {_set(wanted)}" + (f" ip {side} != {_set(excepted)}" if excepted else "")
 
 
-def _ports(rule: JSONObject, targets: Sequence[Member]) -> Iterator[str]:
+def _ports(rule: JSONObject, targets: Sequence[PolicyPod]) -> Iterator[str]:
     if not rule.get("ports"):
         yield ""
     for entry in rule.get("ports") or ():

@@ -16,7 +16,7 @@ from sextant.node.pod.spec import (
     is_sidecar,
     restarts_after,
 )
-from sextant.node.runtime_status import Container, Observed, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 FINAL_PHASES = frozenset({"Succeeded", "Failed"})
 FIRST_BACKOFF_SECONDS = 10.0
@@ -89,7 +89,9 @@ class Plan:
         return not (self.kill or self.create_sandbox or self.start or self.finish)
 
 
-def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, started: float | None = None) -> Plan:
+def compute(
+    pod: JSONMapping, observed: RuntimePodStatus, probes: Probes, now: float, started: float | None = None
+) -> Plan:
     """Compute the sync actions of a pod that is not being deleted. ``started`` is the pod's start time."""
     if _is_final(pod) or has_ended(pod, observed):
         return Plan(finish=True)
@@ -107,7 +109,7 @@ def compute(pod: JSONMapping, observed: Observed, probes: Probes, now: float, st
     return planner.plan
 
 
-def has_ended(pod: JSONMapping, observed: Observed) -> bool:
+def has_ended(pod: JSONMapping, observed: RuntimePodStatus) -> bool:
     """Whether all app containers exited, or an init container failed, with no restart due."""
     for init in init_containers(pod):
         run = observed.latest(init["name"])
@@ -142,7 +144,7 @@ def backoff_seconds(run: Container) -> float:
     return float(min(FIRST_BACKOFF_SECONDS * 2.0 ** min(run.streak - 1, 16), MAX_BACKOFF_SECONDS))
 
 
-def garbage(observed: Observed) -> tuple[list[Container], list[str]]:
+def garbage(observed: RuntimePodStatus) -> tuple[list[Container], list[str]]:
     """Return the dead containers and old sandbox ids to remove. One instance is kept for ``logs --previous``."""
     runs: list[Container] = []
     for name in observed.containers:
@@ -186,7 +188,7 @@ def _is_outdated(container: JSONMapping, run: Container) -> bool:
     return bool(run.spec_hash) and run.spec_hash != container_hash(container)
 
 
-def _new_sandbox(pod: JSONMapping, observed: Observed) -> Plan:
+def _new_sandbox(pod: JSONMapping, observed: RuntimePodStatus) -> Plan:
     """Plan to recreate a dead sandbox: all containers are killed, and init containers run again."""
     attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
     plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
@@ -232,7 +234,7 @@ class _Planner:
     """Computes the sync actions of a pod whose sandbox is ready."""
 
     pod: JSONMapping
-    observed: Observed
+    observed: RuntimePodStatus
     probes: Probes
     now: float
     plan: Plan

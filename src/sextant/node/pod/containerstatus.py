@@ -12,13 +12,13 @@ from sextant.foundation.go.durations import format_seconds
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
-from sextant.node.runtime_status import Container, Observed, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 LOST_REASON = "ContainerStatusUnknown"
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class WaitingReason:
     """A container's waiting reason (such as ``ErrImagePull`` or ``CreateContainerConfigError``) and message."""
 
     reason: str
@@ -26,13 +26,13 @@ class Trouble:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class StatusInputs:
     """The inputs of a pod's status. ``is_ending`` means that no more containers will be started."""
 
-    observed: Observed
+    observed: RuntimePodStatus
     plan: Plan = field(default_factory=Plan)
     probes: Probes = NO_PROBES
-    troubles: Mapping[str, Trouble] = field(default_factory=dict)
+    troubles: Mapping[str, WaitingReason] = field(default_factory=dict)
     host_ip: str = ""
     pod_ips: tuple[str, ...] = ()
     is_ending: bool = False
@@ -42,7 +42,7 @@ class View:
 
 
 def container_statuses(
-    pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: View, *, is_init: bool = False
+    pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: StatusInputs, *, is_init: bool = False
 ) -> list[JSONObject]:
     """Return the container statuses for the pod status field ``key``."""
     known = {entry["name"]: entry for entry in (pod.get("status") or {}).get(key) or ()}
@@ -52,7 +52,7 @@ def container_statuses(
     ]
 
 
-def is_initialized(pod: Mapping[str, Any], observed: Observed) -> bool:
+def is_initialized(pod: Mapping[str, Any], observed: RuntimePodStatus) -> bool:
     """Whether the pod's init containers have completed."""
     if any(observed.latest(container["name"]) is not None for container in app_containers(pod)):
         return True
@@ -67,7 +67,7 @@ def is_initialized(pod: Mapping[str, Any], observed: Observed) -> bool:
 class _ContainerView:
     pod: Mapping[str, Any]
     spec: JSONObject
-    view: View
+    view: StatusInputs
     old: JSONObject
     is_init: bool
 
@@ -212,7 +212,7 @@ def has_ended_for_good(pod: Mapping[str, Any]) -> bool:
     return (pod.get("status") or {}).get("phase") in {"Succeeded", "Failed"}
 
 
-def pod_has_ended(pod: Mapping[str, Any], view: View) -> bool:
+def pod_has_ended(pod: Mapping[str, Any], view: StatusInputs) -> bool:
     """Whether no container is running or will run, so that the pod's phase becomes terminal."""
     if any(view.observed.running()):
         return False

@@ -8,10 +8,10 @@ from dataclasses import replace
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.pod.actions import has_ended
 from sextant.node.pod.spec import RESTART_ALL, app_containers, init_containers, rule_action, sidecars
-from sextant.node.runtime_status import Container, Observed, State
+from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 
-def current_round(pod: JSONMapping, observed: Observed) -> int:
+def current_round(pod: JSONMapping, observed: RuntimePodStatus) -> int:
     """Return the restart round for a container instance that starts now."""
     runs = [(container, run) for container in _members(pod) if (run := observed.latest(container["name"])) is not None]
     newest = max((run.round for _, run in runs), default=0)
@@ -28,12 +28,12 @@ def current_round(pod: JSONMapping, observed: Observed) -> int:
     return newest + bool(causes)
 
 
-def with_rounds(pod: JSONMapping, observed: Observed) -> Observed:
+def with_rounds(pod: JSONMapping, observed: RuntimePodStatus) -> RuntimePodStatus:
     """Return the runtime status with instances from earlier restart rounds marked as superseded."""
     return _marked(pod, observed, current_round(pod, observed)) if _has_rule(pod) else observed
 
 
-def restarting_conditions(pod: JSONMapping, observed: Observed) -> list[JSONObject]:
+def restarting_conditions(pod: JSONMapping, observed: RuntimePodStatus) -> list[JSONObject]:
     if not _has_rule(pod):
         return []
     condition = {"type": "AllContainersRestarting", "status": "False"}
@@ -55,7 +55,7 @@ def _has_rule(pod: JSONMapping) -> bool:
     )
 
 
-def _marked(pod: JSONMapping, observed: Observed, current: int) -> Observed:
+def _marked(pod: JSONMapping, observed: RuntimePodStatus, current: int) -> RuntimePodStatus:
     names = {container["name"] for container in _members(pod)}
 
     def mark(run: Container) -> Container:

@@ -10,7 +10,7 @@ from typing import Any
 from sextant.apimachinery.meta import rfc3339
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.pod.actions import FINAL_PHASES, lost_exit_code
-from sextant.node.pod.containerstatus import View, container_statuses, is_initialized, pod_has_ended
+from sextant.node.pod.containerstatus import StatusInputs, container_statuses, is_initialized, pod_has_ended
 from sextant.node.pod.resize import IN_PROGRESS, PENDING
 from sextant.node.pod.restart_all import restarting_conditions
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
@@ -19,7 +19,7 @@ from sextant.node.runtime_status import State
 _KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
 
 
-def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
+def pod_status(pod: Mapping[str, Any], view: StatusInputs, now: float) -> JSONObject:
     """The whole status document. ``pod`` carries the newest status known."""
     old = pod.get("status") or {}
     inits = container_statuses(pod, init_containers(pod), "initContainerStatuses", view, is_init=True)
@@ -47,7 +47,7 @@ def pod_status(pod: Mapping[str, Any], view: View, now: float) -> JSONObject:
     return status
 
 
-def _addresses(view: View, old: Mapping[str, Any]) -> JSONObject:
+def _addresses(view: StatusInputs, old: Mapping[str, Any]) -> JSONObject:
     """Return the pod's IP fields, keeping the last IP after the sandbox is gone."""
     found: JSONObject = {}
     if view.host_ip:
@@ -77,7 +77,7 @@ def merge_conditions(old: Iterable[JSONObject], wanted: Iterable[JSONObject], no
     return list(merged.values())
 
 
-def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: View) -> str:
+def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: StatusInputs) -> str:
     if old.get("phase") in FINAL_PHASES:
         return str(old["phase"])
     observed = view.observed
@@ -101,7 +101,7 @@ def _phase(pod: Mapping[str, Any], old: Mapping[str, Any], view: View) -> str:
 
 
 def _conditions(
-    pod: Mapping[str, Any], view: View, phase: str, inits: list[JSONObject], apps: list[JSONObject]
+    pod: Mapping[str, Any], view: StatusInputs, phase: str, inits: list[JSONObject], apps: list[JSONObject]
 ) -> list[JSONObject]:
     has_sandbox = view.observed.sandbox is not None and view.observed.sandbox.is_ready
     unready = [app["name"] for app in apps if not app["ready"]]
@@ -128,7 +128,9 @@ def _conditions(
     return [{**condition, "observedGeneration": generation} for condition in conditions]
 
 
-def _initialized_condition(pod: Mapping[str, Any], view: View, inits: list[JSONObject], phase: str) -> JSONObject:
+def _initialized_condition(
+    pod: Mapping[str, Any], view: StatusInputs, inits: list[JSONObject], phase: str
+) -> JSONObject:
     if phase == "Succeeded" or is_initialized(pod, view.observed):
         return _condition("Initialized", True, **({"reason": "PodCompleted"} if phase == "Succeeded" else {}))
     pending = [init["name"] for init in inits if not init["ready"]]

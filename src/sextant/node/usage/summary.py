@@ -21,7 +21,7 @@ METRICS = ("", "cadvisor", "resource")
 TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 
 
-class NodeMeasures:
+class StatsProvider:
     """Collects node and pod stats on demand. ``claims`` lists the persistent volumes in use."""
 
     def __init__(

@@ -19,7 +19,7 @@ from sextant.client.resources import SERVICEACCOUNTS, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock
-from sextant.node.volumes.sources import NotYetError, VolumeSourceError
+from sextant.node.volumes.sources import VolumePendingError, VolumeSourceError
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
@@ -70,7 +70,7 @@ class PodCertificates:
         """Return the key and chain for the source at ``place`` (volume, index). The old ones are served during renewal.
 
         Raises:
-            NotYetError: the signer has not issued the certificate yet.
+            VolumePendingError: the signer has not issued the certificate yet.
             VolumeSourceError: the signer denied the request.
 
         """
@@ -86,7 +86,7 @@ class PodCertificates:
             return record.bundle
         if record.refusal:
             raise VolumeSourceError(record.refusal)
-        raise NotYetError("credential bundle is not issued yet")
+        raise VolumePendingError("credential bundle is not issued yet")
 
     def forget(self, uid: str) -> None:
         for key in [key for key in self._records if key[0] == uid]:

@@ -6,10 +6,10 @@ from pathlib import Path
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.pod.admission import matches_node
-from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError
+from sextant.node.volumes.sources import Context, VolumePendingError, VolumeSourceError
 
 
-class ClaimError(NotYetError):
+class ClaimError(VolumePendingError):
     """The claim has no volume yet that could be mounted."""
 
 

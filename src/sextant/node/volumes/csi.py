@@ -16,7 +16,7 @@ from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.plugins.drivers import Driver
 from sextant.node.volumes.claims import give_to_group
-from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, object_data
+from sextant.node.volumes.sources import Context, VolumePendingError, VolumeSourceError, object_data
 from sextant.wire.grpc import GrpcError
 
 KUBELET_ROOT = Path("/var/lib/kubelet")
@@ -151,7 +151,7 @@ async def _attachment(source: JSONMapping, context: Context) -> JSONObject:
     status = found.get("status") or {}
     if not status.get("attached") or "deletionTimestamp" in found["metadata"]:
         why = (status.get("attachError") or {}).get("message") or "waiting for the driver's attacher"
-        raise NotYetError(f"volume attachment {name}: {why}")
+        raise VolumePendingError(f"volume attachment {name}: {why}")
     return status.get("attachmentMetadata") or {}
 
 

@@ -29,7 +29,7 @@ from sextant.node.volumes.claims import (
     read_only_claims,
 )
 from sextant.node.volumes.csi import CSIVolumes
-from sextant.node.volumes.sources import Context, NotYetError, VolumeSourceError, files_of
+from sextant.node.volumes.sources import Context, VolumePendingError, VolumeSourceError, files_of
 from sextant.node.volumes.subpath import SubPathError, bind, check_sub_path, mounts_below
 
 _HOST_PATH_CHECKS = {
@@ -74,7 +74,7 @@ class VolumeManager:
                     f"{context.namespace}/{claim_name(volume, context.pod)}: {error}"
                 ) from error
             except (VolumeSourceError, EnvironmentSourceError, PayloadPathError, OSError) as error:
-                kind = NotYetError if isinstance(error, NotYetError) else VolumeSourceError
+                kind = VolumePendingError if isinstance(error, VolumePendingError) else VolumeSourceError
                 raise kind(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
         return paths
 

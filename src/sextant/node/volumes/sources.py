@@ -21,7 +21,7 @@ class VolumeSourceError(Exception):
     """An object that a volume references is missing. The pod waits, and the mount is retried."""
 
 
-class NotYetError(VolumeSourceError):
+class VolumePendingError(VolumeSourceError):
     """A volume's content is still pending. This is reported only if it takes long."""
 
 

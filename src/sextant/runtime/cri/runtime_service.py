@@ -19,7 +19,7 @@ from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.execs import ExecService
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import READY, RUNNING, Container, Sandbox, State
-from sextant.runtime.probe import Findings
+from sextant.runtime.probe import HostFeatures
 from sextant.runtime.streaming.server import StreamingServer
 
 RUNTIME_NAME = "sextant"
@@ -40,7 +40,7 @@ class RuntimeService:
         stats: StatsService,
         streaming: StreamingServer,
         network: PodNetwork,
-        findings: Findings,
+        findings: HostFeatures,
         plugins: Callable[[], list[Message]] = list,
     ) -> None:
         self._state = state

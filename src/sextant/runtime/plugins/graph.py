@@ -22,7 +22,7 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
 from sextant.runtime.config import RuntimeConfig
-from sextant.runtime.probe import Findings
+from sextant.runtime.probe import HostFeatures
 
 KIND_PREFIX = "runtime."
 Loader = Callable[[], Factory[Any, Any]]
@@ -93,7 +93,7 @@ class Context:
     config: RuntimeConfig
     clock: Clock
     host: Host
-    findings: Findings
+    findings: HostFeatures
     cgroups: CgroupTree
     cleanup: AsyncExitStack
     plugins: list[Plugin] = field(default_factory=list)

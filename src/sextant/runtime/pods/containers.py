@@ -26,7 +26,14 @@ from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
 from sextant.runtime.pods.usermounts import UserMounts
 from sextant.runtime.spec import cdi
-from sextant.runtime.spec.builder import Clamps, SpecInput, build_spec, namespace_mode, oci_resources, security_context
+from sextant.runtime.spec.builder import (
+    HostLimits,
+    SpecInput,
+    build_spec,
+    namespace_mode,
+    oci_resources,
+    security_context,
+)
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import writable_volumes
 from sextant.runtime.spec.users import User, resolve_user
@@ -52,7 +59,7 @@ class ContainerService:
         snapshotter: Snapshotter,
         runc: Runc,
         cgroups: CgroupTree,
-        clamps: Clamps,
+        clamps: HostLimits,
         default_cgroup_parent: str,
         clock: Clock,
         handlers: Mapping[str, Runc] | None = None,

@@ -22,7 +22,7 @@ from sextant.runtime.errors import DeadlineExceededError, FailedPreconditionErro
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.state import RUNNING, Container, State
 from sextant.runtime.system.descriptors import Descriptor
-from sextant.runtime.tasks.monitor_link import MonitorGoneError, Talk
+from sextant.runtime.tasks.monitor_link import MonitorConnection, MonitorGoneError
 from sextant.runtime.tasks.runc import Runc, runtime_error
 
 MAX_OUTPUT_BYTES = 16 << 20
@@ -35,7 +35,7 @@ class Exec:
 
     id: str
     container: Container
-    talk: Talk
+    talk: MonitorConnection
     stdin: Descriptor | None
     stdout: Descriptor
     stderr: Descriptor | None
@@ -127,7 +127,7 @@ class ExecService:
 
     async def _launch(
         self, container: Container, scratch: Path, fds: list[int], console: Path | None
-    ) -> tuple[Talk, str]:
+    ) -> tuple[MonitorConnection, str]:
         key = f"exec-{secrets.token_hex(8)}"
         log = scratch / "runc.log"
         argv = self._containers.handler(container).exec_argv(
@@ -181,7 +181,7 @@ class ExecService:
             await self._containers.link(process.container).request("signal", id=process.id, signal=int(signal.SIGKILL))
 
 
-async def _require_started(talk: Talk, log: Path) -> None:
+async def _require_started(talk: MonitorConnection, log: Path) -> None:
     reply = await talk.line()
     if reply is None or "error" in reply:
         raise runtime_error("exec", log, "" if reply is None else str(reply["error"]))

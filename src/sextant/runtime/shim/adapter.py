@@ -13,7 +13,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.runtime.shim.process_proxy import StandIn
+from sextant.runtime.shim.process_proxy import ProcessProxy
 from sextant.runtime.shim.task import ShimError, Task
 
 
@@ -41,12 +41,12 @@ def _act(task: Task, given: argparse.Namespace) -> None:
     match given.verb:
         case "create":
             task.start_shim(Path(given.bundle))
-            process = StandIn(task, "", given.console_socket)
+            process = ProcessProxy(task, "", given.console_socket)
             task.call("Create", bundle=given.bundle, **process.streams)
             process.detach(Path(given.pid_file))
         case "exec":
             name = secrets.token_hex(8)
-            process = StandIn(task, name, given.console_socket)
+            process = ProcessProxy(task, name, given.console_socket)
             task.call("Exec", execId=name, spec=_any("Process", Path(given.process).read_bytes()), **process.streams)
             task.call("Start", execId=name)
             process.detach(Path(given.pid_file))

@@ -18,7 +18,7 @@ _DRAIN_SECONDS = 2.0
 _NOT_PASSED = {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, signal.SIGPIPE}
 
 
-class StandIn:
+class ProcessProxy:
     """The proxy for a task's init process, or for the exec ``exec_id``. With ``console`` it has a terminal."""
 
     def __init__(self, task: Task, exec_id: str, console: str) -> None:

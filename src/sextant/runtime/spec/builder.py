@@ -24,7 +24,7 @@ _NAMESPACES = {"user": "user", "net": "network", "ipc": "ipc", "uts": "uts"}
 
 
 @dataclass(frozen=True, slots=True)
-class Clamps:
+class HostLimits:
     """The host's limitations, applied to every OCI spec.
 
     ``oom_score_adj_minimum`` is the lowest value a container can get. A ``cgroup_version`` of 0 means no cgroups and no
@@ -53,7 +53,7 @@ class SpecInput:
     namespaces: dict[str, str]
     hostname: str
     files: PodFiles
-    clamps: Clamps
+    clamps: HostLimits
     annotations: dict[str, str] = field(default_factory=dict)
 
 
@@ -193,7 +193,7 @@ def _resources(config: dict[str, Any]) -> dict[str, Any]:
     return (config.get("linux") or {}).get("resources") or {}
 
 
-def oci_resources(resources: dict[str, Any], clamps: Clamps | None = None) -> dict[str, Any]:
+def oci_resources(resources: dict[str, Any], clamps: HostLimits | None = None) -> dict[str, Any]:
     """Translate CRI ``LinuxContainerResources`` to OCI; zero means unset, as in proto3.
 
     If the host supports swap limits, swap cannot be used to exceed the memory limit.

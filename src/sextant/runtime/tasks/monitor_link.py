@@ -123,7 +123,7 @@ class MonitorLink:
             raise MonitorGoneError(f"pod monitor in {self._directory} closed the connection")
         return reply
 
-    async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> "Talk":
+    async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> "MonitorConnection":
         """Send a request whose replies or frames are read one by one; ``fds`` go along."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         connection.setblocking(False)
@@ -134,7 +134,7 @@ class MonitorLink:
                 connection.connect(f"/proc/self/fd/{directory}/monitor.sock")
             finally:
                 os.close(directory)
-            talk = Talk(connection)
+            talk = MonitorConnection(connection)
             await talk.send(orjson.dumps({"op": operation, **fields}) + b"\n", fds)
         except BlockingIOError as problem:
             connection.close()
@@ -145,7 +145,7 @@ class MonitorLink:
         return talk
 
 
-class Talk:
+class MonitorConnection:
     """One open connection to a monitor."""
 
     def __init__(self, connection: socket.socket) -> None:

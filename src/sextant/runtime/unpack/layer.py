@@ -47,7 +47,7 @@ class UnpackLimits:
 
 
 @dataclass(slots=True)
-class Applied:
+class AppliedLayer:
     """An applied layer's size, and its implicit directories, which inherit lower layers' attributes."""
 
     entries: int = 0
@@ -64,7 +64,7 @@ class LayerApplier:
         self._directories: OrderedDict[str, int] = OrderedDict()
         self._times: dict[str, int] = {}
         self._implied: dict[str, None] = {}
-        self.applied = Applied()
+        self.applied = AppliedLayer()
 
     def __enter__(self) -> Self:
         return self
@@ -75,7 +75,7 @@ class LayerApplier:
         self._forget_directories()
         os.close(self._root)
 
-    def apply(self, reader: TarReader) -> Applied:
+    def apply(self, reader: TarReader) -> AppliedLayer:
         """Apply every entry; directory times come last, or later entries would change them."""
         for entry in reader:
             self._count(entry)

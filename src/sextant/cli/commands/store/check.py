@@ -34,7 +34,7 @@ LOADS = {"s": Load(150, 50), "m": Load(1000, 200), "l": Load(8000, 500), "xl": L
 _NAMES = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"} | {name: name for name in LOADS}
 
 
-class Measured(NamedTuple):
+class BenchmarkResult(NamedTuple):
     """Benchmark results: write latencies, errors and total duration."""
 
     seconds: list[float]
@@ -99,10 +99,10 @@ def perf(settings: Settings, load: str, prefix: str, duration: int, auto_compact
     return settings.run(work)
 
 
-async def _measure(settings: Settings, load: Load, start: bytes, duration: int) -> Measured:
+async def _measure(settings: Settings, load: Load, start: bytes, duration: int) -> BenchmarkResult:
     """Run the benchmark, with each client writing independently at its share of the rate."""
     options, began = settings.options(), _CLOCK.monotonic()
-    measured = Measured([], [], 0.0)
+    measured = BenchmarkResult([], [], 0.0)
 
     async def write(number: int) -> None:
         async with settings.client(options=options) as client:
@@ -118,7 +118,7 @@ async def _measure(settings: Settings, load: Load, start: bytes, duration: int) 
     return measured._replace(duration=_CLOCK.monotonic() - began)
 
 
-async def _write_one(client: Client, key: bytes, measured: Measured) -> None:
+async def _write_one(client: Client, key: bytes, measured: BenchmarkResult) -> None:
     began = _CLOCK.monotonic()
     try:
         await client.put(PutRequest(key, bytes(VALUE_BYTES)))
@@ -127,7 +127,7 @@ async def _write_one(client: Client, key: bytes, measured: Measured) -> None:
     measured.seconds.append(_CLOCK.monotonic() - began)
 
 
-def judge(measured: Measured, expected: int) -> int:
+def judge(measured: BenchmarkResult, expected: int) -> int:
     """Print whether each criterion passed, and return the exit code."""
     rate = len(measured.seconds) / measured.duration
     slowest, deviation = max(measured.seconds), statistics.pstdev(measured.seconds)

@@ -22,7 +22,7 @@ _CLOCK = SystemClock()
 Question = Callable[[Client], Coroutine[Any, Any, object]]
 
 
-class Answer(NamedTuple):
+class EndpointResult(NamedTuple):
     """One endpoint's response or error."""
 
     target: str
@@ -49,20 +49,20 @@ async def targets_of(settings: Settings, client: Client) -> list[str]:
     return [url for member in await client.members() for url in member.get("clientURLs", ())]
 
 
-async def ask_each(settings: Settings, client: Client, question: Question) -> list[Answer]:
+async def ask_each(settings: Settings, client: Client, question: Question) -> list[EndpointResult]:
     """Query each endpoint in turn."""
-    options, answers = settings.options(), list[Answer]()
+    options, answers = settings.options(), list[EndpointResult]()
     for target in await targets_of(settings, client):
         async with settings.client(target, options=options) as one:
             try:
                 await question(one)
-                answers.append(Answer(target, one.reply.fields))
+                answers.append(EndpointResult(target, one.reply.fields))
             except StoreError as error:
-                answers.append(Answer(target, {}, str(error)))
+                answers.append(EndpointResult(target, {}, str(error)))
     return answers
 
 
-def told_failures(answers: Sequence[Answer], what: str) -> int:
+def told_failures(answers: Sequence[EndpointResult], what: str) -> int:
     """Print the endpoints that failed, and return the exit code."""
     failed = [answer for answer in answers if answer.error]
     for answer in failed:
@@ -211,7 +211,7 @@ def status(settings: Settings) -> int:
 endpoint.add_command(status)
 
 
-def _status_row(answer: Answer) -> list[str]:
+def _status_row(answer: EndpointResult) -> list[str]:
     get, own_id = answer.reply.get, answer.reply.get("header", {}).get("member_id", 0)
     size, used, downgrade = get("dbSize", 0), get("dbSizeInUse", 0), get("downgradeInfo", {})
     row = [answer.target, f"{own_id:x}", get("version", ""), get("storageVersion", "")]
@@ -244,7 +244,7 @@ def _word(value: object) -> str:
     return str(bool(value)).lower()
 
 
-def _status_fields(answer: Answer) -> Iterator[Line]:
+def _status_fields(answer: EndpointResult) -> Iterator[Line]:
     reply, downgrade = answer.reply, answer.reply.get("downgradeInfo", {})
     yield from field_lines(SCHEMA["ResponseHeader"], reply.get("header", {}))
     yield f'"Version" : {_quoted(reply.get("version", ""))}'
@@ -294,7 +294,7 @@ def hashkv(settings: Settings, rev: int) -> int:
     return settings.run(work)
 
 
-def _hash_fields(answer: Answer) -> Iterator[Line]:
+def _hash_fields(answer: EndpointResult) -> Iterator[Line]:
     yield from field_lines(SCHEMA["ResponseHeader"], answer.reply.get("header", {}))
     yield f'"Endpoint" : {_quoted(answer.target)}'
     yield from (

@@ -26,7 +26,7 @@ from sextant.wire.proto.codec import Fields
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class WatchSpec:
     """A watch request, and the command to run for each event."""
 
     request: WatchRequest
@@ -73,12 +73,12 @@ def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **gi
       sextant store watch /config/ --prefix -- systemctl reload proxy
     """
     if interactive:
-        return settings.run(lambda client: Orders(settings, client).take())
+        return settings.run(lambda client: InteractiveWatches(settings, client).take())
     wanted = watch_of(words, **given)
     return settings.run(lambda client: _follow(settings, client, wanted))
 
 
-def watch_of(words: Sequence[str], *, command: tuple[str, ...], prefix: bool, rev: int, **given: bool) -> Wanted:
+def watch_of(words: Sequence[str], *, command: tuple[str, ...], prefix: bool, rev: int, **given: bool) -> WatchSpec:
     """Build a watch request from the arguments and options."""
     words = [*_from_environment(words), *words]
     if not 1 <= len(words) <= 2:
@@ -89,7 +89,7 @@ def watch_of(words: Sequence[str], *, command: tuple[str, ...], prefix: bool, re
         if range_end:
             raise click.UsageError("`range_end` and `--prefix` are mutually exclusive")
         key, range_end = (key, prefix_end(key)) if key else (b"\0", TO_THE_END)
-    return Wanted(WatchRequest(key, range_end, rev, **given), command)
+    return WatchSpec(WatchRequest(key, range_end, rev, **given), command)
 
 
 def _from_environment(words: Sequence[str]) -> list[str]:
@@ -104,7 +104,7 @@ def _from_environment(words: Sequence[str]) -> list[str]:
 # until interrupted
 
 
-async def _follow(settings: Settings, client: Client, wanted: Wanted) -> None:
+async def _follow(settings: Settings, client: Client, wanted: WatchSpec) -> None:
     if settings.write_out != "simple":
         # events come on a stream, without the header that is printed with them
         await client.status()
@@ -160,7 +160,7 @@ def _variables(batch: WatchBatch, event: Event) -> dict[str, str]:
 # as it is told
 
 
-class Orders:
+class InteractiveWatches:
     """Interactive mode: opens a watch for each input line and prints all their events."""
 
     def __init__(self, settings: Settings, client: Client) -> None:

@@ -128,18 +128,18 @@ async def sbom(source: str, form: str, access: "Access") -> None:
     from sextant.images.local import load_image, pull_image
     from sextant.images.oci.platform import host_platform
     from sextant.images.oci.reference import parse_reference
-    from sextant.images.sbom.formats import Bill
+    from sextant.images.sbom.formats import SBOM
     from sextant.images.sbom.scan import scan_directory, scan_image
 
     path, now = Path(source).resolve(), access.clock.now()
     with scratch_content() as content:
         if path.is_dir() and not (path / "oci-layout").exists():
-            bill = Bill(path.name, "", scan_directory(path), now)
+            bill = SBOM(path.name, "", scan_directory(path), now)
         elif path.exists() or source.startswith((".", "/")) or source.endswith(".tar"):
             image = load_image(path, content)
-            bill = Bill(path.name, image.top.digest, scan_image(image), now)
+            bill = SBOM(path.name, image.top.digest, scan_image(image), now)
         else:
             async with access.open(parse_reference(source)) as repository:
                 image = await pull_image(repository, content, host_platform())
-            bill = Bill(repository.reference.repository, image.top.digest, scan_image(image), now)
+            bill = SBOM(repository.reference.repository, image.top.digest, scan_image(image), now)
     click.echo(json.dumps(bill.spdx() if form == "spdx" else bill.cyclonedx(), indent=2))
