@@ -113,7 +113,13 @@ async def _build_python(project: PythonProject, files: Snapshot, cache: BuildCac
     settings.ports = (PORT,) if any(word.endswith(str(PORT)) for word in project.command()) else ()
     image = await asyncio.to_thread(lambda: extend_image(base, {"sources": _source_tree(project, files)}, settings))
     inputs = {*_BUILD_FILES, *_PYTHON_BUILD_FILES, *project.requirement_files()}
-    return image, lambda name: None if name in inputs else [f"{_APP}/{name}"]
+    installed = tuple(f"{path}/" for path in project.local_requirements())
+
+    def destinations(name: str) -> list[str] | None:
+        is_installed = name in inputs or f"{name}/".startswith(installed)
+        return None if is_installed or project.command() != settings.command else [f"{_APP}/{name}"]
+
+    return image, destinations
 
 
 def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
@@ -147,7 +153,7 @@ async def _with_dependencies(base: LocalImage, project: PythonProject, cache: Bu
     if not any(text.strip() for text in texts.values()):
         return base
     key = f"dependencies {base.top.digest} {json.dumps(texts)}"
-    if not project.installs_local_paths() and (image := cache.image(key)):
+    if not project.local_requirements() and (image := cache.image(key)):
         return image
     with tempfile.TemporaryDirectory(dir=cache.root, prefix="work-") as name:
         work, arguments = Path(name), ["--requirement=requirements.txt"]

@@ -87,6 +87,8 @@ def _container_problem(pod: JSONObject, status: JSONObject, *, may_finish: bool)
         return Problem(f"container {name} {text}", pod, name, exits=status.get("restartCount", 0) + 1)
     if "running" in state and not status.get("ready"):
         return Problem(f"container {name} runs but is not ready", pod, name)
+    if waiting.get("reason") == "ContainerCreating":
+        return Problem(f"container {name} is being created from {status.get('image', 'its image')}", pod, name)
     return None
 
 

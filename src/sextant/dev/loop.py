@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from sextant.apimachinery.status import StatusError
 from sextant.dev import reloader
 from sextant.dev.building import source_snapshot
 from sextant.dev.errors import DevError
@@ -25,7 +24,7 @@ _SETTLE_SECONDS = 0.03
 _IDLE_FACTOR = 10
 """A large tree is polled less often, so that polling takes a tenth of a processor at most."""
 _POD_POLL_SECONDS = 0.5
-_FORESEEN = (SextantError, OSError, StatusError, TransportError)
+_FORESEEN = (SextantError, OSError, TransportError)
 
 
 def announce(pipeline: Pipeline, release: Release, output: Callable[[str], None]) -> None:

@@ -29,7 +29,7 @@ _APPLICATION = re.compile(
 )
 _FLASK_FACTORY = re.compile(r"^def (create_app|make_app)\(.*Flask\(", re.MULTILINE | re.DOTALL)
 _INCLUDE = re.compile(r"^\s*(?:-[rc]|--requirement|--constraint)[\s=]*(\S+)", re.MULTILINE)
-_LOCAL_PATH = re.compile(r"^\s*(?:-e\s*|--editable[\s=]*|\S+\s*@\s*)?(?:\.|/|file:)", re.MULTILINE)
+_LOCAL_PATH = re.compile(r"^\s*(?:-e\s*|--editable[\s=]*|\S+\s*@\s*)?((?:\.|/|file:)[^\s\[;]*)", re.MULTILINE)
 _PYPI = "https://pypi.org/simple"
 
 
@@ -126,9 +126,10 @@ class PythonProject:
                 self._with_includes(path, found)
         return found
 
-    def installs_local_paths(self) -> bool:
-        """Whether a requirement is a folder or a file, whose content can change while the requirement does not."""
-        return any(_LOCAL_PATH.search(text) for text in self.requirement_files().values())
+    def local_requirements(self) -> list[str]:
+        """Return the folders and files that are required by path, whose content can change while the path does not."""
+        paths = (path for text in self.requirement_files().values() for path in _LOCAL_PATH.findall(text))
+        return [os.path.normpath(path.removeprefix("file:")) for path in paths]
 
     def _poetry_requirements(self) -> list[str]:
         """Translate ``[tool.poetry.dependencies]``. Versions come from the lock where there is one."""

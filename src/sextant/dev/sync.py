@@ -15,6 +15,7 @@ from sextant.dev import reloader
 from sextant.dev.building import Artifact
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import UpgradeRefusedError
 
 MAX_BYTES = 8 << 20
 """More than this is rebuilt."""
@@ -57,7 +58,10 @@ async def send_files(client: RestClient, pod: JSONObject, container: str, files:
     reply = re.compile(f"{reloader.REPLY_PREFIX}{request_id} (.*)\n".encode())
     path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "attach")
     query = [("container", container), ("stdin", "true"), ("stderr", "true")]
-    socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io", "v4.channel.k8s.io"])
+    try:
+        socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io", "v4.channel.k8s.io"])
+    except UpgradeRefusedError as error:  # the container has just ended, or the user may not attach
+        return reloader.FAILED, str(error)
     try:
         async with timeout(client.clock, _REPLY_SECONDS):
             for start in range(0, len(request), _PIECE_BYTES):

@@ -141,8 +141,8 @@ def test_poetrys_constraints(constraint, specifier):
 def test_included_requirements_count_for_the_cache(tmp_path):
     fill(tmp_path, {"requirements.txt": "-r req/base.txt", "req/base.txt": "-c ../requirements.txt\nflask"})
     assert list(PythonProject(tmp_path).requirement_files()) == ["requirements.txt", "req/base.txt"]
-    assert not PythonProject(tmp_path).installs_local_paths()
-    assert PythonProject(fill(tmp_path, {"req/base.txt": "./vendored"})).installs_local_paths()
+    assert PythonProject(tmp_path).local_requirements() == []
+    assert PythonProject(fill(tmp_path, {"req/base.txt": "-e ./lib[x]"})).local_requirements() == ["lib"]
 
 
 def test_manifests_are_told_from_other_tools_files(tmp_path):

@@ -9,7 +9,10 @@ import os
 import shutil
 import tempfile
 import uuid
+from dataclasses import replace
 from pathlib import Path
+
+import orjson
 
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.building.cache import BuildCache, link_or_copy
@@ -22,6 +25,7 @@ from sextant.images.oci.manifest import (
     Descriptor,
     Index,
     Manifest,
+    load_object,
     parse_config,
     parse_manifest,
     write_index,
@@ -116,7 +120,7 @@ class _Buildah:
             remedy = "where no registry can be reached, load it with 'sextant image load'"
             raise BuildError(f"{dockerfile.path} needs the image {name}: {error}; {remedy}") from error
         self._cache.remember_layers(image)
-        manifest = image.manifest(host_platform())
+        manifest = _with_dated_history(image)
         if (await run_program(*self._command, "inspect", "--type=image", _hex(manifest.config), env=self._env)).code:
             self._cache.progress(f"unpacking {name}")
             layout = work / f"base-{_hex(manifest.config)}"  # buildah names the image after this directory
@@ -159,6 +163,18 @@ class _Buildah:
         image = LocalImage(content, Descriptor.of(OCI_MANIFEST, data))
         self._cache.remember_layers(image)
         return image
+
+
+def _with_dated_history(image: LocalImage) -> Manifest:
+    """Return the image's manifest, with a date on each history entry: without one buildah's cache never matches."""
+    manifest = image.manifest(host_platform())
+    config = load_object(image.content.read(manifest.config.digest), "image config")
+    history = config.get("history") or [{} for _ in manifest.layers]
+    if all("created" in entry for entry in history):
+        return manifest
+    data = orjson.dumps(config | {"history": [{"created": "1970-01-01T00:00:00Z", **entry} for entry in history]})
+    image.content.put(data)
+    return replace(manifest, config=Descriptor.of(manifest.config.media_type, data))
 
 
 def _create_layout(directory: Path) -> Path:
