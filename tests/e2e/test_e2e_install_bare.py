@@ -1,9 +1,10 @@
-"""README's first screen, word for word, on a machine that has only python3, pip, make and curl.
+"""README's first screen, word for word, and the same path from a wheel, on a machine that has only python3, pip, make and curl.
 
 The machine is a small Debian made for the test, with a network and processes of its own. What it downloads comes by the ways
 that are set up here: variables and files of package clients are taken over.
 """
 
+import json
 import os
 import re
 import shutil
@@ -35,6 +36,16 @@ mkdir -p former && pivot_root . former && umount -l /former
 exec chroot . /bin/bash /root/first-screen.sh
 """
 """Containers' roots are changed by pivot_root, which a mere chroot forbids."""
+
+FIRST_REQUEST = """
+set -e; cd; export PATH=/opt/venv/bin:$PATH
+trap 'sextant down' EXIT
+ask() { for _ in $(seq 120); do curl -s --noproxy '*' "$1" | grep "$2" && return; sleep 0.5; done; }
+sextant init shop && sextant dev --once shop >printed
+curl -sS --noproxy '*' "$(tail -n 1 printed)"
+echo traces "$(ask 'http://127.0.0.1:16686/api/v1/traces?service=shop' trace_id)"
+echo metric "$(ask 'http://127.0.0.1:9090/api/v1/query?query=visits_total' __name__)"
+"""
 
 
 def why_not() -> str:
@@ -87,19 +98,9 @@ def taken_over(root: Path) -> dict[str, str]:
     return variables
 
 
-@pytest.mark.timeout(1500)
-def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
-    readme = next(demo for demo in demos() if demo.page == "README.md")
-    steps = [f"echo; echo '{MARKER}'\n{step.command}" for step in readme.steps]
-    script = [
-        f"cd /{CHECKOUT}",
-        "exec 2>&1 </dev/null",
-        "make up",
-        *steps,
-        f"echo; echo '{MARKER}'",
-        "LC_ALL=C make down",
-    ]
-    (debian / "root/first-screen.sh").write_text("\n".join(script))
+def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
+    """Boot the Debian, run the script's lines there, and return its exit code and its output."""
+    (debian / "root/first-screen.sh").write_text("\n".join(["exec 2>&1 </dev/null", *script]))
     variables = taken_over(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
     machine = subprocess.Popen(
         ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", START, "sh", str(debian)],
@@ -116,9 +117,46 @@ def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
         machine.kill()
         network.terminate()
         network.wait()
+    return machine.returncode, output
+
+
+@pytest.mark.timeout(1500)
+def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
+    readme = next(demo for demo in demos() if demo.page == "README.md")
+    steps = [f"echo; echo '{MARKER}'\n{step.command}" for step in readme.steps]
+    script = [f"cd /{CHECKOUT}", "make up", *steps, f"echo; echo '{MARKER}'", "LC_ALL=C make down"]
+    code, output = run_inside(debian, script)
     start, *seen, end = [part.strip("\n").split("\n") for part in output.split(MARKER)]
     assert "the cluster is ready at" in "\n".join(start), output
     assert len(seen) == len(readme.steps), output
     for step, lines in zip(readme.steps, seen, strict=True):
         assert matches(step.expected, lines), f"$ {step.command}\n" + "\n".join(lines)
-    assert machine.returncode == 0, "\n".join(end)
+    assert code == 0, "\n".join(end)
+
+
+@pytest.mark.timeout(1500)
+def test_a_wheel_takes_a_new_project_to_its_trace_and_metric_with_and_without_root(debian: Path) -> None:
+    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(debian / "opt")]
+    subprocess.run(build, cwd=ROOT, env=os.environ | {"SEXTANT_NATIVE": "0"}, check=True)
+    shutil.rmtree(debian / CHECKOUT)
+    (debian / "opt/first-request.sh").write_text(FIRST_REQUEST)
+    script = [
+        "set -e",
+        "python3 -m venv --without-pip /opt/venv",
+        "python3 -m pip --python /opt/venv/bin/python install -q /opt/*.whl",
+        "bash /opt/first-request.sh",
+        f"echo '{MARKER}'",
+        "apt-get install -y -qq --no-install-recommends uidmap slirp4netns >/dev/null",
+        "useradd --create-home user",
+        "mknod -m 666 /run/tun c 10 200 && mount --bind /run/tun /dev/net/tun",
+        "setpriv --reuid=user --regid=user --clear-groups env HOME=/home/user bash /opt/first-request.sh",
+    ]
+    code, output = run_inside(debian, script)
+    assert code == 0, output
+    as_root, as_user = output.split(MARKER)
+    assert "the node is rootless" in as_user
+    for seen in (as_root, as_user):
+        assert "\nHello from shop\n" in seen
+        found = dict(line.split(" ", 1) for line in seen.splitlines() if line.startswith(("traces {", "metric {")))
+        assert [trace["name"] for trace in json.loads(found["traces"])["traces"]] == ["GET /"], seen
+        assert [sample["value"][1] for sample in json.loads(found["metric"])["data"]["result"]] == ["1"], seen
