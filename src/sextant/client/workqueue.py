@@ -186,6 +186,11 @@ class WorkQueue(Generic[K]):
         return self._policy.in_progress
 
     @property
+    def next_due(self) -> float | None:
+        """When the first delayed key is due, by the clock's monotonic time."""
+        return self._delayed.next_due()
+
+    @property
     def waiting(self) -> int:
         """The number of delayed keys."""
         return len(self._delayed)

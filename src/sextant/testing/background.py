@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Coroutine, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
+from importlib import import_module
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from sextant.apimachinery import meta
 from sextant.apiserver.crd.definition import ESTABLISHED, has_condition
@@ -16,6 +17,10 @@ from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.testing.cluster import Cluster, ClusterOptions
+
+if TYPE_CHECKING:
+    from sextant.client.controller.operator import Operator
+    from sextant.testing.operator import RunningOperator
 
 Result = TypeVar("Result")
 Manifest = JSONObject | Path | str
@@ -32,6 +37,7 @@ class BackgroundCluster:
         self._cluster = Cluster(ClusterOptions(**{**options, "listen": True}))
         self._loop: Future[asyncio.AbstractEventLoop] = Future()
         self._stack = ExitStack()
+        self.operators: list[RunningOperator] = []
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -62,6 +68,16 @@ class BackgroundCluster:
     def apply(self, *manifests: Manifest) -> list[JSONObject]:
         """Apply objects, YAML or JSON files, and folders of them, in order. Returns once any CRDs are served."""
         return self._run(_apply(self._cluster.client(), [obj for manifest in manifests for obj in _objects(manifest)]))
+
+    def start(self, operator: "Operator") -> "RunningOperator":
+        """Install an operator's definitions and run it until the cluster ends. Returns once it is idle."""
+        running: RunningOperator = import_module("sextant.testing.operator").RunningOperator(
+            operator, self._cluster.client(), self._run
+        )
+        self._stack.callback(running.stop)
+        self.operators.append(running)
+        running.start()
+        return running
 
     def _run(self, work: Coroutine[Any, Any, Result]) -> Result:
         return asyncio.run_coroutine_threadsafe(work, self._loop.result()).result()

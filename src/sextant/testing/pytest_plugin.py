@@ -1,6 +1,6 @@
 """The pytest plug-in: a ``cluster`` of its own for each test that asks. Other tests load nothing of Sextant's servers."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -9,9 +9,20 @@ import pytest
 if TYPE_CHECKING:
     from sextant.testing.background import BackgroundCluster
 
+_CLUSTER = pytest.StashKey["BackgroundCluster"]()
+
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "cluster(*manifests, **options): what Sextant's cluster fixture starts with")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the reconciles and events of a failed test's operators to its report."""
+    report = yield
+    if report.when == "call" and report.failed and (running := item.stash.get(_CLUSTER, None)):
+        report.sections += [(f"Operator {operator.name}", operator.report()) for operator in running.operators]
+    return report
 
 
 @pytest.fixture
@@ -21,6 +32,7 @@ def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}
     manifests = [arg for marker in markers for arg in marker.args]
     with import_module("sextant.testing.background").BackgroundCluster(**options) as running:
+        request.node.stash[_CLUSTER] = running
         monkeypatch.setenv("KUBECONFIG", str(running.kubeconfig))
         running.apply(
             *(manifest if isinstance(manifest, dict) else request.config.rootpath / manifest for manifest in manifests)

@@ -52,6 +52,10 @@ class InformerFactory:
             self._start(self._informers[key])
         return self._informers[key]
 
+    def all(self) -> list[SharedInformer]:
+        """Return the informers that have been requested."""
+        return list(self._informers.values())
+
     def find(self, resource: ResourceType) -> SharedInformer | None:
         """Return the existing informer for all objects of a resource in the factory's scope, or None."""
         for (known, _, selection), informer in self._informers.items():

@@ -1,5 +1,7 @@
 """Custom resources as Python classes: spec and status Structs, and the CRD generated from them."""
 
+import logging
+import re
 import typing
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -10,6 +12,8 @@ import msgspec
 from sextant.client.controller.structural import schema_of, status_schema
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
+
+logger = logging.getLogger("sextant.operator")
 
 SpecT = TypeVar("SpecT")
 StatusT = TypeVar("StatusT")
@@ -65,6 +69,8 @@ class Definition:
     rules: tuple[JSONObject, ...] = ()
     scale: tuple[str, str] | None = None
     categories: tuple[str, ...] = ()
+    is_foreign: bool = False
+    """Whether the kind is built in or somebody else's, so that its definition and status are not the operator's."""
 
     def manifest(self) -> JSONObject:
         """Return the CustomResourceDefinition."""
@@ -132,6 +138,15 @@ def crd(
 
     def define(cls: type[R]) -> type[R]:
         spec, status = _parameters(cls)
+        if "." not in group or scope not in ("Namespaced", "Cluster"):
+            raise ValueError(
+                f"{cls.__name__}: the group must be a domain such as example.com, and the scope Namespaced or Cluster: "
+                f"got {group!r} and {scope!r}"
+            )
+        if not plural and re.search(r"([^aeiou]y|s|x|ch|sh)$", cls.__name__):
+            logger.warning(
+                "the resource of %s is %ss: name another with @crd(plural=...)", cls.__name__, cls.__name__.lower()
+            )
         resource = ResourceType(
             group, version, plural or f"{cls.__name__.lower()}s", cls.__name__, namespaced=scope == "Namespaced"
         )
@@ -141,6 +156,11 @@ def crd(
         return cls
 
     return define
+
+
+def foreign(resource: ResourceType) -> Definition:
+    """Return the definition of a kind that has no class."""
+    return Definition(resource, None, type(None), is_foreign=True)
 
 
 def definition_of(cls: type[CustomResource[Any, Any]]) -> Definition:

@@ -1,4 +1,4 @@
-"""Operator: runs reconcile functions for custom resources.
+"""Operator: runs reconcile functions for custom resources and other kinds.
 
 Example::
 
@@ -9,18 +9,27 @@ Example::
 """
 
 import asyncio
+import inspect
+import logging
+import platform
+import signal
+import sys
+import threading
+import uuid
+from argparse import Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-import msgspec
-
 from sextant.client.cache.factory import InformerFactory
-from sextant.client.cache.informer import SharedInformer
-from sextant.client.controller.custom import CustomResource, Definition, definition_of
+from sextant.client.cache.informer import EventHandler
+from sextant.client.controller import command_line
+from sextant.client.controller.custom import CustomResource, definition_of, foreign
+from sextant.client.controller.deployment import deployment_manifests, rbac_rules
 from sextant.client.controller.predicates import Predicate, resource_version_changed
+from sextant.client.controller.reconciler import Invocation, ReconciledKind, Reconciler
 from sextant.client.controller.reconciliation import Context, OperatorDependencies
-from sextant.client.controller.runner import Mapper, Result, Runner, TerminalError, controller_key
+from sextant.client.controller.runner import Mapper, Result, Runner, controller_key, own_key
 from sextant.client.discovery import Discovery
 from sextant.client.endpoint import connect
 from sextant.client.events import EventRecorder
@@ -28,13 +37,16 @@ from sextant.client.kubeconfig import load_client_config
 from sextant.client.leaderelection import LeaderElector, LeaseSettings
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import RestClient
-from sextant.foundation import logs
+from sextant.foundation import logs, yamlio
+from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
+from sextant.wire.http.messages import TransportError
 
 C = TypeVar("C", bound=CustomResource[Any, Any])
+F = TypeVar("F", bound=Callable[[Any, Any], Any])
 
 ReconcileFunction = Callable[[C, Context[C]], Awaitable[Result | None]]
 Cleanup = Callable[[C, Context[C]], Awaitable[None]]
@@ -46,76 +58,74 @@ class NotEstablishedError(SextantError):
     """A CRD did not become established in time. The message includes the server's reason."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Registered:
-    kind: type[Any]
-    definition: Definition
-    function: Callable[[Any, Any], Awaitable[Result | None]]
-    owns: tuple[ResourceType, ...]
-    watches: tuple[tuple[ResourceType, Mapper], ...]
-    when: Predicate
-    concurrency: int
-    finalizer: str
-    cleanup: Callable[[Any, Any], Awaitable[None]] | None
-    prune: bool
-
-
 class Operator:
     """A set of reconcilers that run together, over shared caches and as one field manager.
 
     It is also a component: ``start`` and ``stop`` run it inside a larger process.
     """
 
-    def __init__(self, name: str, client: RestClient | None = None, *, namespace: str = "") -> None:
+    def __init__(
+        self, name: str, client: RestClient | None = None, *, namespace: str = "", rules: Sequence[JSONObject] = ()
+    ) -> None:
+        """``namespace`` limits what is watched. ``rules`` are RBAC rules for what the reconcilers do not declare."""
         self.name = name
         self._client = client
-        self._namespace = namespace
-        self._registered: list[_Registered] = []
+        self.namespace = namespace
+        self._rules = rules
+        self._registered: list[Reconciler] = []
         self.runners: dict[str, Runner] = {}
 
     def reconciler(
         self,
-        kind: type[C],
+        kind: type[CustomResource[Any, Any]] | ResourceType,
         *,
         owns: Sequence[ResourceType] = (),
         watches: Sequence[tuple[ResourceType, Mapper]] = (),
         when: Predicate = resource_version_changed,
         concurrency: int = 1,
         finalizer: str = "",
-        cleanup: Cleanup[C] | None = None,
+        cleanup: Callable[[Any, Any], Any] | None = None,
         prune: bool = False,
-    ) -> Callable[[ReconcileFunction[C]], ReconcileFunction[C]]:
-        """Register a reconcile function for a kind.
+        every: float = 0.0,
+    ) -> Callable[[F], F]:
+        """Register a reconcile function, async or plain, for a ``@crd`` class or for any other kind's ResourceType.
 
-        It is called when an object of the kind changes, when an object that it controls changes (``owns``), and when
-        ``watches`` maps a changed object to it. With a ``finalizer``, ``cleanup`` runs before the object is deleted.
-        With ``prune``, controlled objects that the function no longer applies are deleted.
+        It is called when an object of the kind changes, when an object that it controls changes (``owns``), when
+        ``watches`` maps a changed object to it, and at the latest ``every`` seconds after its last success. The
+        operator's own status writes do not count as changes. With a ``finalizer``, ``cleanup`` runs before the object
+        is deleted. With ``prune``, controlled objects that the function no longer applies are deleted.
         """
         if bool(finalizer) != (cleanup is not None):
             raise ValueError("finalizer and cleanup belong together: one is given without the other")
+        if concurrency < 1 or every < 0:
+            raise ValueError(f"concurrency must be at least 1 and every not negative: got {concurrency} and {every}")
+        model, definition = (None, foreign(kind)) if isinstance(kind, ResourceType) else (kind, definition_of(kind))
+        owned = tuple(map(_resource_of, owns))
+        watched = tuple((_resource_of(resource), mapper) for resource, mapper in watches)
 
-        def register(function: ReconcileFunction[C]) -> ReconcileFunction[C]:
+        def register(function: F) -> F:
+            _check_signature(function)
+            if cleanup is not None:
+                _check_signature(cleanup)
             self._registered.append(
-                _Registered(
-                    kind,
-                    definition_of(kind),
-                    function,
-                    tuple(owns),
-                    tuple(watches),
-                    when,
-                    concurrency,
-                    finalizer,
-                    cleanup,
-                    prune,
+                Reconciler(
+                    model, definition, function, owned, watched, when, concurrency, finalizer, cleanup, prune, every
                 )
             )
             return function
 
         return register
 
+    def timer(self, kind: type[CustomResource[Any, Any]] | ResourceType, *, every: float) -> Callable[[F], F]:
+        """Register a function that is called for each object when it appears, then ``every`` seconds, not on changes."""
+        if every <= 0:
+            raise ValueError(f"every must be a positive number of seconds: got {every}")
+        return self.reconciler(kind, when=lambda old, _new: old is None, every=every)
+
     def manifests(self) -> list[JSONObject]:
-        """Return the CustomResourceDefinitions of the registered kinds."""
-        return [registered.definition.manifest() for registered in self._registered]
+        """Return the CustomResourceDefinitions of the registered ``@crd`` classes."""
+        definitions = {registered.kind: registered.definition for registered in self._registered if registered.kind}
+        return [definition.manifest() for definition in definitions.values()]
 
     @property
     def factory(self) -> Factory[Any, Any]:
@@ -131,24 +141,42 @@ class Operator:
     async def stop(self) -> None:
         """Do nothing: the host cancels the tasks, and unfinished work is reconciled after the next start."""
 
-    def main(self) -> None:
-        """Run with the user's kubeconfig (or in a pod) until interrupted."""
-        logs.configure()
-        try:
-            asyncio.run(self._main())
-        except KeyboardInterrupt:
+    def main(self, arguments: Sequence[str] | None = None) -> None:
+        """Be the operator's command line: ``run`` (the default), ``crds``, ``manifests`` and ``--help``."""
+        options = command_line.parse(self.name, sys.argv[1:] if arguments is None else arguments)
+        if options.command != "run":
+            documents = self.manifests()
+            if options.command == "manifests":
+                rules = [*rbac_rules(self._registered), *self._rules]
+                documents += deployment_manifests(self.name, options.namespace, options.image, rules, self.namespace)
+            sys.stdout.write(yamlio.dump_all(documents))
             return
-
-    async def _main(self) -> None:
-        client = connect(load_client_config(), user_agent=self.name)
+        logs.configure()
+        logging.getLogger("sextant.operator").setLevel(logging.DEBUG if options.verbose else logging.NOTSET)
+        self.namespace = options.namespace or self.namespace
         try:
-            await self.run(client)
+            asyncio.run(self._main(options))
+        except (KeyboardInterrupt, asyncio.CancelledError):
+            return
+        except (SextantError, TransportError) as error:
+            sys.exit(f"error: {error}")
+
+    async def _main(self, options: Namespace) -> None:
+        config = load_client_config([options.kubeconfig] if options.kubeconfig else None, options.context)
+        client = connect(config, user_agent=self.name)
+        identity = f"{platform.node()}_{uuid.uuid4()}"
+        lease = LeaseSettings(config.namespace or "default", self.name, identity) if options.leader_elect else None
+        if threading.current_thread() is threading.main_thread() and (task := asyncio.current_task()):
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)  # releases the lease
+        try:
+            await self.run(client, lease=lease, installs=not options.no_install_crds)
         finally:
             await client.close()
 
-    async def run(self, client: RestClient, *, lease: LeaseSettings | None = None) -> None:
+    async def run(self, client: RestClient, *, lease: LeaseSettings | None = None, installs: bool = True) -> None:
         """Install the CRDs and reconcile until cancelled. With a ``lease``, reconcile only while leader."""
-        await self.install(client)
+        if installs:
+            await self.install(client)
         if lease is None:
             await self._run_installed(client)
             return
@@ -160,31 +188,58 @@ class Operator:
         await install_definitions(client, self.manifests(), self.name)
 
     async def _run_installed(self, client: RestClient) -> None:
-        informers = InformerFactory(client)
+        await self.run_reconcilers(InformerFactory(client), client.clock)
+
+    async def run_reconcilers(self, informers: InformerFactory, delays: Clock) -> None:
+        """Run the informers and reconcile until cancelled. ``delays`` times requeueing and back-off."""
+        client = informers.client
         recorder = EventRecorder(client, self.name)
         dependencies = OperatorDependencies(self.name, client, informers, Discovery(client), recorder)
-        self.runners = {
-            registered.definition.resource.kind: self._runner(registered, dependencies)
-            for registered in self._registered
-        }
+        kinds: dict[ResourceType, ReconciledKind] = {}
+        runners: dict[str, Runner] = {}
+        for reconciler in self._registered:
+            resource = reconciler.definition.resource
+            if resource not in kinds:
+                kind = kinds[resource] = ReconciledKind(informers.informer(resource, self.namespace))
+                kind.informer.add_handler(EventHandler(on_update=kind.own_writes.on_update))
+            name = f"{resource.kind}-{len(runners)}" if resource.kind in runners else resource.kind
+            runners[name] = self._runner(name, reconciler, dependencies, kinds[resource], delays)
+        self.runners = runners
         async with asyncio.TaskGroup() as group:
             group.create_task(informers.run(), name=f"{self.name}.informers")
             group.create_task(recorder.run(), name=f"{self.name}.events")
             for runner in self.runners.values():
                 group.create_task(runner.run(), name=f"{self.name}.{runner.name}")
 
-    def _runner(self, one: _Registered, dependencies: OperatorDependencies) -> Runner:
-        informers = dependencies.informers
-        primary = informers.informer(one.definition.resource, self._namespace)
-        owned = [informers.informer(resource, self._namespace) for resource in one.owns]
-        work = _Work(one, dependencies, primary, owned)
-        runner = Runner(one.definition.resource.kind, work.sync, dependencies.client.clock, concurrency=one.concurrency)
-        runner.watch(primary, when=one.when)
+    def _runner(
+        self, name: str, reconciler: Reconciler, dependencies: OperatorDependencies, kind: ReconciledKind, delays: Clock
+    ) -> Runner:
+        informers, when = dependencies.informers, reconciler.when
+        owned = [informers.informer(resource, self.namespace) for resource in reconciler.owns]
+        runner = Runner(
+            name, Invocation(reconciler, dependencies, kind, owned).sync, delays, concurrency=reconciler.concurrency
+        )
+        # additions and deletions come straight from the informer, updates through the filter of own writes
+        runner.watch(kind.informer, when=lambda old, new: (old is None or new is None) and when(old, new))
+        kind.own_writes.subscribe(lambda old, new: runner.enqueue_all(own_key(new) if when(old, new) else ()))
         for informer in owned:
-            runner.watch(informer, controller_key(one.definition.resource.kind), when=resource_version_changed)
-        for resource, mapper in one.watches:
-            runner.watch(informers.informer(resource, self._namespace), mapper, when=resource_version_changed)
+            runner.watch(informer, controller_key(reconciler.definition.resource.kind), when=resource_version_changed)
+        for resource, mapper in reconciler.watches:
+            runner.watch(informers.informer(resource, self.namespace), mapper, when=resource_version_changed)
         return runner
+
+
+def _resource_of(kind: Any) -> ResourceType:
+    if not isinstance(kind, ResourceType | type):
+        raise TypeError(f"{kind!r} is neither a ResourceType, such as resources.DEPLOYMENTS, nor a @crd class")
+    return kind if isinstance(kind, ResourceType) else definition_of(kind).resource
+
+
+def _check_signature(function: Callable[..., Any]) -> None:
+    try:
+        inspect.signature(function, follow_wrapped=False).bind(None, None)
+    except TypeError as error:
+        raise TypeError(f"{function!r} must take two arguments, the object and the context: {error}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,57 +272,3 @@ async def _established(client: RestClient, name: str) -> None:
             reasons = "; ".join(entry.get("message", "") for entry in found.values() if entry["status"] == "False")
             raise NotEstablishedError(f"{name} is not established after {ESTABLISH_SECONDS:g} s: {reasons}")
         await client.clock.sleep(0.05)
-
-
-class _Work:
-    """Looks up a work queue key's object and calls the reconcile function with it."""
-
-    def __init__(
-        self, one: _Registered, dependencies: OperatorDependencies, primary: SharedInformer, owned: list[SharedInformer]
-    ) -> None:
-        self._one = one
-        self._in = dependencies
-        self._primary = primary
-        self._owned = owned
-
-    async def sync(self, key: str) -> Result | None:
-        raw = self._primary.store.get(key)
-        if raw is None:
-            return None
-        context: Context[Any] = Context(self._in, self._one.definition, raw)
-        try:
-            obj = msgspec.convert(self._typed_part(raw), self._one.kind)
-        except msgspec.ValidationError as exc:
-            raise TerminalError(f"{self._one.definition.resource.kind} {key!r} does not fit its class: {exc}") from exc
-        if raw["metadata"].get("deletionTimestamp"):
-            await self._clean_up(obj, context, raw)
-            return None
-        if self._one.finalizer and self._one.finalizer not in (raw["metadata"].get("finalizers") or ()):
-            await self._set_finalizers(raw, [*(raw["metadata"].get("finalizers") or ()), self._one.finalizer])
-        try:
-            result = await self._one.function(obj, context)
-        finally:
-            # What was found out before a failure is worth telling, too.
-            await context.write_status()
-        if self._one.prune:
-            await context.prune(self._owned)
-        return result
-
-    def _typed_part(self, raw: JSONObject) -> JSONObject:
-        """Drop a status that holds only conditions, which the resource class does not model."""
-        if self._one.definition.status is not type(None):
-            return raw
-        return {key: value for key, value in raw.items() if key != "status"}
-
-    async def _clean_up(self, obj: Any, context: Context[Any], raw: JSONObject) -> None:
-        finalizers = raw["metadata"].get("finalizers") or []
-        if self._one.cleanup is None or self._one.finalizer not in finalizers:
-            return
-        await self._one.cleanup(obj, context)
-        await self._set_finalizers(raw, [name for name in finalizers if name != self._one.finalizer])
-
-    async def _set_finalizers(self, raw: JSONObject, finalizers: list[str]) -> None:
-        metadata = raw["metadata"]
-        patch = {"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": finalizers}}
-        resource = self._one.definition.resource
-        await self._in.client.patch(resource, metadata["name"], patch, metadata.get("namespace", ""))

@@ -61,7 +61,7 @@ class Conditions:
             "observedGeneration": self._generation,
             "lastTransitionTime": old["lastTransitionTime"] if old and is_same else rfc3339(self._now()),
         }
-        self.items = [condition for condition in self.items if condition["type"] != kind] + [fresh]
+        self.items = [fresh if condition is old else condition for condition in self.items] + ([] if old else [fresh])
 
 
 class Context(Generic[C]):
@@ -81,7 +81,12 @@ class Context(Generic[C]):
             self._old_status.get("conditions") or [], metadata.get("generation", 0), self._in.client.clock.now
         )
         kind = definition.status
-        self.status: Any = None if kind is type(None) else msgspec.convert(self._own_status(), kind)
+        own = self._own_status()
+        self.has_complete_status = kind is not type(None) and not _missing_fields(kind, own)
+        """Whether the object's status has every field that its class requires. A new object has none of them."""
+        self.status: Any = None
+        if kind is not type(None):
+            self.status = msgspec.convert(own, kind) if self.has_complete_status else _PartialStatus(kind, own)
 
     @property
     def client(self) -> RestClient:
@@ -138,19 +143,36 @@ class Context(Generic[C]):
                         informer.resource, metadata["name"], metadata.get("namespace", ""), options=options
                     )
 
-    async def write_status(self) -> None:
-        """Write status and conditions if they differ from what the object has."""
-        fields = {} if self.status is None else msgspec.to_builtins(self.status)
+    async def write_status(self) -> JSONObject | None:
+        """Write status and conditions if they differ from what the object has. Returns the object if it was written."""
+        if self._definition.is_foreign:
+            return await self._write_foreign_conditions()
+        fields = {} if self.status is None else _status_fields(self.status)
         status = {**fields, **({"conditions": self.conditions.items} if self.conditions.items else {})}
         if not status:
-            return
+            return None
         status["observedGeneration"] = self._raw["metadata"].get("generation", 0)
         if status == self._old_status:
-            return
+            return None
         resource, metadata = self._definition.resource, self._raw["metadata"]
         place = {key: metadata[key] for key in ("name", "namespace") if metadata.get(key)}
         body = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": place, "status": status}
-        await self._in.client.apply(resource, body, field_manager=self._in.name, force=True, subresource="status")
+        return await self._in.client.apply(
+            resource, body, field_manager=self._in.name, force=True, subresource="status"
+        )
+
+    async def _write_foreign_conditions(self) -> JSONObject | None:
+        """Patch only the conditions, and only on the version that was read: the status has other writers."""
+        if self.conditions.items == (self._old_status.get("conditions") or []):
+            return None
+        resource, metadata = self._definition.resource, self._raw["metadata"]
+        patch = {
+            "metadata": {"resourceVersion": metadata["resourceVersion"]},
+            "status": {"conditions": self.conditions.items},
+        }
+        return await self._in.client.patch(
+            resource, metadata["name"], patch, metadata.get("namespace", ""), subresource="status"
+        )
 
     async def _apply_one(self, obj: JSONObject) -> JSONObject:
         found = (await self._in.discovery.resource_of(obj)).type
@@ -194,3 +216,39 @@ class Context(Generic[C]):
         return {
             key: value for key, value in self._old_status.items() if key not in {"conditions", "observedGeneration"}
         }
+
+
+def _struct_fields(kind: Any) -> tuple[msgspec.structs.FieldInfo, ...]:
+    return msgspec.structs.fields(kind) if isinstance(kind, type) and issubclass(kind, msgspec.Struct) else ()
+
+
+def _missing_fields(kind: Any, status: Mapping[str, Any]) -> bool:
+    return any(info.required and info.encode_name not in status for info in _struct_fields(kind))
+
+
+class _PartialStatus:
+    """Stands in for a status that lacks required fields. Those can be assigned, but not read before that."""
+
+    def __init__(self, kind: Any, status: Mapping[str, Any]) -> None:
+        vars(self)["_declared"] = {info.name: info for info in _struct_fields(kind)}
+        for info in _struct_fields(kind):
+            if info.encode_name in status:
+                setattr(self, info.name, msgspec.convert(status[info.encode_name], info.type))
+            elif not info.required:
+                setattr(self, info.name, info.default_factory() if info.default is msgspec.NODEFAULT else info.default)
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(f"the status has no {name!r} yet: assign it first, or give the field a default")
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name not in self._declared:
+            raise AttributeError(f"the status has no field {name!r}")
+        vars(self)[name] = value
+
+
+def _status_fields(status: Any) -> JSONObject:
+    if isinstance(status, _PartialStatus):
+        values = vars(status)
+        status = {info.encode_name: values[name] for name, info in values["_declared"].items() if name in values}
+    fields: JSONObject = msgspec.to_builtins(status)
+    return fields

@@ -1,0 +1,70 @@
+"""The manifests that run an operator in a cluster: its service account, RBAC rules and Deployment."""
+
+from collections.abc import Iterable, Sequence
+
+from sextant.client.controller.reconciler import Reconciler
+from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
+
+_RBAC = "rbac.authorization.k8s.io"
+_READ = ("get", "list", "watch")
+
+
+def rbac_rules(reconcilers: Iterable[Reconciler]) -> list[JSONObject]:
+    """Return the rules for the kinds that the reconcilers declare, and for events."""
+    verbs: dict[tuple[str, str], set[str]] = {("", "events"): {"create", "patch"}}
+
+    def allow(resource: ResourceType, subresource: str, *allowed: str) -> None:
+        verbs.setdefault((resource.group, resource.plural + subresource), set()).update(allowed)
+
+    for reconciler in reconcilers:
+        resource = reconciler.definition.resource
+        allow(resource, "", *_READ, *(["patch"] if reconciler.finalizer else []))
+        allow(resource, "/status", "patch")
+        for owned in reconciler.owns:
+            allow(resource, "/finalizers", "update")  # for blockOwnerDeletion
+            allow(owned, "", *_READ, "create", "patch", "delete")
+        for watched, _ in reconciler.watches:
+            allow(watched, "", *_READ)
+    return [
+        {"apiGroups": [group], "resources": [name], "verbs": sorted(allowed)}
+        for (group, name), allowed in sorted(verbs.items())
+    ]
+
+
+def deployment_manifests(
+    name: str, namespace: str, image: str, rules: Sequence[JSONObject], watched_namespace: str = ""
+) -> list[JSONObject]:
+    """Return the objects that run ``image``, whose entry point calls ``Operator.main``, with leader election."""
+    labels = {"app.kubernetes.io/name": name}
+    metadata = {"name": name, "namespace": namespace, "labels": labels}
+    account = {"kind": "ServiceAccount", "name": name, "namespace": namespace}
+    leases = {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "get", "update"]}
+    container = {
+        "name": "operator",
+        "image": image,
+        "args": ["run", "--leader-elect", "--no-install-crds"],
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    }
+    pod = {
+        "serviceAccountName": name,
+        "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
+        "containers": [container],
+    }
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+    return [
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata},
+        *_bound_role(name, watched_namespace, rules, account),
+        *_bound_role(f"{name}-leader-election", namespace, [leases], account),
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec},
+    ]
+
+
+def _bound_role(name: str, namespace: str, rules: Sequence[JSONObject], account: JSONObject) -> list[JSONObject]:
+    kind = "Role" if namespace else "ClusterRole"
+    head = {"apiVersion": f"{_RBAC}/v1", "metadata": {"name": name, **({"namespace": namespace} if namespace else {})}}
+    reference = {"apiGroup": _RBAC, "kind": kind, "name": name}
+    return [
+        {**head, "kind": kind, "rules": list(rules)},
+        {**head, "kind": f"{kind}Binding", "roleRef": reference, "subjects": [account]},
+    ]

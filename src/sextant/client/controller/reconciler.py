@@ -1,0 +1,124 @@
+"""One registered reconcile function, and its invocation for a work queue key."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import dataclass, field
+from typing import Any
+from weakref import WeakValueDictionary
+
+import msgspec
+
+from sextant.client.cache.informer import SharedInformer
+from sextant.client.controller import blocking
+from sextant.client.controller.custom import Definition
+from sextant.client.controller.own_writes import OwnWrites
+from sextant.client.controller.predicates import Predicate
+from sextant.client.controller.reconciliation import Context, OperatorDependencies
+from sextant.client.controller.runner import Mapper, Result, TerminalError
+from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
+
+logger = logging.getLogger("sextant.operator")
+
+
+@dataclass(frozen=True, slots=True)
+class Reconciler:
+    """The arguments of ``Operator.reconciler``. ``kind`` is None for a kind whose objects are passed as dicts."""
+
+    kind: type[Any] | None
+    definition: Definition
+    function: Callable[[Any, Any], Any]
+    owns: tuple[ResourceType, ...]
+    watches: tuple[tuple[ResourceType, Mapper], ...]
+    when: Predicate
+    concurrency: int
+    finalizer: str
+    cleanup: Callable[[Any, Any], Any] | None
+    prune: bool
+    every: float
+
+
+@dataclass(slots=True)
+class ReconciledKind:
+    """What the reconcilers of one kind share: the cache, their own writes, and a lock for each object."""
+
+    informer: SharedInformer
+    own_writes: OwnWrites = field(default_factory=OwnWrites)
+    locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+
+
+class Invocation:
+    """Looks up a work queue key's object, calls the function with it, and writes finalizers and status."""
+
+    def __init__(
+        self,
+        reconciler: Reconciler,
+        dependencies: OperatorDependencies,
+        kind: ReconciledKind,
+        owned: list[SharedInformer],
+    ) -> None:
+        self._reconciler = reconciler
+        self._dependencies = dependencies
+        self._kind = kind
+        self._owned = owned
+
+    async def sync(self, key: str) -> Result | None:
+        async with self._kind.locks.setdefault(key, asyncio.Lock()):
+            if version := self._kind.own_writes.last_unseen(key):
+                await self._kind.informer.wait_for(version)  # or the function would see its status from before
+            if (raw := self._kind.informer.store.get(key)) is None:
+                self._kind.own_writes.forget(key)
+                return None
+            name = f"{self._reconciler.definition.resource.kind} {key}"
+            try:
+                result = await self._reconcile(raw)
+            except Exception as error:
+                logger.debug("%s: %s: %s", name, type(error).__name__, error)
+                raise
+            logger.debug("%s: %s", name, f"again in {result.after:g} s" if result else "done")
+            return result
+
+    async def _reconcile(self, raw: JSONObject) -> Result | None:
+        reconciler, own_writes = self._reconciler, self._kind.own_writes
+        finalizers = raw["metadata"].get("finalizers") or []
+        if raw["metadata"].get("deletionTimestamp"):
+            if reconciler.cleanup is not None and reconciler.finalizer in finalizers:
+                await blocking.call(reconciler.cleanup, *self._arguments(raw))
+                await self._set_finalizers(raw, [name for name in finalizers if name != reconciler.finalizer])
+            return None
+        if reconciler.finalizer and reconciler.finalizer not in finalizers:
+            raw = await own_writes.track(raw, self._set_finalizers(raw, [*finalizers, reconciler.finalizer]))
+        obj, context = self._arguments(raw)
+        try:
+            result = await blocking.call(reconciler.function, obj, context)
+        finally:
+            # What was found out before a failure is worth telling, too.
+            await own_writes.track(raw, context.write_status())
+        if reconciler.prune:
+            await context.prune(self._owned)
+        if isinstance(result, Result) and result.after > 0:
+            return Result(min(result.after, reconciler.every or result.after))
+        if result is not None and not isinstance(result, Result):
+            raise TerminalError(f"the function returned {result!r:.40}, not Result or None; set ctx.status instead")
+        return Result(reconciler.every) if reconciler.every else None
+
+    def _arguments(self, raw: JSONObject) -> tuple[Any, Context[Any]]:
+        definition, kind = self._reconciler.definition, self._reconciler.kind
+        try:
+            context: Context[Any] = Context(self._dependencies, definition, raw)
+            if kind is None:
+                return deepcopy(raw), context
+            typed = raw if context.has_complete_status else {**raw, "status": None}
+            return msgspec.convert(typed, kind), context
+        except msgspec.ValidationError as error:
+            raise TerminalError(
+                f"{definition.resource.kind} {raw['metadata']['name']!r} does not fit its class: {error}"
+            ) from error
+
+    async def _set_finalizers(self, raw: JSONObject, finalizers: list[str]) -> JSONObject:
+        metadata = raw["metadata"]
+        patch = {"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": finalizers}}
+        resource = self._reconciler.definition.resource
+        return await self._dependencies.client.patch(resource, metadata["name"], patch, metadata.get("namespace", ""))

@@ -1,0 +1,173 @@
+"""An operator under test: wait until it is idle, skip its delays, and inject faults."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any, cast
+
+import orjson
+
+from sextant.apimachinery import status
+from sextant.apimachinery.meta import key_of
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.controller.operator import Operator
+from sextant.client.resources import CORE_EVENTS
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import ClientResponse, ClientStream, Headers, Transport
+
+_QUIET_SECONDS = 0.02
+_QUICK_RETRY_SECONDS = 0.1
+_LOGGER = logging.getLogger("sextant.operator")
+
+
+class _FaultyTransport:
+    """Answers writes with 409 Conflict on request, and can close the open watches."""
+
+    def __init__(self, inner: Transport) -> None:
+        self.conflicts = 0
+        self.streams: list[ClientStream] = []
+        self._inner = inner
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    async def request(self, method: str, target: str, **options: Any) -> ClientResponse:
+        if self.conflicts and method != "GET" and "/events" not in target:
+            self.conflicts -= 1
+            error = status.failure(409, "Conflict", "the object has been modified (injected by the test)")
+            return ClientResponse(409, Headers([("content-type", "application/json")]), orjson.dumps(error.status))
+        return await self._inner.request(method, target, **options)
+
+    async def stream(self, method: str, target: str, **options: Any) -> ClientStream:
+        self.streams.append(stream := await self._inner.stream(method, target, **options))
+        return stream
+
+
+class _History(logging.Handler):
+    def __init__(self, clock: VirtualClock) -> None:
+        super().__init__()
+        self.lines: list[str] = []
+        self._clock = clock
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.lines.append(f"{self._clock.monotonic():9.3f} s  {record.getMessage()}")
+
+
+class RunningOperator:
+    """What ``cluster.start(operator)`` returns. The operator's delays pass only in ``advance`` and ``settle``."""
+
+    def __init__(self, operator: Operator, client: RestClient, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        self.name = operator.name
+        self._operator = operator
+        self._client = client
+        self._run = run
+        self._faults = _FaultyTransport(client.transport)
+        self._informers = InformerFactory(replace(client, transport=cast("Transport", self._faults)))
+        self._delays = VirtualClock()
+        self._history = _History(self._delays)
+        self._task: asyncio.Task[None] | None = None
+        self._log_level = _LOGGER.level
+
+    @property
+    def reconciles(self) -> int:
+        """How many reconciles have started, failed ones included."""
+        return sum(runner.stats.reconciled for runner in self._operator.runners.values())
+
+    def start(self) -> None:
+        _LOGGER.setLevel(logging.DEBUG)
+        _LOGGER.addHandler(self._history)
+        self._run(self._start())
+        self.settle()
+
+    def stop(self) -> None:
+        """Stop the operator, as for a test of its restart. Safe twice."""
+        _LOGGER.removeHandler(self._history)
+        _LOGGER.setLevel(self._log_level)
+        self._run(self._stop())
+
+    def settle(self, timeout_seconds: float = 30.0) -> None:
+        """Wait until the operator has seen every change and has no work. Retries due within 0.1 s run too.
+
+        Raises:
+            AssertionError: it is still busy after ``timeout_seconds``, as when it keeps changing what it watches.
+
+        """
+        self._run(self._run_until(self._delays.monotonic() + _QUICK_RETRY_SECONDS, timeout_seconds))
+
+    def advance(self, seconds: float, timeout_seconds: float = 60.0) -> None:
+        """Let virtual time pass, running each timer, requeue and retry when it is due."""
+        end = self._delays.monotonic() + seconds
+        self._run(self._run_until(end, timeout_seconds))
+        self._run(self._delays.advance(end - self._delays.monotonic()))
+
+    def inject_conflicts(self, count: int = 1) -> None:
+        """Make the operator's next ``count`` writes fail with 409 Conflict."""
+        self._faults.conflicts += count
+
+    def drop_watches(self) -> None:
+        """Close the operator's watches, which it has to open again."""
+        streams, self._faults.streams = self._faults.streams, []
+        for stream in streams:
+            self._run(stream.close())
+
+    def report(self) -> str:
+        """Return the latest reconciles with their outcomes, and the cluster's events."""
+        events: list[JSONObject] = self._run(self._client.list(CORE_EVENTS))["items"]
+        rows = [
+            f"{event.get('type')} {event.get('reason')} {event['involvedObject'].get('name')}: {event.get('message')}"
+            for event in sorted(events, key=lambda event: int(event["metadata"]["resourceVersion"]))
+        ]
+        return "\n".join(["reconciles:", *self._history.lines[-50:], "events:", *rows[-50:]])
+
+    async def _start(self) -> None:
+        await self._operator.install(self._client)
+        self._task = asyncio.create_task(self._operator.run_reconcilers(self._informers, self._delays))
+        await self._client.clock.sleep(0)
+        await self._informers.wait_synced(30.0)
+
+    async def _stop(self) -> None:
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+
+    async def _run_until(self, end: float, timeout_seconds: float) -> None:
+        clock = self._client.clock
+        deadline = clock.monotonic() + timeout_seconds
+        while True:
+            if await self._is_idle():
+                times = [runner.queue.next_due for runner in self._operator.runners.values()]
+                due = min((time for time in times if time is not None and time <= end), default=None)
+                if due is None:
+                    return
+                await self._delays.advance(max(due - self._delays.monotonic(), 0.0) + 1e-9)
+            if clock.monotonic() > deadline:
+                raise AssertionError(
+                    f"{self.name} is still busy after {timeout_seconds:g} s and {self.reconciles} reconciles"
+                )
+
+    async def _is_idle(self) -> bool:
+        """Whether the caches equal the server's state, and no reconcile ran or waits, over a short pause."""
+        if self._task is None or self._task.done():
+            raise AssertionError(f"{self.name} is not running") from (self._task.exception() if self._task else None)
+        before, was_current = self.reconciles, await self._are_caches_current()
+        await self._client.clock.sleep(_QUIET_SECONDS)
+        is_current = was_current and await self._are_caches_current()
+        queues = (runner.queue for runner in self._operator.runners.values())
+        return is_current and self.reconciles == before and all(queue.is_idle for queue in queues)
+
+    async def _are_caches_current(self) -> bool:
+        for informer in self._informers.all():
+            listed = await self._client.list(informer.resource, self._operator.namespace)
+            if _versions(listed["items"]) != _versions(informer.store.list()):
+                return False
+        return True
+
+
+def _versions(objects: list[JSONObject]) -> dict[str, str]:
+    return {key_of(obj): obj["metadata"]["resourceVersion"] for obj in objects}
