@@ -40,7 +40,8 @@ def encode(obj: JSONObject) -> bytes:
     metadata = {key: value for key, value in obj["metadata"].items() if key not in {"resourceVersion", "selfLink"}}
     document = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
     document.update((key, value) for key, value in obj.items() if key not in document)
-    return orjson.dumps(document)
+    # Copied, because orjson's result keeps a buffer of up to 15 times its length, and the store keeps the result.
+    return bytes(memoryview(orjson.dumps(document)))
 
 
 def with_revision(value: bytes, revision: int) -> bytes:
