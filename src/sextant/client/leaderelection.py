@@ -8,6 +8,8 @@ between machines. A leader that cannot renew in time stops before another can st
 import asyncio
 import logging
 import random
+import socket
+import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -45,6 +47,11 @@ class LeaseSettings:
                 "leader election needs retry < renew deadline < lease duration; got "
                 f"{self.retry_seconds}, {self.renew_deadline_seconds}, {self.lease_seconds}"
             )
+
+
+def unique_identity() -> str:
+    """Return a candidate's identity in upstream's form: the host name and a UUID."""
+    return f"{socket.gethostname()}_{uuid.uuid4()}"
 
 
 class LeaseObserver:
@@ -97,6 +104,7 @@ class LeaderElector:
         self._observer = LeaseObserver(settings)
         self._rng = rng or random.Random()  # noqa: S311 - spreads load, guards no secret
         self._logger = logging.getLogger("sextant.client.leaderelection")
+        self._renewed_at = 0.0
         self.is_leader = False
 
     @property
@@ -154,22 +162,24 @@ class LeaderElector:
             self._logger.info("lease not given back: %s", one_sentence(exc))
 
     async def _renew(self) -> None:
-        renewed = self._clock.monotonic()
-        while True:
-            await self._clock.sleep(self._settings.retry_seconds)
+        """Renew until the deadline passes, which counts from the start of the last successful attempt.
+
+        A process that was paused past the deadline gives up at once, without asking the server.
+        """
+        settings = self._settings
+        while self._observer.holder in {"", settings.identity}:
+            await self._clock.sleep(min(settings.retry_seconds, max(self._seconds_left(), 0)))
+            if (left := self._seconds_left()) <= 0:
+                break
             try:
-                async with timeout(self._clock, self._settings.renew_deadline_seconds):
-                    is_held = await self._try()
+                async with timeout(self._clock, left):
+                    await self._try()
             except TimeoutError:
-                is_held = False
-            now = self._clock.monotonic()
-            if is_held:
-                renewed = now
-            elif now - renewed >= self._settings.renew_deadline_seconds or self._observer.holder not in {
-                "",
-                self._settings.identity,
-            }:
-                raise LeadershipLostError(f"leader election lost: lease {self._settings.name!r} was not renewed")
+                break
+        raise LeadershipLostError(f"leader election lost: lease {settings.name!r} was not renewed")
+
+    def _seconds_left(self) -> float:
+        return self._renewed_at + self._settings.renew_deadline_seconds - self._clock.monotonic()
 
     async def _try(self) -> bool:
         """Take or renew the lease by compare-and-swap; False if it is another's or the server does not answer."""
@@ -177,7 +187,7 @@ class LeaderElector:
             lease = await self._read()
             if not self._observer.may_take(self._clock.monotonic()):
                 return False
-            spec = self._observer.next_spec(self._clock.now())
+            spec, sent_at = self._observer.next_spec(self._clock.now()), self._clock.monotonic()
             if lease is None:
                 written = await self._create(spec)
             else:
@@ -186,6 +196,7 @@ class LeaderElector:
             self._logger.info("lease not taken: %s", one_sentence(exc))
             return False
         self._observer.observe(written, self._clock.monotonic())
+        self._renewed_at = sent_at
         return True
 
     async def _read(self) -> JSONObject | None:

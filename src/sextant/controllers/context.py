@@ -24,6 +24,8 @@ class ControllersConfig:
     node_check_seconds: float = 5.0
     terminated_pods_kept: int = 12_500
     concurrency: dict[str, int] = field(default_factory=dict)
+    # Whether to run only while holding the Lease kube-system/kube-controller-manager.
+    leader_elect: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from typing import Any
 
 from sextant.client.endpoint import ApiEndpoint, client_for
+from sextant.client.leaderelection import LeaseSettings, unique_identity
 from sextant.client.rest import RestClient
 from sextant.controllers.builtin import CONTROLLERS, SERVICE_ACCOUNTS
 from sextant.controllers.context import Controller, ControllersConfig
@@ -12,6 +13,7 @@ from sextant.foundation.registry import Deps, Factory, Registry, RegistryError
 KIND = "controller"
 USER = "system:kube-controller-manager"
 NAMESPACE = "kube-system"
+LEASE_NAME = "kube-controller-manager"
 GROUPS = ("system:serviceaccounts", f"system:serviceaccounts:{NAMESPACE}")
 
 
@@ -34,8 +36,9 @@ def manager_on(endpoint: ApiEndpoint, config: ControllersConfig, registry: Regis
             return client_for(endpoint, f"system:controller:{account}", ("system:masters",))
         return client_for(endpoint, f"system:serviceaccount:{NAMESPACE}:{account}", GROUPS)
 
+    lease = LeaseSettings(NAMESPACE, LEASE_NAME, unique_identity()) if config.leader_elect else None
     return ControllerManager(
-        client_for(endpoint, USER), config, client_as=client_as, constructors={**CONTROLLERS, **added}
+        client_for(endpoint, USER), config, client_as=client_as, lease=lease, constructors={**CONTROLLERS, **added}
     )
 
 

@@ -1,11 +1,9 @@
 """The scheduler as a component, alone or as one of several that elect a leader."""
 
 import asyncio
-import socket
-import uuid
 
 from sextant.client.endpoint import ApiEndpoint
-from sextant.client.leaderelection import LeaderElector
+from sextant.client.leaderelection import LeaderElector, unique_identity
 from sextant.client.rest import RestClient
 from sextant.extension import Mounted, can_mount
 from sextant.foundation.component import Host
@@ -58,7 +56,7 @@ class Scheduler:
     async def _lead(self, host: Host, working: asyncio.Event) -> None:
         """Run as leader. Caches are synced after the election, so they include all writes of the previous leader."""
         self._candidacy = asyncio.current_task()
-        lease = self._config.configuration.leader_election.lease(f"{socket.gethostname()}_{uuid.uuid4()}")
+        lease = self._config.configuration.leader_election.lease(unique_identity())
         async with LeaderElector(self._client, lease).leading():
             await self._work(host, working)
 

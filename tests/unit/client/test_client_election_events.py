@@ -98,6 +98,18 @@ async def test_a_silent_leader_stops_before_another_starts(server, clock):
     await asyncio.gather(first, second, return_exceptions=True)
 
 
+async def test_a_renewal_that_hangs_does_not_extend_the_deadline(server, clock):
+    log = []
+    task = asyncio.ensure_future(lead(candidate(server, clock, "a"), log, "a"))
+    await clock.advance(1)
+    server.is_cut = True
+    await clock.advance(6)
+    server.request = lambda *_arguments, **_options: asyncio.Event().wait()
+    await clock.advance(4)
+    assert log == ["a leads", "a lost"]
+    await task
+
+
 async def test_the_times_in_the_lease_are_not_believed(server, clock):
     server.version = 1
     server.lease = {
