@@ -38,9 +38,11 @@ from sextant.apiserver.authz.node import NodeAuthorizer, NodeIndex
 from sextant.apiserver.authz.rbac import EscalationGuard, RBACAuthorizer, UnionAuthorizer
 from sextant.apiserver.authz.reviews import ReviewHandlers
 from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
+from sextant.apiserver.cluster_keys import require_cluster_keys
 from sextant.apiserver.crd.admission import CustomResourceAdmission
 from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.discovery import Discovery
+from sextant.apiserver.endpoint_reconciler import EndpointReconciler
 from sextant.apiserver.flowcontrol.filter import FlowControl
 from sextant.apiserver.health import KUBERNETES_VERSION
 from sextant.apiserver.objects.contract import Observer, WatchEvent
@@ -98,6 +100,8 @@ class EdgesConfig:
     """Maximum number of concurrent requests. 0 disables API Priority and Fairness."""
     system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Further default RBAC rules by user name; see ``BootstrapConfig``."""
+    endpoint_address: str = ""
+    """On a shared store, this server's address in the kubernetes Service, if it is not that of ``advertise``."""
 
 
 class ControlPlaneFeatures:
@@ -115,8 +119,11 @@ class ControlPlaneFeatures:
         self._kubelets: KubeletClients | None = None
         self._audit_log: AuditLog | None = None
         self._calls: WebhookClient | None = None
+        self._endpoints: EndpointReconciler | None = None
 
     async def __call__(self, server: ApiServer) -> None:
+        if server.config.shared_store and self.config.pki and not self.config.credentials:
+            await require_cluster_keys(server, self._credentials, self.config.pki.ca_file.parent)
         bootstrap = Bootstrap(server.registry, self._bootstrap_config(server), server.clock)
         hook = "poststarthook/bootstrap"
         server.routes.readiness[hook] = lambda: None if bootstrap.is_done else "not finished"
@@ -143,6 +150,18 @@ class ControlPlaneFeatures:
             self._audit_log = AuditLog(self.config.audit, server.clock)
             server.chain.auditor = Auditor(self.config.audit.policy, self._audit_log)
 
+    async def announce(self, server: ApiServer) -> None:
+        """On a shared store, add the server to the kubernetes Service. Call it once the server listens."""
+        if server.config.shared_store and (advertise := self.config.advertise):
+            self._endpoints = EndpointReconciler(server, (self.config.endpoint_address or advertise[0], advertise[1]))
+            await self._endpoints.start()
+
+    async def withdraw(self) -> None:
+        """Undo ``announce``. Call it before the server stops. Idempotent."""
+        endpoints, self._endpoints = self._endpoints, None
+        if endpoints is not None:
+            await endpoints.withdraw()
+
     async def close(self) -> None:
         """Close the audit log and the connections to kubelets and webhooks. Idempotent."""
         if self._audit_log is not None:
@@ -164,6 +183,7 @@ class ControlPlaneFeatures:
             request_headers=credentials.front_proxy.published(),
             has_own_nodes=self.config.credentials is None,
             system_roles=self.config.system_roles,
+            is_only_server=not server.config.shared_store,
         )
 
     async def _follow(self, server: ApiServer) -> None:

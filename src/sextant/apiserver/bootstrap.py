@@ -46,6 +46,8 @@ class BootstrapConfig:
     has_own_nodes: bool = True
     system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Rules by user name. Each user gets a ClusterRole and a ClusterRoleBinding of that name."""
+    is_only_server: bool = True
+    """If not, the endpoints of the kubernetes Service are left to the endpoint reconciler."""
 
 
 class Bootstrap:
@@ -101,14 +103,13 @@ class Bootstrap:
         await registered.store.update("", SERVICE_NAME, transform, subresource="status")
 
     async def _ensure_endpoints(self) -> None:
-        if self._config.advertise is None:
+        if self._config.advertise is None or not self._config.is_only_server:
             return
         host, port = self._config.advertise
+        endpoint_slice = api_endpoint_slice(SERVICE_NAME, [host], port)
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._ensure("", "endpoints", [_endpoints(host, port)], _repair_subsets))
-            group.create_task(
-                self._ensure("discovery.k8s.io", "endpointslices", [_endpoint_slice(host, port)], _repair_slice)
-            )
+            group.create_task(self._ensure("", "endpoints", [api_endpoints({port: [host]})], _repair_subsets))
+            group.create_task(self._ensure("discovery.k8s.io", "endpointslices", [endpoint_slice], _repair_slice))
 
     async def _ensure_dns(self) -> None:
         if self._config.advertise is None or not self._config.has_own_nodes:
@@ -163,26 +164,34 @@ class Bootstrap:
         }
 
 
-def _endpoints(host: str, port: int) -> JSONObject:
+def api_endpoints(hosts: Mapping[int, Sequence[str]]) -> JSONObject:
+    """Return the Endpoints of the kubernetes Service, given the servers' addresses by port."""
     return {
         "metadata": {
             "name": SERVICE_NAME,
             "namespace": "default",
             "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"},
         },
-        "subsets": [{"addresses": [{"ip": host}], "ports": [{"name": "https", "port": port, "protocol": "TCP"}]}],
+        "subsets": [
+            {
+                "addresses": [{"ip": host} for host in hosts[port]],
+                "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
+            }
+            for port in sorted(hosts)
+        ],
     }
 
 
-def _endpoint_slice(host: str, port: int) -> JSONObject:
+def api_endpoint_slice(name: str, hosts: Sequence[str], port: int) -> JSONObject:
+    """Return an EndpointSlice of the kubernetes Service. ``hosts`` are of one address family."""
     return {
         "metadata": {
-            "name": SERVICE_NAME,
+            "name": name,
             "namespace": "default",
             "labels": {"kubernetes.io/service-name": SERVICE_NAME},
         },
-        "addressType": "IPv6" if ip_address(host).version == 6 else "IPv4",
-        "endpoints": [{"addresses": [host], "conditions": {"ready": True}}],
+        "addressType": "IPv6" if ip_address(hosts[0]).version == 6 else "IPv4",
+        "endpoints": [{"addresses": [host], "conditions": {"ready": True}} for host in hosts],
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
     }
 
@@ -244,7 +253,9 @@ async def _create(registered: RegisteredResource, obj: JSONObject) -> None:
     try:
         await registered.store.create(obj, namespace=meta.namespace(obj))
     except StatusError as error:
-        if error.reason != "AlreadyExists":  # another server of the cluster starts at the same time
+        # Another server may start at the same time. Its Service is reported as an address that is already allocated.
+        present = await _all(registered.store, meta.namespace(obj))
+        if error.reason != "AlreadyExists" and meta.name(obj) not in map(meta.name, present):
             raise
 
 

@@ -88,7 +88,11 @@ async def publish_local_registry(address: str, server: ApiServer) -> None:
     if live is not None:
         if live.get("data") == data or not _MANAGED.items() <= meta.labels(live).items():
             return
-        await store.delete(namespace, name)
+        try:
+            await store.delete(namespace, name)
+        except StatusError as error:
+            if error.reason != "NotFound":  # another server of the cluster starts at the same time
+                raise
     if address:
         await _create(server, namespace, name, data)
 

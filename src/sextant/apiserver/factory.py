@@ -39,8 +39,10 @@ class CompleteApiServer:
 
     async def start(self, host: Host) -> None:
         await self.server.start(host)
+        await self._edges.announce(self.server)
 
     async def stop(self) -> None:
+        await self._edges.withdraw()
         await self.server.stop()
         await self._edges.close()
 

@@ -13,14 +13,17 @@ from typing import Any
 from sextant.apiserver import health
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.apiserver.admission.chain import AdmissionChain
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.handlers.dispatch import Dispatcher
 from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects.allocators import ServiceAllocation, ServiceRanges
 from sextant.apiserver.objects.builder import ResourceBuilder
+from sextant.apiserver.objects.pod_ranges import PodRangeReservation
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.persistence.ciphers import EncryptionConfig
 from sextant.apiserver.persistence.compaction import compact_regularly
+from sextant.apiserver.persistence.fencing import Fence
 from sextant.apiserver.request.authorization import AllowAll, Attributes, Authorizer, Decision
 from sextant.apiserver.request.chain import HandlerChain
 from sextant.apiserver.request.routes import Routes
@@ -50,6 +53,8 @@ class ApiServerConfig:
     encryption: EncryptionConfig | None = None
     strict_apply: bool = False
     """Reject a server-side apply with unknown fields regardless of fieldValidation, as kube-apiserver does."""
+    shared_store: bool = False
+    """Whether other API servers may use the same store. Allocations and quotas are then coordinated through it."""
 
 
 class ApiServer:
@@ -73,10 +78,11 @@ class ApiServer:
         self.routes = Routes()
         self._timers = WatchTimers(self.clock)
         self.builder = ResourceBuilder(engine, self.clock, self._timers, self.spawn, self.rng, self.config.encryption)
-        self._allocation = ServiceAllocation(self.config.service_ranges, self.registry, self.rng)
-        self.builder.hooks[("", "services")] = self._allocation
+        self._add_allocators()
         self.builder.register_built_in(self.registry)
-        self.admission = AdmissionChain(built_in_plugins(self.registry, self.clock))
+        self.admission = AdmissionChain(
+            built_in_plugins(self.registry, self.clock, engine if self.config.shared_store else None)
+        )
         environment = HandlerDependencies(self.admission, self._decide, self.config.strict_apply)
         self.chain = HandlerChain(
             Dispatcher(self.registry, self.routes, environment),
@@ -131,6 +137,14 @@ class ApiServer:
     async def _decide(self, attributes: Attributes) -> Decision:
         """Authorize with the current authorizer, which extensions may replace."""
         return await self.chain.authorizer.authorize(attributes)
+
+    def _add_allocators(self) -> None:
+        hooks, fence = self.builder.hooks, None
+        if self.config.shared_store:
+            fence = Fence(self.engine, "services", self.clock)
+            ranges = Fence(self.engine, "pod-ranges", self.clock)
+            hooks["", "nodes"] = PodRangeReservation(ObjectLister(self.registry), ranges)
+        hooks["", "services"] = ServiceAllocation(self.config.service_ranges, self.registry, self.rng, fence)
 
     def _add_paths(self) -> None:
         checks: dict[str, health.Check] = {"ping": lambda: None}

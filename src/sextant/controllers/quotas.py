@@ -25,6 +25,8 @@ _Usage = IncrementalSum[tuple[Kind, str], tuple[str, str]]
 
 # How often kinds are counted whose changes are not watched.
 RECOUNT_SECONDS = 30.0
+# Admission writes a quota's status before it stores the object. Counting at once would undo that write, or conflict.
+_SETTLE_SECONDS = 0.5
 _ZERO = Quantity.of(0)
 
 
@@ -46,19 +48,25 @@ class ResourceQuotaController:
         self.runner = Runner("resourcequota", self.sync, context.clock)
         for kind, informer in watched.items():
             self.runner.watch(informer, partial(self._mark_stale, kind), when=affects_usage)
-        # Whatever anybody writes into a status is put right at once.
-        self.runner.watch(quotas)
+        self.runner.watch(quotas, when=affects_usage)
+        self.runner.watch(quotas, lambda quota: self._sync_soon([key_of(quota)]))
 
     async def run(self) -> None:
         await self.runner.run()
 
     def _mark_stale(self, kind: Kind, obj: JSONObject) -> Iterable[str]:
-        """Mark an object for recounting; return the quotas of its namespace."""
+        """Mark an object for recounting; sync the quotas of its namespace soon."""
         keys = [key_of(quota) for quota in self._quotas.by_index("namespace", obj["metadata"]["namespace"])]
         for key in keys:
             if usage := self._usage.get(key):
                 usage.stale.add((kind, key_of(obj)))
-        return keys
+        return self._sync_soon(keys)
+
+    def _sync_soon(self, keys: Iterable[str]) -> Iterable[str]:
+        """Enqueue with a delay, so that a burst of changes costs one sync. Returns no keys to enqueue at once."""
+        for key in keys:
+            self.runner.enqueue(key, _SETTLE_SECONDS)
+        return ()
 
     async def sync(self, key: str) -> Result | None:
         quota = self._quotas.get(key)

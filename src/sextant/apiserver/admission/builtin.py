@@ -24,9 +24,12 @@ from sextant.apiserver.admission.plugins.serviceaccount import ServiceAccount
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.request.authorization import Authorizer
 from sextant.foundation.clock import Clock
+from sextant.store.engine import Engine
 
 
-def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[AdmissionPlugin]:
+def built_in_plugins(
+    registry: ResourceRegistry, clock: Clock, shared_store: Engine | None = None
+) -> list[AdmissionPlugin]:
     """Create the default plug-ins. ResourceQuota is last, so that rejected requests are not charged."""
     live = ObjectLister(registry)
     return [
@@ -45,7 +48,7 @@ def built_in_plugins(registry: ResourceRegistry, clock: Clock) -> list[Admission
         PodTopologyLabels(live),
         NodeDeclaredFeatureValidator(live),
         PodResizeValidator(live),
-        ResourceQuota(live, registry, clock),
+        ResourceQuota(live, registry, clock, shared_store),
     ]
 
 

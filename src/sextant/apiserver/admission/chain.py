@@ -7,6 +7,7 @@ from typing import Any, Protocol
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.fencing import Reservation
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.jsonio import JSONObject
@@ -49,6 +50,8 @@ class AdmissionRequest:
     audit_annotations: dict[str, str] = field(default_factory=dict)
     on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
     """Callbacks that receive the response to the request, including error responses."""
+    reservations: list[Reservation] = field(default_factory=list)
+    """What the write requires of a shared store."""
 
     @property
     def subject(self) -> JSONObject:
@@ -191,11 +194,12 @@ class RequestHooks:
     async def mutate(self, new: JSONObject, old: JSONObject | None) -> None:
         await self._chain.mutate(self._request(new, old))
 
-    async def validate(self, new: JSONObject | None, old: JSONObject | None) -> None:
+    async def validate(self, new: JSONObject | None, old: JSONObject | None) -> list[Reservation]:
         request = self._request(new, old)
         if new is None:  # a deletion has nothing to change, but the mutating plug-ins may refuse it
             await self._chain.mutate(request)
         await self._chain.validate(request)
+        return request.reservations
 
     async def admit(self, operation: str, new: JSONObject, old: JSONObject | None = None) -> None:
         """Run both admission phases on an object that is not stored: a Binding, Eviction, Scale or connect options."""

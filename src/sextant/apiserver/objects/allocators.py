@@ -1,13 +1,15 @@
 """Allocation of unique cluster IPs and node ports to Services.
 
 Used values are derived from the Services in the watch cache plus the reservations of in-flight writes, so a restart
-needs no repair. Allocation is per process and is not safe against a second API server writing concurrently. Upstream
+needs no repair. On a shared store a fence excludes concurrent allocations by other API servers. Upstream
 counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
 """
 
 import asyncio
+import logging
 import random
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Network, ip_address
 
 from sextant.apimachinery import field, meta, status
@@ -16,12 +18,15 @@ from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.objects.contract import Subscription, WatchEvent
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.objects.verbs import WriteHooks
+from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.persistence.fencing import Fence, Reservation
 from sextant.foundation.jsonio import JSONObject
 
 _HEADLESS = "None"
 _DEFAULT_NETWORK = IPv4Network("10.96.0.0/16")
 _PORT_TYPES = frozenset({"NodePort", "LoadBalancer"})
 SERVICE = GroupKind("", "Service")
+_log = logging.getLogger("sextant.apiserver")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +41,10 @@ class ServiceRanges:
 class ServiceAllocation(WriteHooks):
     """Fills in and checks clusterIP and nodePort around every write of a Service."""
 
-    def __init__(self, ranges: ServiceRanges, registry: ResourceRegistry, rng: random.Random) -> None:
+    def __init__(
+        self, ranges: ServiceRanges, registry: ResourceRegistry, rng: random.Random, fence: Fence | None = None
+    ) -> None:
+        self._fence = fence
         self._ranges = ranges
         self._registry = registry
         self._rng = rng
@@ -44,9 +52,31 @@ class ServiceAllocation(WriteHooks):
         self._loading = asyncio.Lock()
         # Address or port -> uid of the Service that has it; one number serves all protocols of a Service.
         self._taken: dict[str | int, str] = {}
+        # On a shared store, address or port -> uids of the stored Services that have it, whichever server wrote them.
+        self._stored: dict[str | int, set[str]] = {}
 
-    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> None:  # noqa: ARG002 - the base's
+    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> Reservation | None:
         await self._load()
+        if self._fence is None:
+            self._allocate(new, old)
+            return None
+        token, requested = self._fence.token, copy(new.get("spec") or {})
+        await self._catch_up()
+        self._allocate(new, old)
+        if dry_run or values_of(new) <= values_of(old):
+            return None
+        return Reservation(self._fence, partial(self._recheck, new, old, requested), token)
+
+    async def _recheck(self, new: JSONObject, old: JSONObject | None, requested: JSONObject) -> None:
+        """Allocate again if another server has meanwhile stored one of the values. Requested ones are then refused."""
+        await self._catch_up()
+        key, added = meta.uid(new), values_of(new) - values_of(old)
+        if any(self._is_taken(value, key) for value in added):
+            self._release(added, key)
+            new["spec"] = copy(requested)
+            self._allocate(new, old)
+
+    def _allocate(self, new: JSONObject, old: JSONObject | None) -> None:
         spec = new.setdefault("spec", {})
         _carry_over(spec, (old or {}).get("spec") or {})
         if spec.get("type") == "ExternalName":
@@ -97,7 +127,7 @@ class ServiceAllocation(WriteHooks):
                 f"valid IPs is {self._ranges.cluster_ips}"
             )
             return field.invalid(path, [wanted], text)
-        if self._taken.get(wanted, key) != key:
+        if self._is_taken(wanted, key):
             return field.invalid(path, [wanted], f"failed to allocate IP {wanted}: provided IP is already allocated")
         self._taken[wanted] = key
         return None
@@ -110,7 +140,7 @@ class ServiceAllocation(WriteHooks):
         start = self._rng.randrange(reserved, size)
         for step in range(size):
             candidate = str(network[(start + step) % size + 1])
-            if candidate not in self._taken:
+            if candidate not in self._taken and candidate not in self._stored:
                 self._taken[candidate] = key
                 return candidate
         raise status.internal("failed to allocate a serviceIP: range is full")
@@ -130,15 +160,14 @@ class ServiceAllocation(WriteHooks):
             elif wanted:
                 port["nodePort"] = self._free_port(key)
         if spec.get("externalTrafficPolicy") == "Local" and spec.get("type") == "LoadBalancer":
-            self._health_port(spec, key, own)
+            errors += self._health_port(spec, key, own)
         return errors
 
-    def _health_port(self, spec: JSONObject, key: str, own: set[str | int]) -> None:
-        number = spec.get("healthCheckNodePort") or 0
-        if not number:
-            spec["healthCheckNodePort"] = self._free_port(key)
-        elif number not in own:
-            self._taken.setdefault(number, key)
+    def _health_port(self, spec: JSONObject, key: str, own: set[str | int]) -> list[FieldError]:
+        if number := spec.get("healthCheckNodePort"):
+            return self._take_port(number, "spec.healthCheckNodePort", key, own)
+        spec["healthCheckNodePort"] = self._free_port(key)
+        return []
 
     def _take_port(self, number: int, path: str, key: str, own: set[str | int]) -> list[FieldError]:
         if number in own:
@@ -147,7 +176,7 @@ class ServiceAllocation(WriteHooks):
         if not first <= number <= last:
             text = f"provided port is not in the valid range. The range of valid ports is {first}-{last}"
             return [field.invalid(path, number, text)]
-        if self._taken.get(number, key) != key:
+        if self._is_taken(number, key):
             return [field.invalid(path, number, "provided port is already allocated")]
         self._taken[number] = key
         return []
@@ -157,7 +186,7 @@ class ServiceAllocation(WriteHooks):
         start = self._rng.randrange(size)
         for step in range(size):
             candidate = first + (start + step) % size
-            if candidate not in self._taken:
+            if candidate not in self._taken and candidate not in self._stored:
                 self._taken[candidate] = key
                 return candidate
         raise status.internal("failed to allocate a nodePort: range is full")
@@ -170,6 +199,14 @@ class ServiceAllocation(WriteHooks):
                 assert services is not None, "Services are built in"
                 self._subscription = await services.store.observe(self._observe)
 
+    async def _catch_up(self) -> None:
+        services = self._registry.any_version("", "services")
+        assert services is not None, "Services are built in"
+        await services.store.kind.cache.fresh()
+
+    def _is_taken(self, value: str | int, key: str) -> bool:
+        return self._taken.get(value, key) != key or any(holder != key for holder in self._stored.get(value, ()))
+
     def _observe(self, event: WatchEvent) -> None:
         key = meta.uid(event.object)
         before = values_of(event.object if event.type == "DELETED" else event.old)
@@ -177,6 +214,17 @@ class ServiceAllocation(WriteHooks):
         self._release(before - after, key)
         for value in after:
             self._taken.setdefault(value, key)
+        if self._fence is not None:
+            self._record(event.object, before - after, after - before)
+
+    def _record(self, service: JSONObject, dropped: set[str | int], added: set[str | int]) -> None:
+        for value in dropped:
+            if holders := self._stored.pop(value, set()) - {meta.uid(service)}:
+                self._stored[value] = holders
+        for value in added:
+            if holders := self._stored.setdefault(value, set()):
+                _log.warning("Service %s shares %s with another Service: recreate it", meta.key_of(service), value)
+            holders.add(meta.uid(service))
 
     def _release(self, values: set[str | int], key: str) -> None:
         for value in values:

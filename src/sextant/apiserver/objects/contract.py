@@ -1,10 +1,11 @@
 """The ResourceStore interface, with its options, results and admission hooks."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
 from sextant.apiserver.cache.listing import ListOptions
+from sextant.apiserver.persistence.fencing import Reservation
 from sextant.foundation.jsonio import JSONObject
 
 # From the live object (None: it does not exist) to the wished one. The input is the transform's own copy.
@@ -18,8 +19,8 @@ class AdmissionHooks(Protocol):
         """Change ``new`` in place; runs after the field managers are recorded and before validation."""
         ...
 
-    async def validate(self, new: JSONObject | None, old: JSONObject | None) -> None:
-        """Accept, or raise StatusError; runs after validation, right before the write."""
+    async def validate(self, new: JSONObject | None, old: JSONObject | None) -> Sequence[Reservation] | None:
+        """Accept, or raise StatusError; runs right before the write, which requires the returned reservations."""
         ...
 
 

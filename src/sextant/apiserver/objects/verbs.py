@@ -5,7 +5,7 @@ counterpart: apiserver/pkg/registry/generic/registry.Store.
 """
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -34,10 +34,12 @@ from sextant.apiserver.objects.contract import (
     WriteResult,
 )
 from sextant.apiserver.persistence.encoded import StoredObject, copy
+from sextant.apiserver.persistence.fencing import Reservation, write_fenced
 from sextant.apiserver.persistence.versionview import VersionView
 from sextant.foundation import tracing
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import Compare
 
 if TYPE_CHECKING:
     from sextant.api.kinds import Resource
@@ -60,8 +62,8 @@ class WriteHooks:
     delete.
     """
 
-    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> None:
-        """Reserve values before the write and set them in ``new``."""
+    async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> Reservation | None:
+        """Reserve values before the write and set them in ``new``. On a shared store, return their reservation."""
 
     def end(self, new: JSONObject | None, old: JSONObject | None, *, written: bool) -> None:
         """Commit the reservations if the write happened, otherwise release them."""
@@ -174,13 +176,13 @@ class GenericStore:
         self._track(obj, None, options, "")
         await options.admission.mutate(obj, None)
         rules.strategy.prepare_create(obj)
-        await rules.hooks.begin(obj, None, dry_run=options.dry_run)
+        allocated = await rules.hooks.begin(obj, None, dry_run=options.dry_run)
         written = False
         try:
             await self._validate(obj, None, "")
             self._warn(obj, options)
-            await options.admission.validate(obj, None)
-            created = await self._insert(obj, options)
+            charged = await options.admission.validate(obj, None)
+            created = await self._insert(obj, options, _reservations(allocated, charged))
             written = not options.dry_run
         finally:
             rules.hooks.end(obj, None, written=written)
@@ -188,14 +190,18 @@ class GenericStore:
             tracing.record_write(self._clock, start, created, None)
         return created
 
-    async def _insert(self, obj: JSONObject, options: WriteOptions) -> JSONObject:
+    async def _insert(self, obj: JSONObject, options: WriteOptions, reservations: Sequence[Reservation]) -> JSONObject:
         key = self.kind.objects.key(meta.namespace(obj), meta.name(obj))
-        value = await self.view.dump(obj, self.kind.storage_version)
+
+        async def write(conditions: tuple[Compare, ...]) -> int | None:
+            return await self.kind.objects.create(key, await self.view.dump(obj, self.kind.storage_version), conditions)
+
         if options.dry_run:
+            await self.view.dump(obj, self.kind.storage_version)  # a conversion may fail
             taken = await self.kind.objects.get(key) is not None
             revision: int | None = None if taken else 0
         else:
-            revision = await self.kind.objects.create(key, value)
+            revision = await write_fenced(reservations, write)
         if revision is None:
             raise status.already_exists(self.rules.group_resource, meta.name(obj))
         if revision:
@@ -244,14 +250,15 @@ class GenericStore:
         self._track(new, old, options, subresource)
         await options.admission.mutate(new, old)
         self._prepare_update(new, old, subresource)
+        allocated = None
         if subresource in {"", "status"}:
-            await rules.hooks.begin(new, old, dry_run=options.dry_run)
+            allocated = await rules.hooks.begin(new, old, dry_run=options.dry_run)
         happened = False
         try:
             await self._validate(new, old, subresource)
             self._warn(new, options)
-            await options.admission.validate(new, old)
-            written = await self._store(found, new, options)
+            charged = await options.admission.validate(new, old)
+            written = await self._store(found, new, options, _reservations(allocated, charged))
             happened = written is not None and not options.dry_run
         finally:
             rules.hooks.end(new, old, written=happened)
@@ -259,7 +266,9 @@ class GenericStore:
             tracing.record_write(self._clock, start, new, old)
         return written
 
-    async def _store(self, found: StoredObject, new: JSONObject, options: WriteOptions) -> WriteResult | None:
+    async def _store(
+        self, found: StoredObject, new: JSONObject, options: WriteOptions, reservations: Sequence[Reservation] = ()
+    ) -> WriteResult | None:
         if deletion.is_finished(new, self.rules.group_kind):
             return await self._remove(found, new, dry_run=options.dry_run)
         value = await self.view.dump(new, self.kind.storage_version)
@@ -267,8 +276,14 @@ class GenericStore:
         is_same = value == found.value or _says_the_same(value, found.value)
         if is_same and not await self.kind.objects.is_stale(found.key):
             return WriteResult(await self.view.load(found))
+
+        async def write(conditions: tuple[Compare, ...]) -> int | None:
+            # Rechecking a reservation may have allocated other values.
+            final = await self.view.dump(new, self.kind.storage_version) if conditions else value
+            return await self.kind.objects.replace(found.key, final, found.revision, conditions)
+
         if not options.dry_run:
-            revision = await self.kind.objects.replace(found.key, value, found.revision)
+            revision = await write_fenced(reservations, write)
         if revision is None:
             return None
         new["metadata"]["resourceVersion"] = str(revision)
@@ -399,6 +414,10 @@ class _Observation:
     def _document(self, stored: StoredObject) -> JSONObject:
         document: JSONObject = orjson.loads(stored.json(self._api_version))
         return document
+
+
+def _reservations(allocated: Reservation | None, charged: Sequence[Reservation] | None) -> Sequence[Reservation]:
+    return (allocated, *(charged or ())) if allocated else charged or ()
 
 
 def _says_the_same(new: bytes, old: bytes) -> bool:

@@ -9,7 +9,10 @@ class Backend(Protocol):
     async def range(self, request: RangeRequest) -> RangeResponse: ...
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a transaction, which always has one comparison and one put or delete of the compared key."""
+        """Run a transaction, which always has one put or delete of the first compared key.
+
+        Only writes of Services, nodes and objects under a quota on a shared store compare further keys.
+        """
         ...
 
     async def watch(self, request: WatchRequest) -> Watch: ...

@@ -65,17 +65,19 @@ class ObjectStorage:
     async def current_revision(self) -> int:
         return await latest_revision(self.engine)
 
-    async def create(self, key: bytes, value: bytes) -> int | None:
-        """Write a key that must not exist; the new revision, or None when it does."""
+    async def create(self, key: bytes, value: bytes, conditions: tuple[Compare, ...] = ()) -> int | None:
+        """Write a key that must not exist; the new revision, or None when it does or a condition fails."""
         absent = Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
         put = PutRequest(key, value, lease=await self._lease())
-        response = await self.engine.txn(TxnRequest(compare=(absent,), success=(put,)))
+        response = await self.engine.txn(TxnRequest(compare=(absent, *conditions), success=(put,)))
         return response.revision if response.succeeded else None
 
-    async def replace(self, key: bytes, value: bytes, revision: int) -> int | None:
-        """Write a key that must still be at ``revision``; the new revision, or None when it is not."""
+    async def replace(
+        self, key: bytes, value: bytes, revision: int, conditions: tuple[Compare, ...] = ()
+    ) -> int | None:
+        """Write a key that must still be at ``revision``; the new revision, or None if it is not or a condition fails."""
         put = PutRequest(key, value, lease=await self._lease())
-        response = await self.engine.txn(TxnRequest(compare=(_unchanged(key, revision),), success=(put,)))
+        response = await self.engine.txn(TxnRequest(compare=(_unchanged(key, revision), *conditions), success=(put,)))
         return response.revision if response.succeeded else None
 
     async def remove(self, key: bytes, revision: int) -> int | None:

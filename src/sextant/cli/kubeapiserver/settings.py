@@ -56,6 +56,7 @@ def _core(flags: Flags) -> ApiServerConfig:
         compaction_interval_seconds=flags.parsed("etcd-compaction-interval", parse_duration),
         encryption=read_encryption_config(Path(encryption)) if encryption else None,
         strict_apply=True,
+        shared_store=True,
     )
 
 

@@ -1,11 +1,12 @@
 """ResourceQuota: rejects writes that would exceed a namespace's quotas, and updates the quotas' status.
 
-Usage is the existing objects plus the reservations of in-flight writes, so a deletion frees quota at once. Reservations
-are not shared between API servers.
+Usage is the existing objects plus the reservations of in-flight writes, so a deletion frees quota at once. On a shared
+store a fence excludes concurrent charges by other API servers.
 """
 
+import zlib
 from functools import partial
-from typing import Any
+from typing import NamedTuple
 
 from sextant.api.podresources import ResourceList, parse_list
 from sextant.api.usage import counted_kind, in_scope, missing_compute, usage_of
@@ -13,27 +14,47 @@ from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import ObjectLister
+from sextant.apiserver.admission.plugins.quota_status import QuotaStatusWriter
 from sextant.apiserver.admission.plugins.running_usage import RunningUsage
 from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.persistence.fencing import Fence, Reservation
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.store.engine import Engine
 from sextant.wire.http.messages import Reply, Response
 
 # A write that has not shown up by then has failed: its reservation lapses.
 _RESERVATION_SECONDS = 10.0
 _ZERO = Quantity.of(0)
+_FENCES = 64
+"""Namespaces share this many fences, so that deleted ones leave no keys behind. All servers must agree on it."""
+
+
+class _PendingCharge(NamedTuple):
+    """What an in-flight write adds. It counts until the object's stored usage differs from ``before``."""
+
+    expiry: float
+    delta: ResourceList
+    before: ResourceList
+    stored: RunningUsage
 
 
 class ResourceQuota(BasePlugin):
     name = "ResourceQuota"
 
-    def __init__(self, live: ObjectLister, registry: ResourceRegistry, clock: Clock) -> None:
+    def __init__(
+        self, live: ObjectLister, registry: ResourceRegistry, clock: Clock, shared_store: Engine | None = None
+    ) -> None:
         self._live = live
         self._registry = registry
         self._clock = clock
-        # (quota uid) -> object uid -> (expiry, usage)
-        self._reserved: dict[str, dict[str, tuple[float, ResourceList]]] = {}
+        self._fences = (
+            [Fence(shared_store, f"quota-{index}", clock) for index in range(_FENCES)] if shared_store else []
+        )
+        # quota uid -> object uid -> charge
+        self._reserved: dict[str, dict[str, _PendingCharge]] = {}
         self._running: dict[tuple[str, str], RunningUsage] = {}
+        self._statuses = QuotaStatusWriter(registry)
 
     async def validate(self, request: AdmissionRequest) -> None:
         if (
@@ -45,26 +66,42 @@ class ResourceQuota(BasePlugin):
         if request.new is None or request.concerns("", "resourcequotas") or request.concerns("", "events"):
             return
         quotas = await self._live.list("", "resourcequotas", request.namespace)
+        if not quotas:
+            return
+        fence = self._fences[zlib.crc32(request.namespace.encode()) % _FENCES] if self._fences else None
+        token = fence.token if fence else 0
+        charged = await self._charge_all(request, quotas)
+        if not charged or request.dry_run:
+            return
+        request.on_reply.append(partial(self._release_if_refused, meta.uid(request.new)))
+        if fence is not None:
+            request.reservations.append(Reservation(fence, partial(self._recheck, request, quotas), token))
+        for quota, used in charged:
+            await self._statuses.write(quota, used)
+
+    async def _recheck(self, request: AdmissionRequest, quotas: list[JSONObject]) -> None:
+        await self._charge_all(request, quotas)
+
+    async def _charge_all(
+        self, request: AdmissionRequest, quotas: list[JSONObject]
+    ) -> list[tuple[JSONObject, ResourceList]]:
+        """Reserve all of the quotas or none. Returns those that the write adds to, with their resulting usage."""
+        assert request.new is not None
         resource = request.registered.resource
         charge = usage_of(resource.group, resource.plural, request.new)
         before = usage_of(resource.group, resource.plural, request.old) if request.old is not None else {}
         try:
-            charged = [(quota, await self._charge(request, quota, charge, before)) for quota in quotas]
+            return [(quota, used) for quota in quotas if (used := await self._charge(request, quota, charge, before))]
         except status.StatusError:
             self._release(meta.uid(request.new))
             raise
-        if charged and request.operation == CREATE:
-            request.on_reply.append(partial(self._release_if_refused, meta.uid(request.new)))
-        for quota, used in charged:
-            if used and not request.dry_run:
-                await self._publish(quota, parse_list(quota["spec"]["hard"]), used)
 
     def _release(self, uid: str) -> None:
         """Release an object's reservations, and drop the entries of quotas that have no active ones."""
         now = self._clock.monotonic()
         for quota_uid, held in list(self._reserved.items()):
             held.pop(uid, None)
-            if all(expiry <= now for expiry, _ in held.values()):
+            if all(pending.expiry <= now for pending in held.values()):
                 del self._reserved[quota_uid]
 
     def _release_if_refused(self, uid: str, reply: Reply) -> None:
@@ -91,7 +128,8 @@ class ResourceQuota(BasePlugin):
         delta = {name: change for name, change in delta.items() if change.milli_value() > 0}
         if not delta:
             return {}
-        used = await self._used(quota, hard, meta.uid(request.new))
+        kind = (request.registered.resource.group, request.registered.resource.plural)
+        used = await self._used(quota, hard, kind, meta.uid(request.new))
         over = sorted(name for name, change in delta.items() if hard[name] < used[name] + change)
         if over:
             raise status.forbidden(
@@ -99,7 +137,8 @@ class ResourceQuota(BasePlugin):
             )
         if not request.dry_run:
             expiry = self._clock.monotonic() + _RESERVATION_SECONDS
-            self._reserved.setdefault(meta.uid(quota), {})[meta.uid(request.new)] = (expiry, charge)
+            pending = _PendingCharge(expiry, delta, before, self._following(*kind))
+            self._reserved.setdefault(meta.uid(quota), {})[meta.uid(request.new)] = pending
         return {name: used[name] + delta.get(name, _ZERO) for name in used}
 
     def _demand_compute(self, request: AdmissionRequest, quota: JSONObject, hard: ResourceList) -> None:
@@ -111,65 +150,45 @@ class ResourceQuota(BasePlugin):
                 request.group_resource, request.name, f"failed quota: {meta.name(quota)}: must specify {told}"
             )
 
-    async def _used(self, quota: JSONObject, hard: ResourceList, ignored: str) -> ResourceList:
+    async def _used(
+        self, quota: JSONObject, hard: ResourceList, written: tuple[str, str], ignored: str
+    ) -> ResourceList:
+        """Return the stored and pending usage, without the pending charge of the object ``ignored``."""
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
         totals = dict.fromkeys(hard, _ZERO)
         spec = quota.get("spec") or {}
-        seen: set[str] = {ignored}
-        for group, plural in sorted(kinds):
-            if (group, plural) != ("", "pods") or not (spec.get("scopes") or spec.get("scopeSelector")):
-                seen |= await self._add_running(totals, group, plural, quota)
+        # The written kind comes last: nothing may be awaited between counting it and adding its pending charges.
+        for group, plural in sorted(kinds, key=lambda kind: kind == written):
+            running = self._following(group, plural)
+            if not await running.current():
                 continue
-            await self._following(group, plural).current()  # deletions end reservations
-            for obj in await self._live.list(group, plural, meta.namespace(quota), fresh=True):
-                seen.add(meta.uid(obj))
-                if in_scope(spec, obj):
-                    _add(totals, usage_of(group, plural, obj))
-        for usage in self._pending(meta.uid(quota), seen):
+            if (group, plural) != ("", "pods") or not (spec.get("scopes") or spec.get("scopeSelector")):
+                _add(totals, running.of(meta.namespace(quota)))
+                continue
+            for pod in await self._live.list(group, plural, meta.namespace(quota)):
+                if in_scope(spec, pod):
+                    _add(totals, usage_of(group, plural, pod))
+        for usage in self._pending(meta.uid(quota), ignored):
             _add(totals, usage)
         return totals
-
-    async def _add_running(self, totals: ResourceList, group: str, plural: str, quota: JSONObject) -> set[str]:
-        """Add a resource's current usage to ``totals``; return the reserved objects that it already includes."""
-        running = self._following(group, plural)
-        if await running.current():
-            _add(totals, running.of(meta.namespace(quota)))
-        return {uid for uid in self._reserved.get(meta.uid(quota), ()) if uid in running}
 
     def _following(self, group: str, plural: str) -> RunningUsage:
         return self._running.setdefault((group, plural), RunningUsage(self._registry, group, plural, self._release))
 
-    def _pending(self, quota_uid: str, seen: set[str]) -> list[ResourceList]:
+    def _pending(self, quota_uid: str, ignored: str) -> list[ResourceList]:
         now = self._clock.monotonic()
-        held = self._reserved.get(quota_uid, {})
-        kept = {uid: entry for uid, entry in held.items() if uid not in seen and entry[0] > now}
-        self._reserved[quota_uid] = kept
-        return [usage for _, usage in kept.values()]
-
-    async def _publish(self, quota: JSONObject, hard: ResourceList, used: ResourceList) -> None:
-        registered = self._registry.any_version("", "resourcequotas")
-        assert registered is not None, "quotas were listed"
-        wanted = {"hard": _texts(hard), "used": _texts(used)}
-
-        async def transform(old: JSONObject | None) -> JSONObject:
-            assert old is not None
-            return {**old, "status": wanted}
-
-        try:
-            await registered.store.update(meta.namespace(quota), meta.name(quota), transform, subresource="status")
-        except status.StatusError as exc:
-            if exc.code != 404:  # deleted meanwhile: nothing to charge
-                raise
+        kept = self._reserved[quota_uid] = {
+            uid: pending
+            for uid, pending in self._reserved.get(quota_uid, {}).items()
+            if uid != ignored and pending.expiry > now and pending.stored.of_object(uid) == pending.before
+        }
+        return [pending.delta for pending in kept.values()]
 
 
 def _add(totals: ResourceList, usage: ResourceList) -> None:
     for name, quantity in usage.items():
         if name in totals:
             totals[name] = totals[name] + quantity
-
-
-def _texts(quantities: ResourceList) -> dict[str, Any]:
-    return {name: str(quantity) for name, quantity in quantities.items()}
 
 
 def _exceeded(name: str, over: list[str], delta: ResourceList, used: ResourceList, hard: ResourceList) -> str:

@@ -1,5 +1,6 @@
 """Incremental quota usage per resource and namespace, so that admission need not count all objects."""
 
+import asyncio
 from collections.abc import Callable
 
 from sextant.api.podresources import ResourceList
@@ -24,21 +25,27 @@ class RunningUsage:
         self._objects: dict[str, ResourceList] = {}
         self._totals: dict[str, ResourceList] = {}
         self._followed: object = None
+        self._subscribing = asyncio.Lock()
 
     async def current(self) -> bool:
         """Catch up with all earlier writes. Returns False if the resource is not served."""
         registered = self._registry.any_version(*self._kind)
         if registered is None:
             return False
-        if self._followed is not registered.store.kind.cache:  # a kind that is defined anew has a new cache
-            self._followed = registered.store.kind.cache
-            self._objects, self._totals = {}, {}
-            await registered.store.observe(self._observe, with_old=False)
+        async with self._subscribing:
+            if self._followed is not registered.store.kind.cache:  # a kind that is defined anew has a new cache
+                self._objects, self._totals = {}, {}
+                await registered.store.observe(self._observe, with_old=False)
+                self._followed = registered.store.kind.cache
         await registered.store.kind.cache.fresh()
         return True
 
     def of(self, namespace: str) -> ResourceList:
         return self._totals.get(namespace, {})
+
+    def of_object(self, uid: str) -> ResourceList:
+        """Return the usage of one object, which is empty if it is not stored."""
+        return self._objects.get(uid, {})
 
     def __contains__(self, uid: object) -> bool:
         return uid in self._objects

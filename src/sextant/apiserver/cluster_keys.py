@@ -1,0 +1,90 @@
+"""Checks that all API servers on a shared store have the same certificate authorities and token signing key.
+
+Otherwise one server would reject the tokens and certificates of another. The first server records fingerprints of its
+public keys; see docs/format/shared-store.md.
+"""
+
+import hashlib
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.pki.credentials import Credentials
+from sextant.apiserver.server import ApiServer
+from sextant.foundation.errors import SextantError
+from sextant.store.engine import Compare, CompareResult, CompareTarget, PutRequest, RangeRequest, TxnRequest
+
+KEY: Final = b"/sextant/cluster-keys/v1"
+_PUBLISHED: Final = {"ca.crt": "client-ca-file", "front-proxy-ca.crt": "requestheader-client-ca-file"}
+
+Fingerprints = dict[str, list[str]]
+
+
+class ForeignKeysError(SextantError):
+    """A server's keys are not those of the cluster in the store."""
+
+
+async def require_cluster_keys(server: ApiServer, credentials: Credentials, directory: Path) -> None:
+    """Compare this server's keys with the cluster's, and record them if it is the first.
+
+    A renewed authority matches, because its bundle still holds the previous one.
+
+    Raises:
+        ForeignKeysError: they differ; nothing has been written.
+
+    """
+    own = {
+        "ca.crt": _of_bundle(credentials.client_authority),
+        "front-proxy-ca.crt": _of_bundle(credentials.front_proxy.authority),
+        "sa.key": [_fingerprint(credentials.signing_key.public_key())],
+    }
+    while True:
+        entry = next(iter((await server.engine.range(RangeRequest(KEY))).kvs), None)
+        known = _decoded(entry.value) if entry else await _published(server)
+        if differing := [name for name in own if known.get(name) and set(known[name]).isdisjoint(own[name])]:
+            raise ForeignKeysError(
+                f"the cluster in this store has other keys than {directory} ({', '.join(differing)}): replace that "
+                "directory with a copy of the one of the cluster's first control plane, and start again"
+            )
+        merged = known | {name: sorted({*own[name], *known.get(name, ())}) for name in own}
+        if entry and merged == known:
+            return
+        unchanged = Compare(KEY, CompareTarget.MOD, CompareResult.EQUAL, entry.mod_revision if entry else 0)
+        record = TxnRequest((unchanged,), (PutRequest(KEY, msgspec.json.encode(merged)),))
+        if (await server.engine.txn(record)).succeeded:
+            return
+
+
+def _decoded(value: bytes) -> Fingerprints:
+    try:
+        return msgspec.json.decode(value, type=Fingerprints)
+    except msgspec.DecodeError as error:
+        raise SextantError(f"the store's key {KEY.decode()} is damaged ({error}): delete it") from error
+
+
+async def _published(server: ApiServer) -> Fingerprints:
+    """Return the authorities of a cluster that has no record yet, such as one migrated from an embedded store."""
+    try:
+        found = await server.registry.store_of("", "configmaps").get(
+            "kube-system", "extension-apiserver-authentication"
+        )
+    except StatusError as error:
+        if error.code != 404:
+            raise
+        return {}
+    data = found.get("data") or {}
+    return {name: _of_bundle(data.get(member, "").encode()) for name, member in _PUBLISHED.items()}
+
+
+def _of_bundle(pem: bytes) -> list[str]:
+    certificates = x509.load_pem_x509_certificates(pem) if pem else []
+    return [_fingerprint(certificate.public_key()) for certificate in certificates]
+
+
+def _fingerprint(key: PublicKeyTypes) -> str:
+    return hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
