@@ -100,8 +100,8 @@ class EdgesConfig:
     """Maximum number of concurrent requests. 0 disables API Priority and Fairness."""
     system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Further default RBAC rules by user name; see ``BootstrapConfig``."""
-    endpoint_address: str = ""
-    """On a shared store, this server's address in the kubernetes Service, if it is not that of ``advertise``."""
+    endpoint: tuple[str, int] | None = None
+    """On a shared store, this server's address and port in the kubernetes Service. Defaults to ``advertise``."""
 
 
 class ControlPlaneFeatures:
@@ -152,8 +152,8 @@ class ControlPlaneFeatures:
 
     async def announce(self, server: ApiServer) -> None:
         """On a shared store, add the server to the kubernetes Service. Call it once the server listens."""
-        if server.config.shared_store and (advertise := self.config.advertise):
-            self._endpoints = EndpointReconciler(server, (self.config.endpoint_address or advertise[0], advertise[1]))
+        if server.config.shared_store and (address := self.config.endpoint or self.config.advertise):
+            self._endpoints = EndpointReconciler(server, address)
             await self._endpoints.start()
 
     async def withdraw(self) -> None:

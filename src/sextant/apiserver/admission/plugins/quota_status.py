@@ -15,7 +15,7 @@ from sextant.foundation.jsonio import JSONObject
 class _Batch:
     """The latest usage of one quota that is not written yet. It lives as long as a request waits for it."""
 
-    used: ResourceList | None = None
+    used: ResourceList = field(default_factory=dict)
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -31,11 +31,11 @@ class QuotaStatusWriter:
         batch = self._batches.setdefault(meta.uid(quota), _Batch())
         batch.used = used
         async with batch.writing:
-            if (latest := batch.used) is None:
+            if not (latest := batch.used):
                 return
             await self._update(quota, latest)
             if batch.used is latest:
-                batch.used = None
+                batch.used = {}
 
     async def _update(self, quota: JSONObject, used: ResourceList) -> None:
         wanted = {"hard": _texts(parse_list(quota["spec"]["hard"])), "used": _texts(used)}
