@@ -82,6 +82,27 @@ def descriptions(name: str) -> dict[str, str]:
     return found
 
 
+@cache
+def _constraints() -> dict[str, dict[str, dict[str, list[str]]]]:
+    found: dict[str, Any] = orjson.loads(
+        resources.files("sextant.api").joinpath("assets/constraints.json").read_bytes()
+    )
+    return found
+
+
+def enums(name: str) -> dict[str, list[str]]:
+    """Return the values of a definition's enum fields. Those of a list or map apply to its elements."""
+    return _constraints()["enums"].get(name, {})
+
+
+def enforced(place: str) -> dict[str, list[str]]:
+    """Return the `required` fields and the `enums` that Kubernetes enforces at a place.
+
+    A place is the definition of a kind, or `<definition>.<field>` for the struct that this field holds.
+    """
+    return _constraints()["enforced"].get(place, {})
+
+
 def references(node: Any) -> set[str]:
     """Names of the definitions a node refers to, not followed further."""
     found: set[str] = set()
@@ -133,6 +154,8 @@ def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
     for field, sub in node.get("properties", {}).items():
         if field in texts:
             sub["description"] = texts[field]
+        if values := enums(name).get(field):
+            (sub.get("items") or sub.get("additionalProperties") or sub)["enum"] = list(values)
     return {"description": texts[""], **node} if "" in texts else node
 
 

@@ -60,7 +60,7 @@ class Path:
         self._text = ".".join(names)
 
     def child(self, *names: str) -> "Path":
-        return Path(*((self._text, *names) if self._text else names))
+        return Path(self._text, *names) if self._text else Path(*names)
 
     def index(self, position: int) -> "Path":
         return Path(f"{self._text}[{position}]")

@@ -135,3 +135,12 @@ def test_loading_the_catalogue_decodes_no_schema():
         "sys.exit(1 if 'sextant.api.schemas' in sys.modules else 0)"
     )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_enums_are_published_but_not_decoded_by():
+    name = "io.k8s.api.core.v1.PersistentVolumeClaimSpec"
+    for definitions in (schemas.openapi_v2_definitions([name]), schemas.openapi_v3_definitions([name])):
+        properties = definitions[name]["properties"]
+        assert properties["volumeMode"]["enum"] == ["Block", "Filesystem"]
+        assert "ReadWriteOnce" in properties["accessModes"]["items"]["enum"]
+    assert "enum" not in schemas.definition(name)["properties"]["volumeMode"]

@@ -13,6 +13,7 @@ from sextant.apimachinery.validation import (
     invalid_each,
     port_name,
     port_number,
+    qualified_name,
     validate_label_selector,
 )
 
@@ -53,6 +54,11 @@ def subdomain(value: Any, path: Path, *, required: bool = True) -> list[FieldErr
 
 def label(value: Any, path: Path) -> list[FieldError]:
     return invalid_each(path, value, dns1123_label(value)) if value else []
+
+
+def qualified(value: Any, path: Path) -> list[FieldError]:
+    """Check an optional qualified name, such as a label key."""
+    return invalid_each(path, value, qualified_name(value)) if value else []
 
 
 def port(value: Any, path: Path) -> list[FieldError]:
@@ -159,3 +165,8 @@ def items(obj: JSONObject, name: str, path: Path) -> list[tuple[JSONObject, Path
     return [
         (entry, path.child(name).index(i)) for i, entry in enumerate(obj.get(name) or []) if isinstance(entry, dict)
     ]
+
+
+def strings(obj: JSONObject, name: str, path: Path) -> list[tuple[str, Path]]:
+    """Pair the strings of a list with their paths."""
+    return [(entry or "", path.child(name).index(position)) for position, entry in enumerate(obj.get(name) or ())]

@@ -119,8 +119,7 @@ def _is_json(encoded: str) -> bool:
 
 
 class ServiceAccountStrategy(Strategy):
-    def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - references may be dangling
-        return []
+    """Strategy of ServiceAccount. Its references to Secrets may be dangling."""
 
 
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {

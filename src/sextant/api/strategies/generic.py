@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from sextant.api.strategies.required import missing_fields
+from sextant.api.strategies.required import schema_violations
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import (
@@ -99,22 +99,36 @@ class Strategy:
         return self.validate_status_update(new, old)
 
     def validate(self, obj: JSONObject) -> list[FieldError]:
-        meta = obj.get("metadata") or {}
-        return [*validate_object_meta(meta, self.namespaced, self.name_check, METADATA), *self.check(obj)]
+        meta, errors = obj.get("metadata") or {}, self._with_schema_violations(obj, self.check(obj))
+        return [*validate_object_meta(meta, self.namespaced, self.name_check, METADATA), *errors]
 
     def validate_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         errors = validate_object_meta_update(new.get("metadata") or {}, old.get("metadata") or {}, METADATA)
         errors += unchanged(new, old, self.immutable_fields)
         if self.immutable_spec_fields:
             errors += unchanged(new.get("spec") or {}, old.get("spec") or {}, self.immutable_spec_fields, SPEC)
-        return errors + self.check_update(new, old)
+        return errors + self._with_schema_violations(new, self.check_update(new, old))
+
+    def _with_schema_violations(self, obj: JSONObject, errors: list[FieldError]) -> list[FieldError]:
+        """Add the errors of required fields and enums, except where the kind's own rules report one."""
+        generated = schema_violations(self.schema, obj) if self.schema else []
+        if not generated:
+            return errors
+        exact = {error.field for error in errors}
+        reported = exact | {place for path in exact for place in _ancestors(path)}
+        # The error of a list's element may have been reported for the list.
+        return errors + [
+            error
+            for error in generated
+            if error.field not in reported and not (error.field.endswith("]") and _ancestors(error.field)[-1] in exact)
+        ]
 
     def validate_status_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return validate_object_meta_update(new.get("metadata") or {}, old.get("metadata") or {}, METADATA)
 
-    def check(self, obj: JSONObject) -> list[FieldError]:
-        """Validate everything except metadata. By default, checks only that required fields are present."""
-        return missing_fields(self.schema, obj) if self.schema else []
+    def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds with rules override
+        """Validate the kind's own rules: all but metadata, and the required fields and enums of its schema."""
+        return []
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds compare with old
         """Validate an updated object, apart from immutability. By default, the same checks as on create."""
@@ -157,9 +171,6 @@ class CustomResourceStrategy(Strategy):
         before = {k: v for k, v in old.get("metadata", {}).items() if k not in ("managedFields", "resourceVersion")}
         new["metadata"] = {**before, **kept}
 
-    def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - the custom schema checks it
-        return []
-
     def _desired(self, obj: JSONObject) -> JSONObject:
         skipped = _IDENTITY | {"status"} if self.has_status else _IDENTITY
         return {key: value for key, value in obj.items() if key not in skipped}
@@ -172,6 +183,11 @@ def unchanged(new: JSONObject, old: JSONObject, names: tuple[str, ...], path: Pa
         for name in names
         if (new.get(name) or None) != (old.get(name) or None)
     ]
+
+
+def _ancestors(path: str) -> list[str]:
+    """Return the paths that contain this one, from the root ("") to its parent."""
+    return ["", *(path[:position] for position, character in enumerate(path) if character in ".[")]
 
 
 def _text_at(obj: Any, path: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from sextant.api.strategies import checks
+from sextant.api.strategies.admission import AdmissionPolicyStrategy  # noqa: F401 - released here
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy
 from sextant.api.strategies.trust import PodCertificateStrategy, TrustBundleStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
@@ -18,10 +19,6 @@ if TYPE_CHECKING:
 
 class SpecGenerationStrategy(Strategy):
     generation_fields = ("spec",)
-
-
-class AdmissionPolicyStrategy(SpecGenerationStrategy):
-    """Strategy of admission policies and bindings. Their CEL expressions are validated during admission."""
 
 
 class ImmutableSpecStrategy(Strategy):
@@ -116,16 +113,11 @@ class APIServiceStrategy(Strategy):
         return [] if name == "v1." else Strategy.name_check(name)
 
 
-_ADMISSION = "admissionregistration.k8s.io"
 _FLOW = "flowcontrol.apiserver.k8s.io"
 _STORAGE = "storage.k8s.io"
 _RESOURCE = "resource.k8s.io"
 _NETWORKING = "networking.k8s.io"
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
-    (_ADMISSION, "ValidatingAdmissionPolicy"): AdmissionPolicyStrategy,
-    (_ADMISSION, "ValidatingAdmissionPolicyBinding"): AdmissionPolicyStrategy,
-    (_ADMISSION, "MutatingAdmissionPolicy"): AdmissionPolicyStrategy,
-    (_ADMISSION, "MutatingAdmissionPolicyBinding"): AdmissionPolicyStrategy,
     ("apiregistration.k8s.io", "APIService"): APIServiceStrategy,
     (_FLOW, "FlowSchema"): SpecGenerationStrategy,
     (_FLOW, "PriorityLevelConfiguration"): SpecGenerationStrategy,

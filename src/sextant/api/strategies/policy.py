@@ -5,11 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar
 
 from sextant.api.strategies import checks
+from sextant.api.strategies.admission import (  # noqa: F401 - released here
+    WebhookConfigurationStrategy,
+    check_client_config,
+)
 from sextant.api.strategies.autoscaling import check_autoscaling
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
-from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, invalid_each, path_segment
+from sextant.apimachinery.validation import dns1123_label, invalid_each, path_segment
 from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
@@ -181,57 +185,6 @@ def _conditions(obj: JSONObject) -> list[JSONObject]:
     return (obj.get("status") or {}).get("conditions") or []
 
 
-class WebhookConfigurationStrategy(Strategy):
-    generation_fields = ("webhooks",)
-
-    def check(self, obj: JSONObject) -> list[FieldError]:
-        rows = checks.items(obj, "webhooks", Path())
-        errors = checks.duplicates((path.child("name"), hook.get("name")) for hook, path in rows)
-        for hook, path in rows:
-            errors += _check_webhook(hook, path)
-        return errors
-
-
-def _check_webhook(hook: JSONObject, path: Path) -> list[FieldError]:
-    name = hook.get("name") or ""
-    errors = [] if name else [field.required(path.child("name"), "")]
-    if name:
-        errors += invalid_each(path.child("name"), name, dns1123_subdomain(name))
-        if name.count(".") < 2:
-            text = "should be a domain with at least three segments separated by dots"
-            errors.append(field.invalid(path.child("name"), name, text))
-    if not hook.get("admissionReviewVersions"):
-        text = "must specify one of v1, v1beta1"
-        errors.append(field.required(path.child("admissionReviewVersions"), text))
-    effects = hook.get("sideEffects")
-    if effects is None:
-        errors.append(field.required(path.child("sideEffects"), "must specify one of None, NoneOnDryRun"))
-    errors += checks.one_of(effects, ("None", "NoneOnDryRun"), path.child("sideEffects"), required=False)
-    errors += checks.one_of(hook.get("failurePolicy"), ("Fail", "Ignore"), path.child("failurePolicy"), required=False)
-    errors += checks.one_of(hook.get("matchPolicy"), ("Equivalent", "Exact"), path.child("matchPolicy"), required=False)
-    seconds = hook.get("timeoutSeconds")
-    if seconds is not None and not 1 <= seconds <= 30:
-        text = "the timeout value must be between 1 and 30 seconds"
-        errors.append(field.invalid(path.child("timeoutSeconds"), seconds, text))
-    for name in ("namespaceSelector", "objectSelector"):
-        errors += checks.selector(hook.get(name), path.child(name))
-    return errors + check_client_config(hook.get("clientConfig") or {}, path.child("clientConfig"))
-
-
-def check_client_config(config: JSONObject, path: Path) -> list[FieldError]:
-    url, service = config.get("url"), config.get("service")
-    if (url is None) == (service is None):
-        return [field.required(path, "exactly one of url or service is required")]
-    if service is not None:
-        errors = checks.present(service, ["name", "namespace"], path.child("service"))
-        return errors + checks.port(service.get("port", 443), path.child("service", "port"))
-    if not str(url).startswith("https://"):
-        scheme = str(url).partition("://")[0]
-        text = f"'https' is the only allowed URL scheme; desired format: https://host[/path] (found {scheme})"
-        return [field.invalid(path.child("url"), url, text)]
-    return []
-
-
 class CRDStrategy(Strategy):
     """Strategy of CustomResourceDefinition: metadata and status only. `apiserver.crd` validates the rest."""
 
@@ -242,11 +195,7 @@ class CRDStrategy(Strategy):
         "storedVersions": [],
     }
 
-    def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - see the class
-        return []
 
-
-_ADMISSION = "admissionregistration.k8s.io"
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("autoscaling", "HorizontalPodAutoscaler"): HorizontalPodAutoscalerStrategy,
     ("policy", "PodDisruptionBudget"): PodDisruptionBudgetStrategy,
@@ -255,7 +204,5 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("node.k8s.io", "RuntimeClass"): RuntimeClassStrategy,
     ("coordination.k8s.io", "Lease"): LeaseStrategy,
     ("certificates.k8s.io", "CertificateSigningRequest"): SigningRequestStrategy,
-    (_ADMISSION, "MutatingWebhookConfiguration"): WebhookConfigurationStrategy,
-    (_ADMISSION, "ValidatingWebhookConfiguration"): WebhookConfigurationStrategy,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): CRDStrategy,
 }

@@ -1,62 +1,74 @@
-"""Required-field validation from the published schema, for kinds without their own validation.
+"""Validation of required fields and enums, for every built-in kind.
 
-As upstream, the status is not checked.
+The rules are generated: those of Kubernetes' OpenAPI document that kube-apiserver enforces (see
+scripts/build_api_constraints.py). Metadata and status are not checked here.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
+from functools import cache
+from typing import Any
 
 from sextant.api import schemas
 from sextant.apimachinery import field
-from sextant.apimachinery.field import Path
-
-if TYPE_CHECKING:
-    from sextant.apimachinery.field import FieldError
-
-_SKIPPED = frozenset({"metadata", "status"})
-# Required by the schema because Go always writes them, and empty as often as not: nodes without drivers, the core
-# group.
-_MAY_BE_EMPTY = {
-    "io.k8s.api.storage.v1.CSINodeSpec": frozenset({"drivers"}),
-    "io.k8s.apimachinery.pkg.apis.meta.v1.GroupResource": frozenset({"group"}),
-}
+from sextant.apimachinery.field import FieldError
+from sextant.foundation.jsonio import JSONObject
 
 
-def missing_fields(definition: str, obj: dict[str, Any]) -> list[FieldError]:
-    node = schemas.published(definition)
-    wanted = [name for name in node.get("required", ()) if name not in _SKIPPED and is_missing(obj.get(name))]
-    errors = [field.required(Path(name), "") for name in wanted]
-    for name, value in obj.items():
-        if name not in _SKIPPED and name in node.get("properties", {}):
-            errors += _walk(node["properties"][name], value, Path(name))
+@dataclass(frozen=True, slots=True)
+class _Rules:
+    """The rules of one struct, and of those of its fields that have any."""
+
+    required: tuple[str, ...]
+    enums: dict[str, list[str]]
+    children: dict[str, "_Rules"]
+
+
+def schema_violations(definition: str, obj: JSONObject) -> list[FieldError]:
+    """Return an error for each missing required field and each value outside its enum."""
+    errors: list[FieldError] = []
+    if rules := _compile(definition, definition):
+        _check(rules, obj, "", errors)
     return errors
+
+
+def missing_fields(definition: str, obj: JSONObject) -> list[FieldError]:
+    return [error for error in schema_violations(definition, obj) if error.type == field.REQUIRED]
 
 
 def is_missing(value: Any) -> bool:
     """Whether a required value is missing. As in Go, an empty string or list counts as missing."""
-    return value is None or value == ""
+    return value in (None, "", [])
 
 
-def _walk(node: dict[str, Any], value: Any, path: Path) -> list[FieldError]:
-    may_be_empty: frozenset[str] = frozenset()
-    if "$ref" in node:
-        name = schemas.name_of(node["$ref"])
-        node, may_be_empty = schemas.published(name), _MAY_BE_EMPTY.get(name, may_be_empty)
-    if node.get("x-kubernetes-preserve-unknown-fields"):
-        return []
-    if isinstance(value, list):
-        item = node.get("items") or {}
-        return [error for i, entry in enumerate(value) for error in _walk(item, entry, path.index(i))]
-    if not isinstance(value, dict):
-        return []
-    extra = node.get("additionalProperties")
-    if isinstance(extra, dict):
-        return [error for key, entry in value.items() for error in _walk(extra, entry, path.key(key))]
-    known = node.get("properties", {})
-    wanted = [name for name in node.get("required", ()) if name not in may_be_empty]
-    errors = [field.required(path.child(name), "") for name in wanted if is_missing(value.get(name))]
+@cache
+def _compile(place: str, definition: str) -> _Rules | None:
+    """Return the rules of a type at the place that refers to it, or None if nothing in or below it has any."""
+    children = {}
+    for name, node in schemas.published(definition).get("properties", {}).items():
+        target = schemas.name_of(node.get("items", node).get("$ref", ""))
+        is_checked = target not in ("", definition) and name not in ("metadata", "status")
+        if is_checked and (rules := _compile(f"{definition}.{name}", target)):
+            children[name] = rules
+    enforced = schemas.enforced(place)
+    enums = {name: schemas.enums(definition)[name] for name in enforced.get("enums", ())}
+    return _Rules(tuple(enforced.get("required", ())), enums, children) if enforced or children else None
+
+
+def _check(rules: _Rules, value: JSONObject, prefix: str, errors: list[FieldError]) -> None:
+    errors += [field.required(prefix + name) for name in rules.required if is_missing(value.get(name))]
     for name, entry in value.items():
-        if name in known:
-            errors += _walk(known[name], entry, path.child(name))
-    return errors
+        if child := rules.children.get(name):
+            if isinstance(entry, dict):
+                _check(child, entry, f"{prefix}{name}.", errors)
+                continue
+            for position, item in enumerate(entry or ()):
+                _check(child, item or {}, f"{prefix}{name}[{position}].", errors)
+        elif entry and (allowed := rules.enums.get(name)) and entry not in allowed:
+            if isinstance(entry, str):
+                errors.append(field.not_supported(prefix + name, entry, allowed))
+                continue
+            errors += [
+                field.not_supported(f"{prefix}{name}[{position}]", item, allowed)
+                for position, item in enumerate(entry)
+                if item not in allowed
+            ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from sextant.api.strategies import (
+    admission,
     batch,
     cluster,
     config,
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("", "Pod"): PodStrategy,
+    **admission.STRATEGIES,
     **batch.STRATEGIES,
     **cluster.STRATEGIES,
     **config.STRATEGIES,
