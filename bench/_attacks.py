@@ -1,7 +1,7 @@
 """The two processes of an attack: ``server PROCESSOR`` prints its port, ``NAME PORT`` attacks it until its input ends.
 
-The server runs as ``sextant run`` does. An attacker sits on another machine in earnest: here it takes no processor from the server, and
-from the client that is measured only what that one leaves.
+The server runs as ``sextant run`` does. An attacker sits on another machine in earnest: here it takes no processor from
+the server, and from the client that is measured only what that one leaves.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Jobs of many requests that depend on each other, as programs give them to an etcd. Each returns how much it has done."""
+"""Jobs of many requests that depend on each other, as programs give them to an etcd.
+
+Each returns how much it has done.
+"""
 
 import asyncio
 import os

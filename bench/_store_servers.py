@@ -1,6 +1,7 @@
 """Our store's server and a real etcd, as processes, and how requests are thrown at them.
 
-By h2load where it is installed: it costs the cores little. Else by our own client, which takes as much of them as a server.
+By h2load where it is installed: it costs the cores little. Else by our own client, which takes as much of them as a
+server.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """The API server beside kube-apiserver: start-up, creates, lists, events to watchers.
 
-Each side is two processes with the same flags, a kube-apiserver on an etcd, with TLS and RBAC on loopback; the client shares the
-machine. CPU seconds and memory are those of both processes. ``SEXTANT_KUBE_APISERVER`` and ``SEXTANT_ETCD`` name the originals
-where they are not on the PATH; ``SEXTANT_BENCH_OBJECTS`` sets the size.
+Each side is two processes with the same flags, a kube-apiserver on an etcd, with TLS and RBAC on loopback; the client
+shares the machine. CPU seconds and memory are those of both processes. ``SEXTANT_KUBE_APISERVER`` and ``SEXTANT_ETCD``
+name the originals where they are not on the PATH; ``SEXTANT_BENCH_OBJECTS`` sets the size.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """What an attacker costs others: the p99 of a well-behaved client before and during, and the server's memory.
 
-Server, attacker and client are processes of their own. The server has a processor for itself where there are two, as if the others
-were on other machines. ``ours`` is during the attack, ``peer`` before it: medians of rounds, each with a server of its own.
-``chrt -f 10 python -m bench attacks``, as root, keeps most of other work out of the times.
+Server, attacker and client are processes of their own. The server has a processor for itself where there are two, as if
+the others were on other machines. ``ours`` is during the attack, ``peer`` before it: medians of rounds, each with a
+server of its own. ``chrt -f 10 python -m bench attacks``, as root, keeps most of other work out of the times.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
 """The scheduler alone, and beside kube-scheduler through our API server. Every run's placements are checked.
 
-``SEXTANT_BENCH_NODES`` (1000,5000,10000), ``SEXTANT_BENCH_PODS`` (2000) and ``SEXTANT_BENCH_SHAPES`` (a regular expression) choose
-less. ``SEXTANT_KUBE_SCHEDULER`` names the original, which keeps its default sampling of nodes. CPU seconds are the scheduler's.
+``SEXTANT_BENCH_NODES`` (1000,5000,10000), ``SEXTANT_BENCH_PODS`` (2000) and ``SEXTANT_BENCH_SHAPES`` (a regular
+expression) choose less. ``SEXTANT_KUBE_SCHEDULER`` names the original, which keeps its default sampling of nodes. CPU
+seconds are the scheduler's.
 """
 
 import asyncio

@@ -1,6 +1,7 @@
 """The telemetry pipeline beside the Collector: spans per second of the process's CPU, from a client through the pipeline to a back end.
 
-``otelcol`` on the path is the peer. Both get the same configuration and the same requests: 100 spans of about 280 bytes.
+``otelcol`` on the path is the peer. Both get the same configuration and the same requests: 100 spans of about 280
+bytes.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """The transport beside grpc.aio, aiohttp and a bare httptools protocol. Figures are per second of the server's CPU.
 
-All servers but grpc.aio run on uvloop, as ours does in production. ``SEXTANT_BENCH_GRPC_GO`` may name a server of grpc-go: a program
-that answers ``/b.B/Get`` with 2 KB, prints its port and ends with its standard input.
+All servers but grpc.aio run on uvloop, as ours does in production. ``SEXTANT_BENCH_GRPC_GO`` may name a server of
+grpc-go: a program that answers ``/b.B/Get`` with 2 KB, prints its port and ends with its standard input.
 """
 
 import asyncio
@@ -82,8 +82,8 @@ def compare(
 ) -> tuple[float, float | None, float, float]:
     """Run ``load`` on both in turns; return the work per CPU second of all of them, and the CPU seconds used.
 
-    Each server is started ``lives`` times and has ``turns`` each time. Processors change their speed from second to second, so
-    many short turns compare better than a few long ones.
+    Each server is started ``lives`` times and has ``turns`` each time. Processors change their speed from second to
+    second, so many short turns compare better than a few long ones.
     """
     tls = ClientTLS(ca_file=files[0]) if files else None
     has_peer = not needs or importlib.util.find_spec(needs) is not None

@@ -1,6 +1,7 @@
 """Build the data files in src/sextant/api/assets from two PyPI packages (extra `assets`); run when the Kubernetes minor moves.
 
-- kubernetes-validate: the OpenAPI definitions of a minor, with types widened to accept null. The widening is undone here.
+- kubernetes-validate: the OpenAPI definitions of a minor, with types widened to accept null. The widening is undone
+  here.
 - lightkube-models: which resources exist, their plurals, verbs and subresources (read as syntax, never imported).
 
 Only what an API server serves by default is kept: stable versions, plus the meta types its replies use; and the

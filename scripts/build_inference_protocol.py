@@ -1,4 +1,7 @@
-"""Build the descriptors of the Open Inference Protocol and of Triton's extensions. Needs ``tritonclient[grpc]==2.75.0``."""
+"""Build the descriptors of the Open Inference Protocol and of Triton's extensions.
+
+Needs ``tritonclient[grpc]==2.75.0``.
+"""
 
 import zlib
 from importlib import import_module

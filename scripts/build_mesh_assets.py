@@ -1,9 +1,12 @@
 """Build the mesh's generated assets. The same inputs give the same bytes.
 
-    python scripts/build_mesh_assets.py envoy                  # needs the PyPI package xds-protos, in an environment of its own
-    python scripts/build_mesh_assets.py definitions FILE...    # the CustomResourceDefinitions of Istio and the Gateway API
+    python scripts/build_mesh_assets.py envoy                  # needs the PyPI package xds-protos, in an environment of
+    its own
+    python scripts/build_mesh_assets.py definitions FILE...    # the CustomResourceDefinitions of Istio and the Gateway
+    API
 
-``envoy.z`` has the message types of Envoy's configuration, ``definitions.z`` the definitions without their descriptions.
+``envoy.z`` has the message types of Envoy's configuration, ``definitions.z`` the definitions without their
+descriptions.
 """
 
 import importlib

@@ -1,12 +1,12 @@
 """Build src/sextant/apimachinery/protobuf/fields.z from the Go modules of Kubernetes; run when its minor moves.
 
-Arguments: the folders of the modules k8s.io/{api,apimachinery,apiextensions-apiserver,kube-aggregator} of one version, as
-``go mod download -json`` names them. The numbers and types of fields come from the generated.proto files; what the fields are
-called in JSON, and which zeros JSON shows, from the tags of the Go structs beside them.
+Arguments: the folders of the modules k8s.io/{api,apimachinery,apiextensions-apiserver,kube-aggregator} of one version,
+as ``go mod download -json`` names them. The numbers and types of fields come from the generated.proto files; what the
+fields are called in JSON, and which zeros JSON shows, from the tags of the Go structs beside them.
 
-The result maps a message to its fields: [number, type, JSON name, marks], marks being letters: "r" repeated, "p" a pointer in
-Go, "z" shown in JSON when it is zero, "i" inlined into the message around it, "w" the message is this list in JSON. Output is
-reproducible.
+The result maps a message to its fields: [number, type, JSON name, marks], marks being letters: "r" repeated, "p" a
+pointer in Go, "z" shown in JSON when it is zero, "i" inlined into the message around it, "w" the message is this list
+in JSON. Output is reproducible.
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
 Usage: run_tekton_examples.py IMAGE FILE...
 
-IMAGE stands in for every image that the examples name; it needs busybox, bash, jq, perl, python and node. Nothing else is
-changed. An example passes if all its runs succeed, as in Tekton's own test. Those that reach the internet are left out.
-Three examples rely on the entry point of the image "bash": run them with an IMAGE whose entry point is ``env``.
+IMAGE stands in for every image that the examples name; it needs busybox, bash, jq, perl, python and node. Nothing else
+is changed. An example passes if all its runs succeed, as in Tekton's own test. Those that reach the internet are left
+out. Three examples rely on the entry point of the image "bash": run them with an IMAGE whose entry point is ``env``.
 """
 
 import asyncio

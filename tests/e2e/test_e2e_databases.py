@@ -1,7 +1,7 @@
 """Redis and PostgreSQL on claims keep every acknowledged write through restarts of the cluster and kills of its processes.
 
-Both are this machine's own programs, mounted into the pods. Redis only writes snapshots, so it loses what it has unless it is
-either left running or asked to end.
+Both are this machine's own programs, mounted into the pods. Redis only writes snapshots, so it loses what it has unless
+it is either left running or asked to end.
 """
 
 import json

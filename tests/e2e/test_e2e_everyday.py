@@ -1,4 +1,7 @@
-"""The command on an ordinary day: restarts, full disks, proxies, other programs' files. SEXTANT_LONG=1 runs the tests."""
+"""The command on an ordinary day: restarts, full disks, proxies, other programs' files.
+
+SEXTANT_LONG=1 runs the tests.
+"""
 
 import json
 import os

@@ -1,8 +1,9 @@
 """An unattended node: after each fault everything serves again by itself, and no acknowledged write is missing.
 
-By default a few faults hit a cluster of control plane and node. ``SEXTANT_FAULTS=200`` draws that many at random, with all
-systems running; ``SEXTANT_SEED`` chooses the order, and ``SEXTANT_FAULT_NAMES`` the faults to draw from.
-``SEXTANT_FAULT_SYSTEMS`` is another flag of ``up``, such as ``--only=node``; a busy host needs more ``SEXTANT_RECOVERY_SECONDS`` than 120.
+By default a few faults hit a cluster of control plane and node. ``SEXTANT_FAULTS=200`` draws that many at random, with
+all systems running; ``SEXTANT_SEED`` chooses the order, and ``SEXTANT_FAULT_NAMES`` the faults to draw from.
+``SEXTANT_FAULT_SYSTEMS`` is another flag of ``up``, such as ``--only=node``; a busy host needs more
+``SEXTANT_RECOVERY_SECONDS`` than 120.
 """
 
 # ruff: noqa: T201 - a long run shows its progress with pytest -s

@@ -1,6 +1,7 @@
 """A whole cluster of an ordinary user, whose containers run in a user namespace.
 
-The user is the system's ``daemon``; it has a range of ids, and a Python that it may read, in a mount namespace of the test.
+The user is the system's ``daemon``; it has a range of ids, and a Python that it may read, in a mount namespace of the
+test.
 """
 
 import contextlib

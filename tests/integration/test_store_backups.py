@@ -1,4 +1,7 @@
-"""Backups go both ways: etcd's tools restore ours, and a store is made from those of an etcd. The same hash, leases and users."""
+"""Backups go both ways: etcd's tools restore ours, and a store is made from those of an etcd.
+
+The same hash, leases and users.
+"""
 
 import os
 import random

@@ -1,6 +1,7 @@
 """A real three-member etcd under the client, under writes, while members are killed, cut off and brought back.
 
-What must hold: no acknowledged write is lost, a watch has neither gaps nor duplicates, and no write waits more than 5 seconds.
+What must hold: no acknowledged write is lost, a watch has neither gaps nor duplicates, and no write waits more than 5
+seconds.
 """
 
 import asyncio

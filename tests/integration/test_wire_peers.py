@@ -1,4 +1,6 @@
-"""Programs that speak HTTP/2 and gRPC as peers: curl, h2load, h2spec, a Go client. Each test is skipped where its peer is absent.
+"""Programs that speak HTTP/2 and gRPC as peers: curl, h2load, h2spec, a Go client.
+
+Each test is skipped where its peer is absent.
 
 ``SEXTANT_LONG=1`` lets the Go client be built, from modules on the network.
 """
@@ -126,7 +128,10 @@ async def test_h2load_with_a_thousand_connections():
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["tcp", "tls"])
 async def test_h2spec(kind, tmp_path):
-    """Every rule passes. On a port without TLS, input that is not HTTP/2 is HTTP/1.1, so one answer to it is a 400 of that."""
+    """Every rule passes.
+
+    On a port without TLS, input that is not HTTP/2 is HTTP/1.1, so one answer to it is a 400 of that.
+    """
     authority = Authority(tmp_path)
     tls = authority.server_tls() if kind == "tls" else None
     async with serving(TCPListener(tls=tls)) as server:

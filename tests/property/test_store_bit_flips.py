@@ -1,7 +1,7 @@
 """A store whose files changed while nobody looked: it refuses, or shows exactly what was acknowledged.
 
-One thing cannot be told by any means: after a power loss, damage to the very last write from a torn one. SEXTANT_EFFORT asks for
-more flips of each kind.
+One thing cannot be told by any means: after a power loss, damage to the very last write from a torn one. SEXTANT_EFFORT
+asks for more flips of each kind.
 """
 
 import random

@@ -1,7 +1,7 @@
 """A disk that fails, loses what was not synced, or changes what it holds: the store is right afterwards, or refuses.
 
-Right means: the state is one that the acknowledged requests, in the order of their revisions, and any of those without an answer
-explain (the linearizability checker decides). ``SEXTANT_LONG=1`` goes through every point, not a sample.
+Right means: the state is one that the acknowledged requests, in the order of their revisions, and any of those without
+an answer explain (the linearizability checker decides). ``SEXTANT_LONG=1`` goes through every point, not a sample.
 """
 
 import asyncio
@@ -123,7 +123,8 @@ class Driver:
 async def lives(directory, disk, run):
     """Let the store live twice; a life may end by its own refusal.
 
-    In the first one there is so little room that the thread writes and files grow, in the second the system writes by itself.
+    In the first one there is so little room that the thread writes and files grow, in the second the system writes by
+    itself.
     """
     for life, room in enumerate((700, 5600)):
         appender.ROOM_BYTES = room

@@ -1,6 +1,7 @@
 """A cluster with all optional systems, written by the latest release and opened by today's code.
 
-The same cluster shows that the systems are confined, that their roles suffice, and that the documented ports are the real ones.
+The same cluster shows that the systems are confined, that their roles suffice, and that the documented ports are the
+real ones.
 """
 
 import json

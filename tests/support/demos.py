@@ -1,9 +1,10 @@
 """The demonstrations of the pages: each ``console`` block after ``<!-- demo: KIND -->``, one shell per page.
 
-KIND is ``cluster`` (a whole cluster with a node; needs root, runc and a network namespace of its own), ``api`` (the control
-plane alone) or ``programs`` (nothing but what the page starts). What is compared: the commands' output, with names, addresses,
-digests and ages made equal. A line ``...`` stands for any lines. A ``python`` block after ``<!-- file: NAME -->`` is a file in
-the folder of the shell.
+KIND is ``cluster`` (a whole cluster with a node; needs root, runc and a network namespace of its own), ``api`` (the
+control plane alone) or ``programs`` (nothing but what the page starts). What is compared: the commands' output, with
+names, addresses, digests and ages made equal. A line ``...`` stands for any lines. A ``python`` block after ``<!--
+file: NAME
+-->`` is a file in the folder of the shell.
 """
 
 import os

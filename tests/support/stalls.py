@@ -1,8 +1,8 @@
 """Time that stands still while the test's process does, for tests of short limits over real sockets.
 
-A virtual clock runs ahead of sockets and threads; the machine's runs on while a busy machine lets the process wait. This one
-goes with the machine's as long as the event loop turns, and a stall of any length counts as ``LONGEST_STEP``. Other processes
-keep the machine's time: a lease that a real etcd counts down is not helped by it.
+A virtual clock runs ahead of sockets and threads; the machine's runs on while a busy machine lets the process wait.
+This one goes with the machine's as long as the event loop turns, and a stall of any length counts as ``LONGEST_STEP``.
+Other processes keep the machine's time: a lease that a real etcd counts down is not helped by it.
 """
 
 import asyncio

@@ -24,6 +24,9 @@ async def until(condition, seconds=40):
 
 
 async def delivered():
-    """Let a server of this loop read what was sent to it. It counts turns, so a stalled process does not cut it short."""
+    """Let a server of this loop read what was sent to it.
+
+    It counts turns, so a stalled process does not cut it short.
+    """
     for _ in range(100):
         await SystemClock().sleep(0.001)

@@ -39,7 +39,10 @@ def listener(name: str, text: str = "") -> Resource:
 
 
 class Client:
-    """``told`` has, for each response, its type, what came and what went. An entry without content is in parentheses."""
+    """``told`` has, for each response, its type, what came and what went.
+
+    An entry without content is in parentheses.
+    """
 
     def __init__(self, planner: Planner | None = None, *, is_delta: bool = True) -> None:
         self.exchange = Exchange(planner or Planner(), self._refused, is_delta=is_delta)

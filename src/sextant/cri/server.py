@@ -1,7 +1,7 @@
 """Serving the CRI on a unix socket, as gRPC and as JSON over HTTP/1.1.
 
-The JSON form is ``POST /runtime.v1.<Service>/<Method>``; its errors are ``{"code": <gRPC code name>, "message": …}``. Only
-it has the methods that go beyond the CRI.
+The JSON form is ``POST /runtime.v1.<Service>/<Method>``; its errors are ``{"code": <gRPC code name>, "message": …}``.
+Only it has the methods that go beyond the CRI.
 """
 
 import asyncio

@@ -40,7 +40,10 @@ class Applied:
 
 
 class Deployer:
-    """Applies and deletes the objects of one project. They carry its label, and ``sextant-dev`` manages their fields."""
+    """Applies and deletes the objects of one project.
+
+    They carry its label, and ``sextant-dev`` manages their fields.
+    """
 
     def __init__(self, client: RestClient, project: str, namespace: str) -> None:
         self._client, self._discovery = client, Discovery(client)

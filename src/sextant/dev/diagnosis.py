@@ -21,7 +21,10 @@ _FATAL_REASONS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Why a workload is not ready. ``exits`` counts the container's crashes; ``is_fatal`` means waiting will not help."""
+    """Why a workload is not ready.
+
+    ``exits`` counts the container's crashes; ``is_fatal`` means waiting will not help.
+    """
 
     text: str
     pod: JSONObject | None = None

@@ -77,7 +77,10 @@ def input_files(place: Path, root: Path) -> Snapshot:
 
 
 async def render_manifests(places: Sequence[Path], release: str, namespace: str) -> list[Manifest]:
-    """Return the objects of files, folders, kustomizations and charts. A chart is rendered as the release ``release``."""
+    """Return the objects of files, folders, kustomizations and charts.
+
+    A chart is rendered as the release ``release``.
+    """
     manifests: list[Manifest] = []
     for place in places:
         if (place / "Chart.yaml").is_file():

@@ -47,7 +47,10 @@ def find_sources(root: Path, name: str) -> list[Source]:
 
 
 def select_sources(sources: list[Source], root: Path, named_images: Collection[str]) -> list[Source]:
-    """Return the sources to build. Beside a root that is built, a subfolder counts only if a manifest names its image."""
+    """Return the sources to build.
+
+    Beside a root that is built, a subfolder counts only if a manifest names its image.
+    """
     if sources and sources[0].directory == root:
         others = (source for source in sources[1:] if source.name in named_images and source.name != sources[0].name)
         sources = [sources[0], *others]

@@ -27,7 +27,10 @@ async def fetch_file(
     *,
     egress: EgressPolicy | None = None,
 ) -> bytes:
-    """Return the file at ``location``. With an ``image_policy`` file, only what one of its policies accepts is returned."""
+    """Return the file at ``location``.
+
+    With an ``image_policy`` file, only what one of its policies accepts is returned.
+    """
     scheme = location.partition("://")[0].lower() if "://" in location else ""
     if scheme in ("oci", "registry"):
         policies = load_policies(Path(image_policy)) if image_policy else []

@@ -1,7 +1,7 @@
 """Group commit: whatever waits is made durable together, in the order in which it was submitted.
 
-A commit takes three steps: ``submit`` queues it, ``_write`` hands a batch to the disk, ``_acknowledge`` makes the batch visible
-and answers its writers.
+A commit takes three steps: ``submit`` queues it, ``_write`` hands a batch to the disk, ``_acknowledge`` makes the batch
+visible and answers its writers.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """etcd's HTTP/JSON API: what its grpc-gateway serves under ``/v3``, plus ``/version``, ``/metrics`` and the health pages.
 
-A stream (watch, keep-alive) takes its requests from the body, one JSON message after the other, read to its end before the
-first reply: HTTP/1.1 clients send it whole. Replies of a stream are lines of ``{"result": …}``.
+A stream (watch, keep-alive) takes its requests from the body, one JSON message after the other, read to its end before
+the first reply: HTTP/1.1 clients send it whole. Replies of a stream are lines of ``{"result": …}``.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence

@@ -38,8 +38,8 @@ Interest = tuple[bytes, bytes, bool, bool, bool]
 class ReadLog(Protocol):
     """Reads changes that are older than the history in memory.
 
-    Returns those of a range from revision ``first`` to ``last``, at most about ``max_rows``, and the range's keys as they
-    were before if ``previous`` is true.
+    Returns those of a range from revision ``first`` to ``last``, at most about ``max_rows``, and the range's keys as
+    they were before if ``previous`` is true.
     """
 
     async def __call__(

@@ -141,9 +141,12 @@ class Outlets(Consumer, Protocol):
 
 
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The base of configurations. A field's name is the key; ``msgspec.field(name=...)`` for keys that are no Python names.
+    """The base of configurations.
 
-    ``confmap.decoding`` says which types of fields are understood: ``Duration``, ``Secret``, ``Section[OtherConfig]`` among them.
+    A field's name is the key; ``msgspec.field(name=...)`` for keys that are no Python names.
+
+    ``confmap.decoding`` says which types of fields are understood: ``Duration``, ``Secret``, ``Section[OtherConfig]``
+    among them.
     """
 
 

@@ -131,7 +131,10 @@ class LocalMesh:
         handler: Handler | None = None,
         tls: ServerTLS | None = None,
     ) -> None:
-        """Add a Service with a workload ``NAME-VERSION`` for each version. Only with ``sidecar`` do policies guard it."""
+        """Add a Service with a workload ``NAME-VERSION`` for each version.
+
+        Only with ``sidecar`` do policies guard it.
+        """
         self._add("Service", name, spec={"selector": {"app": name}, "ports": [{"name": protocol, "port": port}]})
         for version in versions or ("v1",):
             pod, labels = f"{name}-{version}", {"app": name, "version": version}

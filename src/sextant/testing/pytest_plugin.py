@@ -1,4 +1,7 @@
-"""The pytest plug-in: a ``cluster`` of its own for each test that asks. Other tests load nothing of Sextant's servers."""
+"""The pytest plug-in: a ``cluster`` of its own for each test that asks.
+
+Other tests load nothing of Sextant's servers.
+"""
 
 from collections.abc import Generator, Iterator
 from importlib import import_module

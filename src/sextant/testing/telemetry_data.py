@@ -6,7 +6,8 @@
     await stage.consume(payload(Signal.LOGS, [{"body": "hello"}], resource={"service.name": "shop"}))
     assert items(sink.payloads[0]) == [{"body": "hello", "attributes": {"a": 1}}]
 
-Fields have the names of OTLP's messages. Attributes and other values are plain ones, ids are hexadecimal; what has its default is left out.
+Fields have the names of OTLP's messages. Attributes and other values are plain ones, ids are hexadecimal; what has its
+default is left out.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,7 @@
-"""Modules and their instances. A guest has no files, sockets or environment: only the functions that its host gives it."""
+"""Modules and their instances.
+
+A guest has no files, sockets or environment: only the functions that its host gives it.
+"""
 
 import math
 import threading

@@ -20,8 +20,8 @@ class HeadLimits:
 class H2Limits:
     """Bounds of one HTTP/2 connection, for either side; times are seconds.
 
-    A connection's memory is bounded by ``connection_window`` plus ``incomplete_message_bytes`` plus ``header_list_bytes`` per stream,
-    plus ``unsent_bytes`` and the replies under way when that is reached.
+    A connection's memory is bounded by ``connection_window`` plus ``incomplete_message_bytes`` plus
+    ``header_list_bytes`` per stream, plus ``unsent_bytes`` and the replies under way when that is reached.
     """
 
     concurrent_streams: int = 250

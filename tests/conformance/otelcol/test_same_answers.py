@@ -1,4 +1,7 @@
-"""What senders are answered and back-ends are asked. The real Collector, where there is one, proves the expected values."""
+"""What senders are answered and back-ends are asked.
+
+The real Collector, where there is one, proves the expected values.
+"""
 
 import json
 from collections.abc import AsyncIterator, Sequence

@@ -1,4 +1,7 @@
-"""The next step of a stateful set. A letter is a pod: ``o`` of the old revision, ``n`` of the new; capitals are ready."""
+"""The next step of a stateful set.
+
+A letter is a pod: ``o`` of the old revision, ``n`` of the new; capitals are ready.
+"""
 
 import pytest
 

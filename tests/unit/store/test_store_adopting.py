@@ -1,4 +1,7 @@
-"""When the data directory of an etcd is gone on from, and when it is left alone. With a real etcd: the integration tests."""
+"""When the data directory of an etcd is gone on from, and when it is left alone.
+
+With a real etcd: the integration tests.
+"""
 
 import asyncio
 import fcntl
@@ -17,7 +20,10 @@ from tests.support.etcd_logs import ADD, CLUSTER, MEMBER, LogWriter
 
 
 class Member:
-    """A stopped etcd's directory. Its database is empty and says to have everything up to entry 1; ``meta`` says more."""
+    """A stopped etcd's directory.
+
+    Its database is empty and says to have everything up to entry 1; ``meta`` says more.
+    """
 
     def __init__(self, directory):
         self.directory = directory

@@ -9,8 +9,8 @@ from typing import Final
 class Type:
     """A type by name, with the types of its elements: ``int``, ``list(string)``, ``map(string, dyn)``.
 
-    ``fields`` are those of an object; without them any field may be asked for. A single capital letter is a parameter of a function's
-    declaration.
+    ``fields`` are those of an object; without them any field may be asked for. A single capital letter is a parameter
+    of a function's declaration.
     """
 
     name: str

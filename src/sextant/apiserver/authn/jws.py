@@ -1,6 +1,7 @@
 """JSON Web Signatures in compact form (RFC 7515), with RSA or elliptic-curve keys.
 
-The family of algorithms is chosen by the key, never by the token's header alone: "none" and symmetric algorithms do not exist here.
+The family of algorithms is chosen by the key, never by the token's header alone: "none" and symmetric algorithms do not
+exist here.
 """
 
 import base64

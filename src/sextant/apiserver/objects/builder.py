@@ -105,7 +105,10 @@ class ResourceBuilder:
         read_defaults: ReadDefaults | None = None,
         expressions: Expressions | None = None,
     ) -> RegisteredResource:
-        """One version of a custom resource. ``storage_version`` is an apiVersion; call ``drop`` when the CRD changes."""
+        """One version of a custom resource.
+
+        ``storage_version`` is an apiVersion; call ``drop`` when the CRD changes.
+        """
         kind = self.storage(resource.group, resource.plural, storage_version, built_in=False)
         kind.storage_version = storage_version
         view = VersionView(resource.api_version, converter=converter, read_defaults=read_defaults)

@@ -1,6 +1,7 @@
 """Compaction of the store's history: watches and continue tokens reach back between five and ten minutes.
 
-Upstream counterpart: apiserver/pkg/storage/etcd3/compact.go. Several servers on one store may all compact; the result is the same.
+Upstream counterpart: apiserver/pkg/storage/etcd3/compact.go. Several servers on one store may all compact; the result
+is the same.
 """
 
 import logging

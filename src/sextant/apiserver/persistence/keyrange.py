@@ -91,7 +91,8 @@ class ObjectStorage:
         """The objects of a namespace from the key ``start`` on, at a revision (0: the latest).
 
         Raises:
-            StatusError: 400 when ``start`` lies outside the namespace, 410 when the revision is compacted away, 504 when it does
+            StatusError: 400 when ``start`` lies outside the namespace, 410 when the revision is compacted away, 504
+                when it does
                 not exist yet.
 
         """

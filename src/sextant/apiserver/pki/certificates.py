@@ -90,7 +90,10 @@ def new_authority(common_name: str, now: float) -> KeyPair:
 
 
 def renewed_authority(former: KeyPair, now: float) -> KeyPair:
-    """Extend an authority's life. Key, name and beginning stay, so whoever trusts either certificate trusts all leaves."""
+    """Extend an authority's life.
+
+    Key, name and beginning stay, so whoever trusts either certificate trusts all leaves.
+    """
     return _authority(former.certificate.subject, former.key, now, former.certificate.not_valid_before_utc)
 
 

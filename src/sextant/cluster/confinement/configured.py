@@ -54,7 +54,8 @@ class Needs:
 def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_") -> Needs:
     """Read a configuration, those that it includes, and the variables that override it. Paths start at ``base``.
 
-    Included files at or below ``untrusted`` are not read: the system may write there, and must not widen its own access.
+    Included files at or below ``untrusted`` are not read: the system may write there, and must not widen its own
+    access.
     """
     needs, pending = Needs(), [(file, base)]
     variables = [

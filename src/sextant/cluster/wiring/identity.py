@@ -41,7 +41,8 @@ def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple
 async def keep_identity(layout: Layout, settings: ClusterSettings, clock: Clock) -> None:
     """Renew certificates as they fall due. Servers and clients load them for their next connection; open ones go on.
 
-    A renewed authority, once in nine years, ends the process for its supervisor to restart: it is published from memory.
+    A renewed authority, once in nine years, ends the process for its supervisor to restart: it is published from
+    memory.
     """
     authority, due = (layout.pki / "ca.crt").read_bytes(), 0.0
     while True:

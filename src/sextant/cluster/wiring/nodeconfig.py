@@ -39,7 +39,8 @@ def policy_mirror_config(layout: Layout) -> MirrorConfig:
 def kubelet_configuration(layout: Layout) -> KubeletConfiguration:
     """Read ``kubelet.yaml``. All clusters of a machine share ``/kubepods`` and its default limits.
 
-    A cluster beside the machine's own that sets other limits gets a ``cgroupRoot`` to itself, so they hit only its pods.
+    A cluster beside the machine's own that sets other limits gets a ``cgroupRoot`` to itself, so they hit only its
+    pods.
     """
     config = read_kubelet_configuration(layout.root / "kubelet.yaml")
     has_own_limits = config.kube_reserved is not None or config.system_reserved or not config.enforces_allocatable

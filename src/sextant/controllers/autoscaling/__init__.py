@@ -1,1 +1,4 @@
-"""Autoscaling: the resource metrics API and HorizontalPodAutoscalers. Upstream counterparts: metrics-server, podautoscaler."""
+"""Autoscaling: the resource metrics API and HorizontalPodAutoscalers.
+
+Upstream counterparts: metrics-server, podautoscaler.
+"""

@@ -41,8 +41,8 @@ def plan_slices(
 ) -> SlicePlan:
     """Plan for one address family. ``make`` gives an empty slice with the given ports.
 
-    Slices keep their endpoints; new ones fill slices that must be written anyway, then those with room, then new slices.
-    Without any endpoint one empty slice remains, so that readers see the service has none.
+    Slices keep their endpoints; new ones fill slices that must be written anyway, then those with room, then new
+    slices. Without any endpoint one empty slice remains, so that readers see the service has none.
     """
     plan = SlicePlan()
     if not groups:

@@ -1,4 +1,7 @@
-"""Binds claims to volumes. Each step is written before the next, so that a crash between two is continued, not repeated."""
+"""Binds claims to volumes.
+
+Each step is written before the next, so that a crash between two is continued, not repeated.
+"""
 
 from collections.abc import Iterable
 

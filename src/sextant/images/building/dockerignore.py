@@ -1,7 +1,7 @@
 """``.dockerignore``: the files of a build context that stay out of an image, by Docker's pattern rules.
 
-Unlike ``.gitignore``, every pattern is anchored at the context's root, and ``!`` can bring back a file below an excluded
-directory. The last matching line decides.
+Unlike ``.gitignore``, every pattern is anchored at the context's root, and ``!`` can bring back a file below an
+excluded directory. The last matching line decides.
 """
 
 import os

@@ -125,7 +125,8 @@ def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
                 is_met = is_met or known_head in (head, link.previous)
     if not is_met:
         raise BrokenChainError(
-            f"{path}: no record is {known_head}: the log was cut short or written anew, or that record has been rotated out"
+            f"{path}: no record is {known_head}: the log was cut short or written anew, or that record has been "
+            f"rotated out"
         )
     return total, head
 

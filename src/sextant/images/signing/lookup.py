@@ -32,7 +32,10 @@ _REFERRER_TYPES = (_ANY_BUNDLE, "application/vnd.dev.cosign.artifact.sig", OCI_E
 
 @dataclass(frozen=True, slots=True)
 class SignedPayload:
-    """A payload with its signatures. ``payload_type`` is None outside an envelope, ``bundle`` empty outside a bundle."""
+    """A payload with its signatures.
+
+    ``payload_type`` is None outside an envelope, ``bundle`` empty outside a bundle.
+    """
 
     payload: bytes
     payload_type: str | None

@@ -196,7 +196,10 @@ def _security(
 def connection_pool(
     world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None, *, passes_host: bool = False
 ) -> Cluster:
-    """Return a cluster's limits, time-outs and HTTP version. With ``passes_host`` a request's host is the TLS server name."""
+    """Return a cluster's limits, time-outs and HTTP version.
+
+    With ``passes_host`` a request's host is the TLS server name.
+    """
     tcp, http = pool.get("tcp", {}), pool.get("http", {})
     limits: Thresholds = {
         "max_connections": tcp.get("maxConnections") or _UNLIMITED,

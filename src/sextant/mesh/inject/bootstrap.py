@@ -91,7 +91,10 @@ def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str 
 
 
 def pod_bootstrap(node: JSONMapping, server: str, probes: Mapping[str, JSONMapping]) -> JSONObject:
-    """Return the bootstrap for a pod. ``probes`` are the application's, by the path under which the proxy offers them."""
+    """Return the bootstrap for a pod.
+
+    ``probes`` are the application's, by the path under which the proxy offers them.
+    """
     token, roots = (
         ConfigSource(path_config_source={"path": f"{TRUST_DIRECTORY}/sds-{name}.json"}) for name in ("token", "roots")
     )

@@ -41,7 +41,10 @@ def pod_locality(world: World, pod: Config) -> Locality:
 
 @derived
 def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
-    """Return the endpoints that are ready for requests. Static ServiceEntries of one namespace for one host pool theirs."""
+    """Return the endpoints that are ready for requests.
+
+    Static ServiceEntries of one namespace for one host pool theirs.
+    """
     found = _own_endpoints(world, service)
     is_pooled = service.source.kind == "ServiceEntry" and service.resolution == "STATIC"
     for other in services_in(world, f"host:{service.hostname}") if is_pooled else ():

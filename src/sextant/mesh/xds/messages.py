@@ -41,7 +41,10 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request of either protocol. ``subscribe`` has all names in a state-of-the-world request, new ones in a delta request."""
+    """A request of either protocol.
+
+    ``subscribe`` has all names in a state-of-the-world request, new ones in a delta request.
+    """
 
     type_url: str
     node: Node | None = None

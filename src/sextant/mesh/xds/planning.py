@@ -106,7 +106,10 @@ class Planner:
         *,
         may_remove: bool,
     ) -> Plan | None:
-        """Return what changes ``known`` into ``wanted``; None if nothing does. ``again`` are names to be sent in any case."""
+        """Return what changes ``known`` into ``wanted``; None if nothing does.
+
+        ``again`` are names to be sent in any case.
+        """
         key = (type_url, interest, id(known), id(wanted), again, may_remove)
         if key not in self._plans:
             self._remember(key, self._delta(type_url, interest, known, wanted, again, may_remove), known, wanted)

@@ -1,4 +1,7 @@
-"""The file of ``--web.config.file``: TLS, basic authentication, headers. Upstream counterpart: exporter-toolkit's ``web``."""
+"""The file of ``--web.config.file``: TLS, basic authentication, headers.
+
+Upstream counterpart: exporter-toolkit's ``web``.
+"""
 
 import re
 from dataclasses import dataclass, field

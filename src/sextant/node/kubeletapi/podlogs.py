@@ -1,4 +1,7 @@
-"""Logs of this node's containers, as the kubelet API gives them. Upstream counterpart: kubelet's ``GetKubeletContainerLogs``."""
+"""Logs of this node's containers, as the kubelet API gives them.
+
+Upstream counterpart: kubelet's ``GetKubeletContainerLogs``.
+"""
 
 import logging
 from collections.abc import AsyncIterator, Mapping

@@ -1,6 +1,7 @@
 """Reading container logs in CRI format, across rotations: tail, since, limits, timestamps, follow.
 
-A line is ``RFC3339Nano stdout|stderr P|F text``; P marks a piece of a longer line. Upstream: kubelet's ``kuberuntime/logs``.
+A line is ``RFC3339Nano stdout|stderr P|F text``; P marks a piece of a longer line. Upstream: kubelet's
+``kuberuntime/logs``.
 """
 
 import gzip

@@ -1,6 +1,7 @@
 """Rotating container logs: the file is renamed, the runtime opens a new one, old files are compressed and then deleted.
 
-The newest rotated file stays uncompressed: a reader may be in the middle of it. Upstream: kubelet's container log manager.
+The newest rotated file stays uncompressed: a reader may be in the middle of it. Upstream: kubelet's container log
+manager.
 """
 
 import asyncio

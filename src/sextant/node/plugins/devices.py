@@ -46,7 +46,10 @@ class _Plugin:
 
 
 class DeviceManager:
-    """Serves ``kubelet.sock`` in ``directory``. ``is_active`` tells by a pod's uid whether it still needs its devices."""
+    """Serves ``kubelet.sock`` in ``directory``.
+
+    ``is_active`` tells by a pod's uid whether it still needs its devices.
+    """
 
     def __init__(self, directory: Path, is_active: Callable[[str], bool], on_change: Callable[[], None]) -> None:
         self._directory = directory

@@ -1,4 +1,7 @@
-"""Plug-ins that announce themselves by a socket in ``plugins_registry``. Upstream counterpart: kubelet's plugin watcher."""
+"""Plug-ins that announce themselves by a socket in ``plugins_registry``.
+
+Upstream counterpart: kubelet's plugin watcher.
+"""
 
 import contextlib
 import logging

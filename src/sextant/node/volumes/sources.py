@@ -1,4 +1,7 @@
-"""The files of configMap, secret, downwardAPI and projected volumes, computed from objects. Pure but for the token request."""
+"""The files of configMap, secret, downwardAPI and projected volumes, computed from objects.
+
+Pure but for the token request.
+"""
 
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping

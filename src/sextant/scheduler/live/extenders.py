@@ -1,4 +1,7 @@
-"""Extenders: HTTP services that filter, score, review preemptions and bind. Upstream counterpart: pkg/scheduler/extender.go."""
+"""Extenders: HTTP services that filter, score, review preemptions and bind.
+
+Upstream counterpart: pkg/scheduler/extender.go.
+"""
 
 import logging
 from collections import defaultdict

@@ -1,6 +1,7 @@
 """The messages of etcd's API and of its files: field numbers and types as in etcd's rpc, kv, auth, lease, lock and election definitions.
 
-``HashedPassword`` fields exist between etcd's members only; so they are in messages of their own, which are in its log alone.
+``HashedPassword`` fields exist between etcd's members only; so they are in messages of their own, which are in its log
+alone.
 """
 
 from collections.abc import Mapping

@@ -13,7 +13,10 @@ _SPELLED: Final = {Status.OK: "OK", Status.CANCELLED: "Canceled"}
 
 
 class Method:
-    """One method and its counters since the server was made. ``shape`` is unary, client_stream, server_stream or bidi_stream."""
+    """One method and its counters since the server was made.
+
+    ``shape`` is unary, client_stream, server_stream or bidi_stream.
+    """
 
     def __init__(self, path: str, shape: str, message_bytes: int) -> None:
         self.path = path

@@ -22,7 +22,10 @@ TICK_SECONDS: Final = 5.0
 
 
 class H2ClientConnection(H2Protocol):
-    """Opens streams and hands what arrives on them to their sinks. ``on_change`` runs when capacity may have changed."""
+    """Opens streams and hands what arrives on them to their sinks.
+
+    ``on_change`` runs when capacity may have changed.
+    """
 
     def __init__(
         self, limits: H2Limits, clock: Clock, on_change: Callable[["H2ClientConnection"], None] = lambda _: None

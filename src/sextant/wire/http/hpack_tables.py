@@ -1,4 +1,7 @@
-"""What RFC 7541 fixes: the static table (appendix A) and the Huffman code (appendix B). Data, and the tables made of it."""
+"""What RFC 7541 fixes: the static table (appendix A) and the Huffman code (appendix B).
+
+Data, and the tables made of it.
+"""
 
 from typing import Final
 

@@ -137,8 +137,8 @@ class _MemoryReply:
 class InProcessTransport:
     """Carries requests to ``handler`` as if ``peer`` had sent them.
 
-    The handler runs in the caller's task and is cancelled with it; an upgraded connection is served by a task of the transport,
-    cancelled by ``close``. Heads are checked as over a socket, bodies pass as they are.
+    The handler runs in the caller's task and is cancelled with it; an upgraded connection is served by a task of the
+    transport, cancelled by ``close``. Heads are checked as over a socket, bodies pass as they are.
     """
 
     def __init__(

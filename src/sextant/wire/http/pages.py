@@ -49,7 +49,10 @@ def _check_line(name: str, *, failed: bool, excluded: bool) -> str:
 
 
 class StatusPages:
-    """A handler of ``/livez``, ``/healthz``, ``/readyz`` and ``/metrics``. All else is 404, so it can be a server's last route."""
+    """A handler of ``/livez``, ``/healthz``, ``/readyz`` and ``/metrics``.
+
+    All else is 404, so it can be a server's last route.
+    """
 
     def __init__(self, ready: Mapping[str, Check] | None = None, metrics: Callable[[], Iterable[str]] = tuple) -> None:
         live: dict[str, Check] = {"ping": lambda: None}

@@ -11,8 +11,8 @@ from sextant.wire.http.state import ServerState
 class H1BodyStream:
     """A ``messages.BodyStream``.
 
-    Everything written in one turn of the loop leaves in one write. Writing to a stream that has ended does nothing, so one dead
-    subscriber cannot break a loop over many.
+    Everything written in one turn of the loop leaves in one write. Writing to a stream that has ended does nothing, so
+    one dead subscriber cannot break a loop over many.
     """
 
     __slots__ = ("_abort", "_callbacks", "_finish", "_has_ended", "_is_chunked", "_is_closed", "_outbound", "_state")

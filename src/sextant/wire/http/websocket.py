@@ -13,8 +13,8 @@ GOODBYE_SECONDS = 0.2
 class WebSocketStream:
     """A ``messages.WebSocket``. One task may receive while others send.
 
-    Pings are answered while someone receives. After the peer's close, or a broken connection, ``receive`` gives None and ``send``
-    raises ConnectionResetError.
+    Pings are answered while someone receives. After the peer's close, or a broken connection, ``receive`` gives None
+    and ``send`` raises ConnectionResetError.
     """
 
     def __init__(self, raw: RawStream, core: WebSocketCore, subprotocol: str) -> None:

@@ -1,8 +1,9 @@
 """The binary form: a table of fields in, dictionaries out and back.
 
-A schema is text, one message a line: ``Name: number name type, …``. A type is a scalar, the name of a message, or of an enum;
-``*`` before it means repeated, ``?`` a member of the message's one oneof, whose presence counts though its value is zero.
-A message is a dictionary with the fields that are present; a zero value outside a oneof is the same as absence.
+A schema is text, one message a line: ``Name: number name type, …``. A type is a scalar, the name of a message, or of an
+enum; ``*`` before it means repeated, ``?`` a member of the message's one oneof, whose presence counts though its value
+is zero. A message is a dictionary with the fields that are present; a zero value outside a oneof is the same as
+absence.
 """
 
 from collections.abc import Callable, Iterator, Mapping

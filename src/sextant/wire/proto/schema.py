@@ -1,7 +1,7 @@
 """Messages of a compiled descriptor set, as dictionaries.
 
-The form is proto3's JSON mapping, except that 64-bit numbers stay numbers, well-known types stay plain messages, and a decoded
-message has every field that has no presence, so that an enum's zero is named like its other values.
+The form is proto3's JSON mapping, except that 64-bit numbers stay numbers, well-known types stay plain messages, and a
+decoded message has every field that has no presence, so that an enum's zero is named like its other values.
 """
 
 import base64
@@ -39,7 +39,10 @@ class _Field(NamedTuple):
 
 
 class Schema:
-    """A zlib-compressed ``FileDescriptorSet``, read at first use. Bytes fields named in ``texts`` are UTF-8, not base64."""
+    """A zlib-compressed ``FileDescriptorSet``, read at first use.
+
+    Bytes fields named in ``texts`` are UTF-8, not base64.
+    """
 
     def __init__(self, asset: Path, texts: Collection[str] = ()) -> None:
         self._asset = asset

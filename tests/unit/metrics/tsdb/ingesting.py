@@ -1,4 +1,7 @@
-"""A process that stores samples until it is killed: ``python ingesting.py DIRECTORY``. It prints the time of each scrape."""
+"""A process that stores samples until it is killed: ``python ingesting.py DIRECTORY``.
+
+It prints the time of each scrape.
+"""
 
 import asyncio
 import sys

@@ -43,8 +43,8 @@ _FRACTIONS: Final = tuple(
 )
 """The bounds from 0.5 to 1 of the finest schema.
 
-Clients see bounds as texts, so they are Prometheus' own to the last bit: ``_ROUNDING`` says by how many units, less four, these differ
-from the nearest floats.
+Clients see bounds as texts, so they are Prometheus' own to the last bit: ``_ROUNDING`` says by how many units, less
+four, these differ from the nearest floats.
 """
 
 
