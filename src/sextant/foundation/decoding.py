@@ -26,7 +26,7 @@ class Shape(Enum):
 
 
 class Target(NamedTuple):
-    """What a value is decoded into. If ``null_item_error`` is set, a list must not contain null."""
+    """The destination type of a decoded value. If ``null_item_error`` is set, a list must not contain null."""
 
     kind: Any
     path: tuple[str, ...] = ()

@@ -119,7 +119,7 @@ def parse_thresholds(
 
 
 def _statements(values: Mapping[str, str]) -> list[Threshold]:
-    """``0%`` and ``100%`` switch a signal off."""
+    """Parse a map of eviction thresholds. ``0%`` and ``100%`` disable a signal."""
     found = [Threshold(signal, Amount.parse(text)) for signal, text in values.items() if text not in ("0%", "100%")]
     for threshold in found:
         if threshold.value == Amount():

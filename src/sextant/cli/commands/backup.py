@@ -1,4 +1,4 @@
-"""``sextant backup``, ``restore`` and ``forget``: a cluster's state as one file, and its end."""
+"""``sextant backup``, ``restore`` and ``forget``: archive, restore or delete a cluster's state."""
 
 import sys
 from pathlib import Path

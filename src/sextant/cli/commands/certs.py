@@ -1,4 +1,4 @@
-"""``sextant certs``: the expiry of the cluster's certificates, and rotation of their authority."""
+"""``sextant certs``: check certificate expiry and rotate the cluster CA."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Who asks: HTTP basic authentication against an htpasswd file of bcrypt hashes."""
+"""Registry users: HTTP basic authentication against an htpasswd file of bcrypt hashes."""
 
 import re
 from pathlib import Path

@@ -20,7 +20,7 @@ _PLAIN_ISSUER = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
 
 @dataclass(frozen=True, slots=True)
 class Signer:
-    """Whom a certificate names, and the identity provider that vouched for them."""
+    """A keyless signer: the certificate's identity and its OIDC issuer."""
 
     issuer: str
     subjects: tuple[str, ...]

@@ -37,7 +37,7 @@ logger = logging.getLogger("sextant.node.eviction")
 
 
 class EvictionManager:
-    """``workers`` lists the node's pods; ``on_change`` is called when ``conditions`` has changed."""
+    """The eviction manager. ``workers`` lists the node's pods; ``on_change`` is called when ``conditions`` changes."""
 
     def __init__(
         self,

@@ -41,7 +41,10 @@ logger = logging.getLogger("sextant.node.network")
 
 @dataclass(frozen=True, slots=True)
 class NodeNetworkConfig:
-    """``gateway`` is the node's address on the pod bridge; ``api_port`` the API server's port on loopback, 0 if elsewhere."""
+    """Node network settings.
+
+    ``gateway`` is the node's pod bridge address; ``api_port`` is the API server's loopback port, or 0 if it is remote.
+    """
 
     is_enabled: bool = True
     bridge: str = "sextant0"

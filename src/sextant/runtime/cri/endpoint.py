@@ -20,7 +20,7 @@ _NEVER_CANCELLED = ("Run", "Create", "Start", "Stop", "Remove", "Update", "Impor
 
 
 class Endpoint:
-    """The ``Backend`` of this runtime."""
+    """The CRI ``Backend`` of this runtime, which routes each RPC to the runtime or image service."""
 
     def __init__(self, runtime: RuntimeService, images: ImageService) -> None:
         self._runtime = runtime

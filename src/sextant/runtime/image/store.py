@@ -220,7 +220,7 @@ class ImageStore:
         return image.chain_id
 
     async def unpack_layers(self, manifest: Manifest, config: ImageConfig, *, is_arriving: bool = False) -> None:
-        """With ``is_arriving`` the blobs are read while they are downloaded; only verified layers are committed."""
+        """Unpack and commit verified layers. With ``is_arriving``, blobs are read while they download."""
         chains = chain_ids(config.diff_ids)
         if not chains or self._snapshotter.get(chains[-1]):
             return

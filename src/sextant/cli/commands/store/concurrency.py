@@ -1,4 +1,4 @@
-"""``lock`` and ``elect``: one client at a time, one leader among many."""
+"""``lock`` and ``elect``: distributed locks and leader election."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""``member`` and ``move-leader``: who belongs to a cluster, and who leads it."""
+"""``member`` and ``move-leader``: cluster membership and leadership transfer."""
 
 from collections.abc import Sequence
 

@@ -75,7 +75,7 @@ def _resources(lines: Lines, resources: JSONObject, level: int) -> None:
 
 
 def probe(found: JSONObject) -> str:
-    """``http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3``."""
+    """Format a probe, as in ``http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3``."""
     http, tcp = found.get("httpGet"), found.get("tcpSocket")
     if http:
         scheme = str(http.get("scheme", "HTTP")).lower()

@@ -85,7 +85,7 @@ def title(key: str) -> str:
 
 
 def conditions(lines: Lines, found: Sequence[JSONObject] | None, *columns: str) -> None:
-    """The table of conditions with these fields of each."""
+    """Write the table of conditions, with the given fields as columns."""
     if not found:
         return
     lines.put("Conditions:")

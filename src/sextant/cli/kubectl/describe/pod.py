@@ -56,7 +56,7 @@ def controller_of(metadata: JSONObject) -> str:
 
 
 def toleration(found: JSONObject) -> str:
-    """``node.kubernetes.io/not-ready:NoExecute op=Exists for 300s``."""
+    """Format a toleration, as in ``node.kubernetes.io/not-ready:NoExecute op=Exists for 300s``."""
     text = str(found.get("key", ""))
     text += f"={found['value']}" if found.get("value") else ""
     text += f":{found['effect']}" if found.get("effect") else ""
