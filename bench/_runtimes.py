@@ -1,4 +1,4 @@
-"""A container runtime, ours or containerd, on a machine of its own: namespaces, a file system in memory, a registry mirror."""
+"""A container runtime, ours or containerd, isolated: namespaces, a file system in memory, a registry mirror."""
 
 import contextlib
 import gzip

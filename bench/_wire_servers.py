@@ -36,7 +36,7 @@ async def until_stdin_ends() -> None:
 
 
 class Lag:
-    """How long others had to wait for the loop, at worst, since it was asked: in CPU time, for the machine has other work."""
+    """How long others had to wait for the loop, at worst, since it was asked: in CPU time."""
 
     def __init__(self) -> None:
         self.worst = 0.0

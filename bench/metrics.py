@@ -1,4 +1,4 @@
-"""The metrics server beside Prometheus (``SEXTANT_PROMETHEUS``, or on the path), by processor time of the server's process.
+"""The metrics server beside Prometheus (``SEXTANT_PROMETHEUS``, or on the path), by the server's CPU time.
 
 ``SEXTANT_BENCH_SCALE=0.1`` runs a tenth of the scrapes, of the queried series and of the million.
 """

@@ -1,4 +1,4 @@
-"""The telemetry pipeline beside the Collector: spans per second of the process's CPU, from a client through the pipeline to a back end.
+"""The telemetry pipeline beside the Collector: spans per second of CPU time, from a client to a back end.
 
 ``otelcol`` on the path is the peer. Both get the same configuration and the same requests: 100 spans of about 280
 bytes.
@@ -118,7 +118,7 @@ def collecting(command: list[str], *configs: str) -> Iterator[int]:
 
 
 async def load(pid: int, port: int, sink: Sink, transport: str) -> tuple[float, int]:
-    """Send everything, wait until it came out; return the CPU seconds of the collector and the peak of its memory in KiB."""
+    """Send everything, wait until it came out; return the CPU seconds of the collector and its peak memory in KiB."""
     channel, client = GrpcChannel(f"127.0.0.1:{port}"), HttpClient(f"http://127.0.0.1:{port}")
     bodies, kind = [request() for _ in range(20)], [("content-type", "application/x-protobuf")]
 

@@ -216,7 +216,7 @@ class Getter(asyncio.Protocol):
 
 
 async def get_load(served: Served, tls: ClientTLS | None) -> float:
-    """Keep fifty connections busy: by h2load where it is installed, since a generator in Python leaves a lean server idle."""
+    """Keep fifty connections busy: by h2load if installed, since a generator in Python leaves a lean server idle."""
     connections, each = 50, 400
     if shutil.which("h2load") is not None:
         return await h2load_gets(served, tls, connections, connections * each)

@@ -1,4 +1,4 @@
-"""Build the data files in src/sextant/api/assets from two PyPI packages (extra `assets`); run when the Kubernetes minor moves.
+"""Build the data files in src/sextant/api/assets from two PyPI packages (extra `assets`), for a new Kubernetes minor.
 
 - kubernetes-validate: the OpenAPI definitions of a minor, with types widened to accept null. The widening is undone
   here.

@@ -90,7 +90,7 @@ kind: RoleBinding
 metadata: {name: shop}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: shop}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: devs}]
-"""
+"""  # noqa: E501
 
 
 @pytest.mark.parametrize("flags", [[], ["--server-side"]], ids=["client-side", "server-side"])

@@ -1,4 +1,4 @@
-"""Redis and PostgreSQL on claims keep every acknowledged write through restarts of the cluster and kills of its processes.
+"""Redis and PostgreSQL on claims keep every acknowledged write through cluster restarts and process kills.
 
 Both are this machine's own programs, mounted into the pods. Redis only writes snapshots, so it loses what it has unless
 it is either left running or asked to end.

@@ -1,4 +1,4 @@
-"""``sextant dev`` on a real node: edits reach the running pod, and every failure leaves the last good version serving."""
+"""``sextant dev`` on a real node: edits reach the running pod, and a failure leaves the last good version serving."""
 
 import shutil
 import signal

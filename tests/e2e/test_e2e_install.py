@@ -1,4 +1,4 @@
-"""The package as users install it, outside of the checkout, with the newest and with the lowest versions of its dependencies.
+"""The package as users install it, outside of the checkout, with its newest and its lowest dependencies.
 
 A new release of a dependency that breaks something is noticed here.
 With ``SEXTANT_EFFORT`` above 1 all unit tests run there, not some.

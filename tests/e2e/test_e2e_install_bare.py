@@ -1,4 +1,4 @@
-"""README's first screen, word for word, and the same path from a wheel, on a machine that has only python3, pip, make and curl.
+"""README's first screen, word for word, and the same path from a wheel, with only python3, pip, make and curl.
 
 The machine is a small Debian made for the test, with a network and processes of its own. What it downloads comes by the
 ways that are set up here: variables and files of package clients are taken over.

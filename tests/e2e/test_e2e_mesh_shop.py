@@ -44,7 +44,7 @@ def client(number):
     return seen
 statuses = sum(concurrent.futures.ThreadPoolExecutor(CLIENTS).map(client, range(CLIENTS)), [])
 print(json.dumps([statuses, time.monotonic() - start]))
-"""
+"""  # noqa: E501
 
 
 @pytest.fixture(scope="module")

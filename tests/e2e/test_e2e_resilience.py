@@ -1,4 +1,4 @@
-"""kill -9 of the cluster's own processes: the supervisor starts them again, no object and no running container is lost."""
+"""kill -9 of the cluster's own processes: they are restarted, no object and no running container is lost."""
 
 import os
 import signal

@@ -190,7 +190,7 @@ spec:
     image: {IMAGE}
     command: [sh, -c, touch /tmp/well; exec sleep 1000]
     livenessProbe: {{exec: {{command: [test, -f, /tmp/well]}}, periodSeconds: 1, timeoutSeconds: 30, failureThreshold: 1, initialDelaySeconds: 1}}
-"""
+"""  # noqa: E501
     )
     pods.ok("wait --for=condition=Ready pod/sick --timeout=30s")
     pods.ok("exec sick -- rm /tmp/well")
@@ -233,7 +233,7 @@ spec:
   volumes:
   - {{name: s, secret: {{secretName: pw}}}}
   - {{name: d, downwardAPI: {{items: [{{path: labels, fieldRef: {{fieldPath: metadata.labels}}}}]}}}}
-"""
+"""  # noqa: E501
     )
     pods.ok("wait --for=jsonpath={.status.phase}=Succeeded pod/env --timeout=20s")
     lines = pods.ok("logs env").splitlines()
@@ -273,7 +273,7 @@ spec:
     image: {IMAGE}
     command: [sh, -c, 'echo main >> /v/log; sleep 1; cat /v/log']
     volumeMounts: [{{name: v, mountPath: /v}}]
-"""
+"""  # noqa: E501
     )
     until(
         lambda: pods.path("pod order", "{.status.phase}") == "Succeeded",

@@ -1,4 +1,4 @@
-"""Programs written for the original, on our API server: helm, a controller-runtime operator, the original's controllers.
+"""Programs for Kubernetes, on our API server: helm, a controller-runtime operator, the original's controllers.
 
 ``SEXTANT_LONG=1`` lets the operator be built, from modules on the network.
 """
@@ -287,7 +287,7 @@ func main() {
     must(<-ended)
     fmt.Println("done")
 }
-"""
+"""  # noqa: E501
 
 
 @pytest.mark.slow

@@ -115,7 +115,7 @@ func main() {
 	check("metadata of custom resources", err == nil && len(partial.Items) == 0, err)
 	fmt.Println("done")
 }
-"""
+"""  # noqa: E501
 
 
 async def test_gos_clients_speak_protobuf_alone(tmp_path):

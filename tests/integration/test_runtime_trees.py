@@ -61,14 +61,14 @@ RECIPES = {
         tar -C layout -cf image.tar .""",
     "ko": f"""mkdir -p kodata/a; cp changes kodata/a; echo 'module example.test/made' >go.mod
         echo 'package main; func main() {{}}' >main.go
-        KO_DEFAULTBASEIMAGE={BASE} KO_DOCKER_REPO=localhost:5000 ko build --push=false --sbom=none --tarball image.tar .""",
+        KO_DEFAULTBASEIMAGE={BASE} KO_DOCKER_REPO=localhost:5000 ko build --push=false --sbom=none --tarball image.tar .""",  # noqa: E501
     # kaniko builds in its own root directory, so it must never see the machine's
     "kaniko": f"""mkdir -p root/kaniko root/proc root/dev root/etc; cp bin/kaniko changes root/kaniko; mknod root/dev/null c 1 3
         echo '127.0.0.1 localhost' >root/etc/hosts
         printf 'FROM {BASE}\\nCOPY --chown=4:5 changes /a/b/\\nRUN sh /a/b/changes' >root/kaniko/Dockerfile
         env -i $(which unshare) --pid --fork --mount-proc --root=root /kaniko/kaniko --force --insecure-pull --no-push \\
             -c /kaniko -f /kaniko/Dockerfile -d {NAME} --tar-path /kaniko/image.tar
-        mv root/kaniko/image.tar .""",
+        mv root/kaniko/image.tar .""",  # noqa: E501
 }
 
 

@@ -1,4 +1,4 @@
-"""The same words to the real etcdctl and to ``sextant store``, on the same server: the same output, the same exit codes."""
+"""The real etcdctl and ``sextant store`` on one server: the same output, the same exit codes."""
 
 import contextlib
 import io

@@ -228,7 +228,7 @@ func main() {
 	check("sync", client.Sync(ctx) == nil, nil)
 	fmt.Println("all good")
 }
-"""
+"""  # noqa: E501
 
 
 @pytest.fixture(scope="module")

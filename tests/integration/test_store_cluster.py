@@ -134,7 +134,7 @@ async def test_the_leader_and_then_a_follower_are_killed(tmp_path):
 @ignoring_stalls
 @with_long_turns
 async def test_a_member_that_stands_still(tmp_path):
-    """A member that answers nothing, and whose connections stay open: what a cut of the network looks like from outside."""
+    """A member that answers nothing, and whose connections stay open: a network partition."""
     with etcd_cluster(tmp_path, 3) as servers:
         async with under_load(servers, 12):
             leader = await leader_of(servers)

@@ -1,4 +1,4 @@
-"""Started as etcd is started: by a link of its name, with the flags of a kubeadm cluster, by a service manager that waits."""
+"""Started as etcd is started: by a symlink, with kubeadm's flags, by a service manager that waits."""
 
 import os
 import shutil

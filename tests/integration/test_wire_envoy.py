@@ -1,4 +1,4 @@
-"""A real Envoy on both sides of us: in front, ending mutual TLS for our servers, and as a client that shows a certificate."""
+"""A real Envoy on both sides of us: in front, ending mutual TLS for our servers, and as a TLS client."""
 
 import asyncio
 import contextlib

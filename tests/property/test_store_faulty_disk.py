@@ -235,7 +235,7 @@ async def test_power_may_fail_again(tmp_path):
 
 
 async def write_and_note(engine, rng, told, moments, disk):
-    """Change keys, one after the other; note in ``told`` what there was at each revision, in ``moments`` which came when."""
+    """Change keys in turn; note in ``told`` what there was at each revision, in ``moments`` which came when."""
     for number in range(25):
         key = b"k/%d" % rng.randrange(6)
         if rng.random() < 0.25:
@@ -251,7 +251,7 @@ async def write_and_note(engine, rng, told, moments, disk):
 
 
 async def test_relaxed_durability_loses_the_newest_writes_alone(tmp_path):
-    """Power fails again and again, under a store that is opened with either durability: its state is always one that was."""
+    """Power fails repeatedly, under either durability: the recovered state is always an earlier real one."""
     rng = random.Random(8)
     lost = 0
     for number in range(100 if EVERY_POINT else 8):
@@ -334,7 +334,7 @@ CLEAR = re.compile(
 
 
 async def test_any_operation_may_fail(tmp_path):
-    """EIO, ENOSPC or a short write at every operation, once or for ever; then the disk is sound again, or the power fails."""
+    """EIO, ENOSPC or a short write at every operation, once or for ever; then the disk recovers or power fails."""
     (tmp_path / "count").mkdir()
     _, disk, _ = await recorded_run(tmp_path / "count")
     rng = random.Random(6)

@@ -1,4 +1,4 @@
-"""Lives of a store whose files are rewritten at random: every revision that compaction has left reads as it was, always.
+"""A store's files are rewritten at random: every revision that compaction has left reads as it was, always.
 
 SEXTANT_EFFORT asks for more rounds.
 """
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 10 * ROUNDS)]
 
 
 async def change(engine, rng, kvs):
-    """Most keys are written once, and some of them deleted long after: then an old file holds the value and a new one its end."""
+    """Most keys are written once, and some deleted much later: an old file has the value, a new one the tombstone."""
     key = rng.choice(kvs).key if kvs else b"first"
     kind = rng.random()
     if kind < 0.35:

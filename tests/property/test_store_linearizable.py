@@ -1,4 +1,4 @@
-"""Concurrent clients on a server that is killed with -9 and started again: no order of requests contradicts the answers.
+"""Concurrent clients on a server that is killed and restarted: no order of requests contradicts the answers.
 
 Also that the checker refuses what is wrong. SEXTANT_EFFORT asks for a longer run.
 """

@@ -27,7 +27,8 @@ def test_a_module_that_never_existed_is_not_found():
 
 def test_old_names_members_and_keywords_work(tmp_path, monkeypatch):
     (tmp_path / "sample.py").write_text(
-        "from dataclasses import dataclass\n@dataclass\nclass New:\n  max_size: int\n  def grow(self, by): return self.max_size + by"
+        "from dataclasses import dataclass\n@dataclass\nclass New:\n  max_size: int\n"
+        "  def grow(self, by): return self.max_size + by"
     )
     rows = {"Old": "New", "New(most)": "max_size", "New.most": "max_size", "New.more": "grow", "Path": "pathlib:Path"}
     monkeypatch.setattr(moved, "RENAMED", {f"sextant.sample:{old}": new for old, new in rows.items()})

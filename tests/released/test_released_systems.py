@@ -55,7 +55,7 @@ apiVersion: networking.istio.io/v1
 kind: ServiceEntry
 metadata: {{name: kept}}
 spec: {{hosts: [kept.example], ports: [{{number: 80, name: http, protocol: HTTP}}]}}
-"""
+"""  # noqa: E501
 GATEWAY = """
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway

@@ -199,7 +199,7 @@ class Kubectl:
         return result.err + result.out
 
     def timed_out(self, command: str, after_saying: str) -> Result:
-        """Run what ends only by the time limit at its ``{}``, which is made longer if it ran out before kubectl got that far."""
+        """Run what ends only by the time limit at its ``{}``, which is raised if kubectl was too slow."""
         for limit in ("1s", "4s", "16s"):
             result = self(command.format(limit))
             if after_saying in result.out + result.err:

@@ -28,7 +28,7 @@ def etcd_version():
 
 
 def patience(credentials=None):
-    """Options for tests that are not about time: by default a write that waits 3 s for a busy disk has an unknown outcome."""
+    """Options for untimed tests: by default a write that waits 3 s for a busy disk has an unknown outcome."""
     return EtcdOptions(
         dial_seconds=20, attempt_seconds=40, total_seconds=50, connect_seconds=50, credentials=credentials
     )

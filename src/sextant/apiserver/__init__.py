@@ -1,4 +1,4 @@
-"""The Kubernetes API server: handler chain, generic registry, watch cache, discovery, authentication, authorization, CRDs.
+"""The Kubernetes API server: handler chain, generic registry, watch cache, discovery, access control, CRDs.
 
 Upstream counterpart: kube-apiserver. The store is reached only through store.engine.
 """

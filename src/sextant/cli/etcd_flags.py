@@ -34,20 +34,24 @@ def _words(text: str) -> frozenset[str]:
 
 _APPLIED = _words("""
 name data-dir listen-client-urls advertise-client-urls listen-metrics-urls cert-file key-file trusted-ca-file
-client-cert-auth auto-tls cors initial-advertise-peer-urls quota-backend-bytes auto-compaction-mode auto-compaction-retention max-txn-ops max-request-bytes
-watch-progress-notify-interval auth-token auth-token-ttl unsafe-no-fsync log-level log-format initial-cluster config-file
+client-cert-auth auto-tls cors initial-advertise-peer-urls quota-backend-bytes auto-compaction-mode
+auto-compaction-retention max-txn-ops max-request-bytes
+watch-progress-notify-interval auth-token auth-token-ttl unsafe-no-fsync log-level log-format initial-cluster
+config-file
 """)
 
 _MEANINGLESS = _words("""
 advertise-peer-urls auto-compaction-batch-limit backend-batch-interval backend-batch-limit backend-bbolt-freelist-type
-bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled compact-hash-check-time compaction-batch-limit
+bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled compact-hash-check-time
+compaction-batch-limit
 compaction-sleep-interval corrupt-check-time debug downgrade-check-time election-timeout enable-grpc-gateway
 enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 feature-gates
 force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout heartbeat-interval
 initial-cluster-state initial-cluster-token initial-corrupt-check initial-election-tick-advance
 listen-peer-urls log-outputs log-package-levels log-rotation-config-json logger max-concurrent-streams max-learners
 max-snapshots max-wals memory-mlock metrics peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file
-peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file peer-skip-client-san-verification
+peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file
+peer-skip-client-san-verification
 peer-trusted-ca-file pre-vote self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address
 socket-reuse-port stop-grpc-service-on-defrag strict-reconfig-check txn-mode-write-with-shared-buffer v2-deprecation
 warning-apply-duration warning-unary-request-duration

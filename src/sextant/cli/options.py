@@ -38,7 +38,7 @@ def _declarations(*, hidden: bool) -> list[Callable[[Any], Any]]:
 
 
 class ResourceCommand(click.Command):
-    """A command whose flags may be written as Go programs take them: ``--wait=false``, ``--watch=true``, ``-o=json``."""
+    """A command whose flags may be written in Go's style: ``--wait=false``, ``--watch=true``, ``-o=json``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         flags = {

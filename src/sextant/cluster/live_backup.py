@@ -1,4 +1,4 @@
-"""The parts of a backup that differ for a running cluster: the store's snapshot, and files that change as they are read."""
+"""Backup of a running cluster: the store's snapshot, and files that change as they are read."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""The API rights of each system, in the notation of ``sextant.api.bootstrap.rules``: verbs | groups | resources | names."""
+"""Each system's RBAC rules, as in ``sextant.api.bootstrap.rules``: verbs | groups | resources | names."""
 
 from pathlib import Path
 from typing import Final

@@ -1,4 +1,4 @@
-"""Container annotations by which the node agent asks Sextant's runtime for more than the CRI has; others ignore them."""
+"""Annotations by which the node agent asks Sextant's runtime for more than the CRI has; others ignore them."""
 
 from collections.abc import Mapping
 

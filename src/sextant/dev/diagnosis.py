@@ -34,7 +34,7 @@ class Problem:
 
 
 def is_rolled_out(obj: JSONObject) -> bool:
-    """Whether ``kubectl rollout status`` would return; for a Job whether it is complete, for a Pod whether it is ready."""
+    """Whether ``kubectl rollout status`` would return; or a Job is complete, or a Pod ready."""
     spec, status = obj["spec"], obj.get("status") or {}
     if obj["kind"] == "Job":
         return bool(spec.get("suspend") or _condition(obj, "Complete", "True"))

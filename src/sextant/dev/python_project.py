@@ -69,7 +69,7 @@ class PythonProject:
             )
 
     def command(self) -> list[str]:
-        """Return the Procfile's ``web`` process, the only script, or what starts the main file; none if all are absent."""
+        """Return the Procfile's ``web`` process, the only script, or what starts the main file; or else nothing."""
         if web := re.search(r"^web:\s*(\S.*)", self._text("Procfile"), re.MULTILINE):
             return self._procfile_command(web[1].strip())
         scripts = list((self._project.get("scripts") or self._poetry.get("scripts") or {}).values())

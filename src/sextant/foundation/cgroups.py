@@ -62,7 +62,7 @@ def detect_version(root: Path = DEFAULT_ROOT) -> int:
 
 
 def shares_to_weight(shares: int) -> int:
-    """Map v1 shares (2..262144) to a v2 weight (1..10000) as runc does since 1.3.2: 1024 shares are the default, 100."""
+    """Map v1 shares (2..262144) to a v2 weight (1..10000) as runc 1.3.2 does: 1024 shares are the default, 100."""
     exponent = math.log2(min(max(shares, 2), 262144))
     return 1 if shares <= 2 else math.ceil(10 ** ((exponent * exponent + 125 * exponent) / 612 - 7 / 34))
 

@@ -22,7 +22,7 @@ class JSONError(SextantError):
 
 
 def loads_strict(data: bytes) -> tuple[Any, list[str]]:
-    """Parse JSON; also return the paths (``spec.containers[0].image``) of keys given more than once, whose last value counts.
+    """Parse JSON; also return the paths (``spec.containers[0].image``) of duplicate keys, whose last value counts.
 
     Raises:
         JSONError: the text is not JSON.

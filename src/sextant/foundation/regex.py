@@ -65,7 +65,7 @@ class Regex:
         return None if match is None else self._fill(match, template)
 
     def replace_all(self, text: str, template: str, change: Callable[[str], str] = str) -> str:
-        """Replace every match by ``template`` filled from it, as Go's ``ReplaceAllString``, and passed through ``change``."""
+        """Replace every match by the filled ``template``, as Go's ``ReplaceAllString``, then apply ``change``."""
         return self._replaced(text, lambda match: change(self._fill(match, template)))
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
@@ -118,7 +118,7 @@ def _compile(pattern: str, dot_takes_newline: bool) -> Any:
 
 @lru_cache(maxsize=1024)
 def _parts(template: str) -> tuple[tuple[str, str | None], ...]:
-    """Split a template of Go's ``Expand`` into literal texts and names of groups: ``$1``, ``$name``, ``${name}``, ``$$``."""
+    """Split a template of Go's ``Expand`` into literals and group names: ``$1``, ``$name``, ``${name}``, ``$$``."""
     parts: list[tuple[str, str | None]] = []
     rest = template
     while rest:

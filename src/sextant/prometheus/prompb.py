@@ -24,7 +24,8 @@ TimeSeries: 1 labels *Label, 2 samples *Sample, 3 exemplars *Exemplar, 4 histogr
 Metadata: 1 type int32, 2 metric_family_name string, 4 help string, 5 unit string
 WriteRequest: 1 timeseries *TimeSeries, 3 metadata *Metadata
 LabelMatcher: 1 type int32, 2 name string, 3 value string
-ReadHints: 1 step_ms int64, 2 func string, 3 start_ms int64, 4 end_ms int64, 5 grouping *string, 6 by bool, 7 range_ms int64
+ReadHints: 1 step_ms int64, 2 func string, 3 start_ms int64, 4 end_ms int64, 5 grouping *string, 6 by bool, \
+    7 range_ms int64
 Query: 1 start_timestamp_ms int64, 2 end_timestamp_ms int64, 3 matchers *LabelMatcher, 4 hints ReadHints
 ReadRequest: 1 queries *Query, 2 accepted_response_types *int32
 QueryResult: 1 timeseries *TimeSeries
@@ -44,7 +45,8 @@ Exemplar: 1 labels_refs *uint32, 2 value double, 3 timestamp int64
 BucketSpan: 1 offset sint32, 2 length uint32
 Histogram: {_HISTOGRAM}, 17 start_timestamp int64
 Metadata: 1 type int32, 3 help_ref uint32, 4 unit_ref uint32
-TimeSeries: 1 labels_refs *uint32, 2 samples *Sample, 3 histograms *Histogram, 4 exemplars *Exemplar, 5 metadata Metadata
+TimeSeries: 1 labels_refs *uint32, 2 samples *Sample, 3 histograms *Histogram, 4 exemplars *Exemplar, \
+    5 metadata Metadata
 Request: 4 symbols *string, 5 timeseries *TimeSeries
 """,
 )

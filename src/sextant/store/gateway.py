@@ -1,4 +1,4 @@
-"""etcd's HTTP/JSON API: what its grpc-gateway serves under ``/v3``, plus ``/version``, ``/metrics`` and the health pages.
+"""etcd's HTTP/JSON API: what its grpc-gateway serves under ``/v3``, plus ``/version``, ``/metrics`` and health.
 
 A stream (watch, keep-alive) takes its requests from the body, one JSON message after the other, read to its end before
 the first reply: HTTP/1.1 clients send it whole. Replies of a stream are lines of ``{"result": …}``.

@@ -25,5 +25,5 @@ class FileLog(SegmentLog):
 def local_engine(
     directory: Path, clock: Clock, options: EngineOptions | None = None, files: FileOptions | None = None
 ) -> EmbeddedEngine:
-    """Return an engine, an ``Engine`` and a ``Component``, that keeps its log in ``directory``, which is made if need be."""
+    """Return an embedded ``Engine`` and ``Component`` with its log in ``directory``, which is created if missing."""
     return EmbeddedEngine(FileLog(directory, files), clock, options, scratch=directory)

@@ -127,7 +127,7 @@ class Outlets(Consumer, Protocol):
 
     @property
     def pipelines(self) -> tuple[str, ...]:
-        """The names of the pipelines that have the connector as a receiver, as in the configuration: ``traces/archive``."""
+        """The pipelines that have the connector as a receiver, as in the configuration: ``traces/archive``."""
         ...
 
     def to(self, *pipelines: str) -> Consumer:
@@ -313,7 +313,7 @@ def connector(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register a connector: ``build(source, target, config, settings, next)`` is called once per pair of signals in use."""
+    """Register a connector: ``build(source, target, config, settings, next)`` runs once per pair of signals in use."""
 
     def create(values: C, given: Mapping[str, Any]) -> Stage:
         return build(given["source"], given["signal"], values, given["settings"], given["next"])

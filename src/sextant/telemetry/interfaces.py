@@ -63,7 +63,7 @@ class Leadership(Protocol):
     """Leader election, for work that only one of several collectors should do."""
 
     async def while_leading(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Run ``work`` while this collector leads: it is cancelled when another takes over, and begun again afterwards."""
+        """Run ``work`` while this collector leads: it is cancelled when another takes over, and restarted later."""
         ...
 
 

@@ -30,7 +30,8 @@ from sextant.telemetry.feature_gates import GATES, Gates
 from sextant.telemetry.service import SourceConfig
 
 _FLAGS: Final = """\
-      --config locations          Locations to the config file(s), one per flag: --config=file:/path/to/first --config=env:SECOND.
+      --config locations          Locations to the config file(s), \
+one per flag: --config=file:/path/to/first --config=env:SECOND.
       --feature-gates flag        Comma-delimited list of feature gate identifiers. '-' in front switches off.
       --set func                  Set a config property, --set=processors.batch.timeout=2s. It wins over the files.
 """

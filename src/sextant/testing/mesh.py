@@ -160,7 +160,7 @@ class LocalMesh:
         await self.settle()
 
     async def gateway(self, name: str = "ingressgateway", ports: Sequence[int] = (80, 443)) -> None:
-        """Start the proxy of the Gateway API's Gateway ``name``, and of Istio's Gateways that select ``istio: NAME``."""
+        """Start the proxy of the Gateway ``name``, and of Istio's Gateways that select ``istio: NAME``."""
         targets = {port: free_port() for port in ports}
         self.addresses |= {f"{name}:{port}": (LOOPBACK, target) for port, target in targets.items()}
         mapped = [{"name": f"port-{port}", "port": port, "targetPort": target} for port, target in targets.items()]

@@ -47,7 +47,7 @@ class H2Limits:
     unsent_bytes: int = 64 * 1024 * 1024
     """The buffered response bytes beyond which the peer's new streams are refused."""
     incomplete_message_bytes: int = 64 * 1024 * 1024
-    """Bytes of gRPC messages that have begun and not ended, of all streams, beyond which calls end with RESOURCE_EXHAUSTED."""
+    """Max bytes of incomplete gRPC messages over all streams; beyond it calls end with RESOURCE_EXHAUSTED."""
     unsent_answers: int = 500
     """The maximum number of unsent replies to PING, SETTINGS and stream errors, for a peer that does not read."""
     busy_ping_seconds: float = 5.0
@@ -122,7 +122,7 @@ class ClientLimits:
 
 
 def raise_open_files(wanted: int = MAX_OPEN_FILES) -> int:
-    """Raise the soft limit of open files towards ``wanted`` and return what it is now; for processes, at their start."""
+    """Raise the soft limit of open files towards ``wanted`` and return it. Called at process start."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
         return soft

@@ -1,4 +1,4 @@
-"""The same input through ours and through the real Collector gives the same output: components, and statements of OTTL."""
+"""Our collector and the real one give the same output: components, and statements of OTTL."""
 
 import hashlib
 import json

@@ -29,7 +29,7 @@ CONFIG = """
 receivers: {otlp: {protocols: {grpc: {endpoint: "127.0.0.1:0"}, http: {endpoint: "127.0.0.1:0", include_metadata: true}}}}
 exporters: {sink: }
 service: {pipelines: {traces: &all {receivers: [otlp], exporters: [sink]}, metrics: *all, logs: *all}}
-"""
+"""  # noqa: E501
 
 
 def address(running: RunningCollector, protocol: str) -> str:

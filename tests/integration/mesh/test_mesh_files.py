@@ -35,7 +35,7 @@ server.start()
 channel = grpc.insecure_channel(sys.argv[1])
 print(*(channel.unary_unary(f"/t/{one}").future(b"", 60, wait_for_ready=True).code().name for one in ("Open", "Shut")))
 server.stop(None)
-"""
+"""  # noqa: E501
 
 
 @contextmanager

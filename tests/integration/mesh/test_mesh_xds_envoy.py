@@ -1,4 +1,4 @@
-"""A real Envoy configured by our discovery server: it comes up, follows changes without an error, and refuses what is wrong."""
+"""A real Envoy configured by our discovery server: it starts, follows changes, and rejects bad resources."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Expressions and their values; the right ones are those of cel-go and of Kubernetes' own documentation of its functions."""
+"""Expressions and their values; the right ones are those of cel-go and of Kubernetes' documentation."""
 
 import math
 from typing import Any

@@ -67,15 +67,35 @@ async def allowed(source: RoleIndex, attributes: Attributes) -> bool:
         ({"apiGroups": ["*"], "resources": ["*/scale"], "verbs": ["*"]}, ask("patch", "things/scale", group="x"), True),
         ({"apiGroups": ["*"], "resources": ["*/scale"], "verbs": ["*"]}, ask("patch", "things", group="x"), False),
         ({"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}, ask("get", "pods/exec"), True),
-        ({"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]}, ask("get", "secrets", name="a"), True),
-        ({"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]}, ask("get", "secrets", name="b"), False),
+        (
+            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]},
+            ask("get", "secrets", name="a"),
+            True,
+        ),
+        (
+            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]},
+            ask("get", "secrets", name="b"),
+            False,
+        ),
         # A list names no object, so a rule for names never allows it.
-        ({"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]}, ask("list", "secrets"), False),
-        ({"nonResourceURLs": ["/healthz/*"], "verbs": ["get"]}, Attributes(ALICE, "get", path="/healthz/ping", is_resource=False), True),
-        ({"nonResourceURLs": ["/healthz"], "verbs": ["get"]}, Attributes(ALICE, "get", path="/healthz/ping", is_resource=False), False),
+        (
+            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a"], "verbs": ["*"]},
+            ask("list", "secrets"),
+            False,
+        ),
+        (
+            {"nonResourceURLs": ["/healthz/*"], "verbs": ["get"]},
+            Attributes(ALICE, "get", path="/healthz/ping", is_resource=False),
+            True,
+        ),
+        (
+            {"nonResourceURLs": ["/healthz"], "verbs": ["get"]},
+            Attributes(ALICE, "get", path="/healthz/ping", is_resource=False),
+            False,
+        ),
         ({"nonResourceURLs": ["*"], "verbs": ["get"]}, ask("get", "pods"), False),
     ],
-)  # fmt: skip
+)
 def test_one_rule(rule: JsonObject, attributes: Attributes, expected: bool):
     assert Rule.of(rule).allows(attributes) is expected
 

@@ -1,4 +1,4 @@
-"""A control plane with a fake node for the commands' tests, on its own thread, as the commands run loops of their own."""
+"""A control plane with a fake node for the commands' tests, on its own thread, as commands run their own loops."""
 
 import asyncio
 import threading

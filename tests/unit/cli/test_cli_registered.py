@@ -51,7 +51,7 @@ def lamp(arguments, serve):
 LAMP = Factory("program", "lamp", dict, lambda config, requires: lamp)
 SYSTEM = Factory("system", "lighthouse", Config, lambda config, requires: Lighthouse(config))
 PLAIN = Factory("system", "plain", lambda: {"a": 1, "out": "."}, lambda config, requires: Lighthouse(Config(Path(config["out"]), labels=config)))
-'''
+'''  # noqa: E501
 POINTS = (
     "[sextant.factories]\nprogram/lamp = coast:LAMP\nsystem/lighthouse = coast:SYSTEM\nsystem/plain = coast:PLAIN\n"
 )

@@ -1,4 +1,4 @@
-"""``sextant store`` beyond what etcdctl shares with it: forms of output, settings, errors, transactions as they are typed."""
+"""``sextant store`` beyond what etcdctl shares with it: forms of output, settings, errors, typed transactions."""
 
 import json
 import os
@@ -158,16 +158,22 @@ def test_tables_have_a_frame(store, server):
 
 
 @pytest.mark.parametrize(
-    ("size", "text"), [(0, "0 B"), (9, "9 B"), (999, "999 B"), (1000, "1.0 kB"), (20480, "20 kB"), (2147483648, "2.1 GB")]
-)  # fmt: skip
+    ("size", "text"),
+    [(0, "0 B"), (9, "9 B"), (999, "999 B"), (1000, "1.0 kB"), (20480, "20 kB"), (2147483648, "2.1 GB")],
+)
 def test_sizes(size, text):
     assert size_text(size) == text
 
 
 @pytest.mark.parametrize(
     ("raw", "shown"),
-    [(b"plain", '"plain"'), (b'a"b\\', r'"a\"b\\"'), (b"\xff\x00\n", r'"\xff\x00\n"'), ("é€\u200b".encode(), '"é€\\u200b"')],
-)  # fmt: skip
+    [
+        (b"plain", '"plain"'),
+        (b'a"b\\', r'"a\"b\\"'),
+        (b"\xff\x00\n", r'"\xff\x00\n"'),
+        ("é€\u200b".encode(), '"é€\\u200b"'),
+    ],
+)
 def test_quotes(raw, shown):
     assert quote(raw) == shown
     assert os.fsencode(unquote(shown)) == raw

@@ -1,4 +1,4 @@
-"""exec and logs against a server that speaks a kubelet's channels over TLS, with the command in a process of its own."""
+"""exec and logs against a server that speaks a kubelet's channels over TLS, with the command in a subprocess."""
 
 import os
 import pty

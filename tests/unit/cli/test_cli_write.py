@@ -147,7 +147,7 @@ def test_a_definition_and_its_objects_in_one_file(kube, manifest):
             schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {size: {type: integer}}}}}}
         ---
         {apiVersion: test.example/v1, kind: Widget, metadata: {name: w}, spec: {size: 3}}
-        """)
+        """)  # noqa: E501
     assert kube("apply", "-f", manifest(text)).out.splitlines()[1] == "widget.test.example/w created"
     assert kube("get", "wdg", "-o", "jsonpath={.items[0].spec.size}").out == "3"
     assert "  Size:  3\n" in kube("describe", "widget", "w").out

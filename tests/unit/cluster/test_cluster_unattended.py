@@ -1,4 +1,4 @@
-"""What keeps an unattended cluster alive: the watchdog, certificates, log rotation, the systemd unit, backups, alerts."""
+"""An unattended cluster: the watchdog, certificates, log rotation, the systemd unit, backups, alerts."""
 
 import asyncio
 import shutil

@@ -68,7 +68,7 @@ OBJECTS = [
         connectionPool: {tcp: {tcpKeepalive: {time: 1h}, idleTimeout: 1m}, http: {h2UpgradePolicy: UPGRADE}}}, subsets: [
         {name: v1, labels: {version: v1}, trafficPolicy: {loadBalancer: {consistentHash: {maglev: {}, httpCookie: {name: a, ttl: 0s}}}}},
         {name: v2, trafficPolicy: {loadBalancer: {warmup: {duration: 1m}}, proxyProtocol: {version: V2}}},
-        {name: v3, trafficPolicy: {loadBalancer: {consistentHash: {useSourceIp: true}}, tunnel: {targetHost: a, targetPort: 1}}}]""",
+        {name: v3, trafficPolicy: {loadBalancer: {consistentHash: {useSourceIp: true}}, tunnel: {targetHost: a, targetPort: 1}}}]""",  # noqa: E501
     ),
     obj(
         "DestinationRule",
@@ -80,7 +80,7 @@ OBJECTS = [
         f"""hosts: [web, b.test, none.test], gateways: [mesh, it], tls: [{{match: [{{sniHosts: [b.test]}}], {TO_WEB}}}],
         tcp: [{{route: [{{destination: {{host: web, subset: v3}}, weight: 1}}, {{destination: {{host: c.test}}, weight: 2}}]}}],
         http: [{{match: [{{headers: {{'@request.auth.claims.a': {{exact: b}}}}}}], retries: {{attempts: 1, retryRemoteLocalities: true}},
-        fault: {{abort: {{grpcStatus: UNAVAILABLE}}}}, route: [{{destination: {{host: web, subset: v1}}}}]}}]""",
+        fault: {{abort: {{grpcStatus: UNAVAILABLE}}}}, route: [{{destination: {{host: web, subset: v1}}}}]}}]""",  # noqa: E501
     ),
     obj(
         "Gateway",

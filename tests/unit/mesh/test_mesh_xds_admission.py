@@ -1,4 +1,4 @@
-"""The rules of the discovery protocol about whole streams, as transcripts: who is admitted, served what, and dropped."""
+"""The xDS rules about whole streams, as transcripts: who is admitted, served what, and dropped."""
 
 import asyncio
 

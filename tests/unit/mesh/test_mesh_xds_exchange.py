@@ -1,4 +1,4 @@
-"""The rules of the discovery protocol that servers get wrong, each as a transcript on the pure core and over a socket."""
+"""The xDS rules that servers get wrong, each as a transcript on the pure core and over a socket."""
 
 import random
 from contextlib import asynccontextmanager, closing
@@ -336,7 +336,7 @@ async def test_a_connection_ends_with_age() -> None:
 
 
 def test_whatever_happens_a_client_that_answers_ends_with_what_is_served() -> None:
-    """Random worlds, subscriptions, refusals and reconnections; the client applies what it is sent, and nothing else."""
+    """Random worlds, subscriptions, refusals and reconnections; the client applies what it is sent, no more."""
     for seed in range(150):
         converge(random.Random(seed))
 

@@ -1,4 +1,4 @@
-"""What pods become at the runtime's boundary, and the node's own pure decisions: credentials, hosts, limits, admission."""
+"""What pods become at the runtime's boundary, and the node's decisions: credentials, hosts, limits, admission."""
 
 import base64
 from pathlib import Path

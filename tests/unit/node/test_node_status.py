@@ -1,4 +1,4 @@
-"""Statuses as tables: phases, conditions, states of containers, what is kept when the runtime knows nothing any more."""
+"""Statuses as tables: phases, conditions, states of containers, what is kept when the runtime forgets."""
 
 from typing import Any
 

@@ -12,10 +12,18 @@ from sextant.prometheus.config.scalars import Duration, Secret, Size, Url
 @pytest.mark.parametrize(
     ("text", "seconds", "written"),
     [
-        ("0", 0, "0s"), ("15s", 15, "15s"), ("1m30s", 90, "1m30s"), ("90s", 90, "1m30s"), ("1h0m", 3600, "1h"),
-        ("100ms", 0.1, "100ms"), ("14d", 1209600, "2w"), ("15d", 1296000, "15d"), ("1y", 31536000, "1y"), ("36h", 129600, "1d12h"),
+        ("0", 0, "0s"),
+        ("15s", 15, "15s"),
+        ("1m30s", 90, "1m30s"),
+        ("90s", 90, "1m30s"),
+        ("1h0m", 3600, "1h"),
+        ("100ms", 0.1, "100ms"),
+        ("14d", 1209600, "2w"),
+        ("15d", 1296000, "15d"),
+        ("1y", 31536000, "1y"),
+        ("36h", 129600, "1d12h"),
     ],
-)  # fmt: skip
+)
 def test_durations_are_read_and_written_as_prometheus_does(text: str, seconds: float, written: str) -> None:
     assert Duration.parse(text) == seconds
     assert str(Duration.parse(text)) == written

@@ -10,7 +10,7 @@ from tests.support.clusters import needs_node
 pytestmark = needs_node
 
 ASK = """from sextant.runtime.spec.mounts import requested_mount
-print(requested_mount({"hostPath": "/proc", "containerPath": "/v", "propagation": "PROPAGATION_BIDIRECTIONAL"})["options"])"""
+print(requested_mount({"hostPath": "/proc", "containerPath": "/v", "propagation": "PROPAGATION_BIDIRECTIONAL"})["options"])"""  # noqa: E501
 
 
 @pytest.mark.parametrize(("kind", "answer"), [("shared", "'rshared'"), ("private", "/proc is not on a shared mount")])

@@ -1,4 +1,4 @@
-"""The scheduler's rules once more, node by node and pod by pod, as plainly as they can be written: what the vectors must equal.
+"""The scheduler's rules written plainly, node by node and pod by pod: the oracle for the vectorised code.
 
 It reads the same documents as the API server stores, with upstream's words for what refuses a node.
 """

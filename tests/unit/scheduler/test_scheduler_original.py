@@ -1,4 +1,4 @@
-"""The real kube-scheduler, without sampling, places generated pods: each goes to one of our best nodes or fails in our words.
+"""The real kube-scheduler, without sampling, places generated pods: each goes to one of our best nodes or fails alike.
 
 ``SEXTANT_EFFORT`` asks for more than one cluster's placements.
 """

@@ -10,7 +10,7 @@ from sextant.testing.store_recording import RecordingEngine, is_verifying
 
 @pytest.fixture
 def open_store(tmp_path):
-    """Open the store of this test's directory, again and again if wanted; what was done with it is checked at the end."""
+    """Open the store of this test's directory, any number of times; what was done with it is checked at the end."""
 
     @asynccontextmanager
     async def opened(clock=None, options=None, directory=tmp_path / "store"):

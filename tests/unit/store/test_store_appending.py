@@ -1,4 +1,4 @@
-"""Two ways to write one file, by the system alone and by a thread: mixed, beside readers, on disks that fill up or refuse."""
+"""Two ways to write one file, by the system alone and by a thread: mixed, beside readers, on full or failing disks."""
 
 import asyncio
 import errno
@@ -240,7 +240,7 @@ async def test_a_thread_writes_where_the_system_does_not(tmp_path, monkeypatch, 
 
 
 async def write_both_ways(engine, told, rng, name):
-    """Small writes go by the system, leases and what is deleted after a compaction by the thread, into the same pages."""
+    """Small writes go by the system, leases and compaction's deletions by the thread, into the same pages."""
     for number in range(150):
         key, value = b"%d" % rng.randrange(20), rng.randbytes(rng.choice([10, 300, 5000]))
         told[(await engine.put(PutRequest(key, value))).revision] = key, value

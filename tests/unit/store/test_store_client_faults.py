@@ -1,4 +1,4 @@
-"""The client where things go wrong, with our store and with a real etcd: cuts, silence, old tokens, closing in the middle."""
+"""The client where things go wrong, with our store and with a real etcd: cuts, silence, old tokens, early closing."""
 
 import asyncio
 import random

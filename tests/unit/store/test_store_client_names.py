@@ -1,4 +1,4 @@
-"""What the client offers by name, beside etcd's own messages: keys, mirrors, locks and leaderships that bring their lease."""
+"""The client's helpers, beside etcd's own messages: keys, mirrors, locks and leaderships that bring their lease."""
 
 import asyncio
 

@@ -151,7 +151,7 @@ class Requests:
 
 
 def names_another_fault(path):
-    """Whether this etcd may tell of another fault first, where a transaction has several: before 3.6 it looked at puts first."""
+    """Whether this etcd may report another of a transaction's errors first: before 3.6 it looked at puts first."""
     return path.lower().endswith("/txn") and etcd_version() < (3, 6)
 
 

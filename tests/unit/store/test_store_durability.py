@@ -80,7 +80,7 @@ WRITER = textwrap.dedent(
 
 
 def run_writer_and_kill_it(directory, seconds):
-    """Run the writer, kill it at a moment, return the last acknowledged number of each of its tasks and the revision."""
+    """Run the writer, kill it, return the last acknowledged number of each of its tasks and the revision."""
     # without a buffer: communicate() would miss what readline() has read ahead
     process = subprocess.Popen(
         [sys.executable, "-c", WRITER, directory], stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
@@ -233,7 +233,7 @@ async def test_only_one_process_may_hold_a_directory(store, tmp_path):
 
 
 async def test_a_store_whose_lock_file_was_removed_is_held_all_the_same(store, tmp_path):
-    """Whoever is told that it is locked may remove that file; a second writer would overwrite what the first acknowledged."""
+    """A user may delete the lock file; a second writer would overwrite what the first acknowledged."""
     (tmp_path / "store" / "lock").unlink()
     second = local_engine(tmp_path / "store", SystemClock())
     async with StandaloneHost("second") as host:
@@ -250,7 +250,7 @@ async def fill_and_close(open_store):
 
 
 def rewritten(path, change):
-    """Write the frames of a file anew, each with its right checksum, after ``change`` was made to the list of their rows."""
+    """Rewrite a file's frames with correct checksums, after ``change`` was applied to their rows."""
     segment = open_segment(path)
     frames = [decode_rows(frame) for frame in segment.frames(segment.size)]
     rows = [rows for rows, _ in frames]

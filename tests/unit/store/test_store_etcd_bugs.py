@@ -106,7 +106,7 @@ async def test_a_crash_moves_the_revision_neither_back_nor_on(tmp_path, work):
 
 @pytest.mark.parametrize("kind", ["ours", pytest.param("etcd", marks=needs_etcd)])
 async def test_15220_progress_is_never_ahead_of_events(tmp_path, kind):
-    """Asked for while events are on their way, on a stream with watches that are behind; an etcd with the bug is not believed."""
+    """Requested with events in flight, on a stream with watches that are behind; a buggy etcd is ignored."""
     if kind == "ours":
         async with connected(tmp_path / "store") as client:
             await progress_covers_what_came(client)

@@ -224,7 +224,7 @@ def test_what_a_failed_sync_dropped_of_relaxed_writes_is_written_again(tmp_path)
 
 @pytest.mark.usefixtures("small_files")
 def test_a_failed_sync_of_relaxed_writes_is_not_forgotten(tmp_path):
-    """It may be the background that hears of it; then nothing more is written, or cleaned away, until all is written again."""
+    """A background task may see it; then nothing more is written, or cleaned away, until all is written again."""
     log = FileLog(tmp_path / "log", FileOptions(Durability.RELAXED))
     dead = LogBatch(deleted_rows=[row << 12 for row in range(2, 50)])
     with FaultyDisk(tmp_path / "log") as disk:

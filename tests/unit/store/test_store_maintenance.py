@@ -386,7 +386,7 @@ async def test_what_a_crash_left_half_copied_is_removed(open_store, tmp_path):
 
 
 def restore_and_kill(snapshot, place):
-    """Restore ``snapshot`` 1,000 revisions later, by the command line, but no further than to the first file of a log."""
+    """Restore ``snapshot`` 1,000 revisions later, by the command line, but only up to the first log file."""
     command = ["store", "snapshot", "restore", str(snapshot), "--bump-revision", "1000", "--data-dir", str(place)]
     with subprocess.Popen([sys.executable, "-m", "sextant", *command]) as process:
         while process.poll() is None and not list(place.glob("*.log")):

@@ -1,4 +1,4 @@
-"""Requests of an etcd's log, carried out on our store; the same against etcd's own state is in the differential tests."""
+"""Requests of an etcd's log, carried out on our store; the differential tests compare with etcd's state."""
 
 import pytest
 

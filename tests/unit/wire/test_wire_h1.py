@@ -432,9 +432,19 @@ def test_a_request_means_the_same_whatever_came_before(first, second):
 
 @pytest.mark.parametrize(
     "line",
-    [b"GET  / HTTP/1.1", b"GET / HTTP/1.0", b"GET /%s HTTP/1.1" % (b"a" * 100), b"GET /#a HTTP/1.1", b"CONNECT / HTTP/1.1",
-     b"GET http://a/b HTTP/1.1", b"get / HTTP/1.1", b"GET /\t HTTP/1.1", b"GET / HTTP/1.1 ", b'GET /a"<> HTTP/1.1'],
-)  # fmt: skip
+    [
+        b"GET  / HTTP/1.1",
+        b"GET / HTTP/1.0",
+        b"GET /%s HTTP/1.1" % (b"a" * 100),
+        b"GET /#a HTTP/1.1",
+        b"CONNECT / HTTP/1.1",
+        b"GET http://a/b HTTP/1.1",
+        b"get / HTTP/1.1",
+        b"GET /\t HTTP/1.1",
+        b"GET / HTTP/1.1 ",
+        b'GET /a"<> HTTP/1.1',
+    ],
+)
 def test_known_fields_do_not_excuse_a_first_line(line):
     data = line + b"\r\nHost: a\r\n\r\n"
     parser = RequestParser(LIMITS)

@@ -1,4 +1,4 @@
-"""Random and mutated frame sequences, cut anywhere: no exception, no leaked stream, no byte beyond a window, bounded memory.
+"""Random and mutated frame sequences, cut anywhere: no exception, no leaked stream, no window overrun, bounded memory.
 
 ``SEXTANT_EFFORT=200`` asks for as many sequences as a release does; hypothesis builds a hundredth of them frame by
 frame, so that it can shrink them, and of the others only the seed.

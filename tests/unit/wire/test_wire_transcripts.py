@@ -1,4 +1,4 @@
-r"""What the cores make of bytes, written down so that people can read it: ``>`` comes from the peer, ``=`` is what the user does,
+r"""What the cores make of bytes, as readable transcripts: ``>`` comes from the peer, ``=`` is what the user does,
 ``!`` is an event, ``<`` what is sent. Bytes are escaped as in Python. SEXTANT_REWRITE=1 writes the files anew.
 
 HTTP/2 has its own words, see ``h2_text``.

@@ -1,4 +1,4 @@
-"""One peer's input waits for the others: requests, resets and lost connections are dealt with over several turns of the loop."""
+"""One peer's input waits for the others: requests, resets and lost connections take several turns of the loop."""
 
 import asyncio
 import contextlib

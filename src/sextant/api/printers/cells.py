@@ -32,7 +32,7 @@ class Printer(NamedTuple):
 
 
 def columns(text: str, wide: str = "") -> tuple[TableColumn, ...]:
-    """Columns from a comma-separated list; `:i`, `:b`, `:d` mark integers, booleans and dates; `wide` are priority 1."""
+    """Columns from a comma list; `:i`, `:b`, `:d` mark integers, booleans and dates; `wide` are priority 1."""
     return tuple(_column(part, 0) for part in text.split(",")) + tuple(
         _column(part, 1) for part in wide.split(",") if wide
     )

@@ -1,4 +1,4 @@
-"""From protobuf bytes to the JSON document that Go would print: inlined structs flattened, zeros left out that ``omitempty`` hides."""
+"""Decodes protobuf to the JSON that Go would print: inlined structs are flattened, and ``omitempty`` applies."""
 
 import base64
 import struct

@@ -1,1 +1,1 @@
-"""API Priority and Fairness: FlowSchemas sort requests into priority levels, each with its share of the server's seats."""
+"""API Priority and Fairness: FlowSchemas sort requests into priority levels, which share the server's seats."""

@@ -124,7 +124,7 @@ class ResourceStore(Protocol):
         ...
 
     async def delete(self, namespace: str, name: str, options: DeleteOptions = ...) -> WriteResult:
-        """Delete at once, or mark as being deleted where finalizers or a grace period ask for it (``gone`` is False)."""
+        """Delete at once, or mark as deleting where finalizers or a grace period ask for it (``gone`` is False)."""
         ...
 
     async def observe(self, callback: Observer, *, with_old: bool = True) -> Subscription:

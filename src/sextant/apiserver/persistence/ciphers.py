@@ -1,4 +1,4 @@
-"""An EncryptionConfiguration and its providers, in kube-apiserver's stored form: ``k8s:enc:PROVIDER:v1:KEY:`` and the bytes."""
+"""Encryption at rest, in kube-apiserver's stored form: ``k8s:enc:PROVIDER:v1:KEY:`` and the bytes."""
 
 import os
 from collections.abc import Sequence

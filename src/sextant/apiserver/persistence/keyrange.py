@@ -75,7 +75,7 @@ class ObjectStorage:
     async def replace(
         self, key: bytes, value: bytes, revision: int, conditions: tuple[Compare, ...] = ()
     ) -> int | None:
-        """Write a key that must still be at ``revision``; the new revision, or None if it is not or a condition fails."""
+        """Write a key if still at ``revision``; the new revision, or None if it is not or a condition fails."""
         put = PutRequest(key, value, lease=await self._lease())
         response = await self.engine.txn(TxnRequest(compare=(_unchanged(key, revision), *conditions), success=(put,)))
         return response.revision if response.succeeded else None

@@ -19,7 +19,8 @@ bind-address=0.0.0.0 secure-port=6443 advertise-address cert-dir=/var/run/kubern
 tls-min-version=VersionTLS12 disable-http2-serving=false client-ca-file
 etcd-servers etcd-cafile etcd-certfile etcd-keyfile etcd-compaction-interval=5m encryption-provider-config
 service-cluster-ip-range=10.0.0.0/24 service-node-port-range=30000-32767
-anonymous-auth=true token-auth-file enable-bootstrap-token-auth=false authentication-config authorization-mode=AlwaysAllow
+anonymous-auth=true token-auth-file enable-bootstrap-token-auth=false authentication-config
+authorization-mode=AlwaysAllow
 service-account-issuer service-account-key-file service-account-signing-key-file api-audiences
 oidc-issuer-url oidc-client-id oidc-ca-file oidc-username-claim=sub oidc-username-prefix oidc-groups-claim
 oidc-groups-prefix oidc-required-claim oidc-signing-algs=RS256
@@ -33,7 +34,8 @@ logging-format=text v=0 version=false
 """)
 # Only their defaults are implemented.
 FIXED = _table("""
-etcd-prefix=/registry storage-backend=etcd3 audit-log-format=json audit-log-version=audit.k8s.io/v1 audit-log-mode=blocking
+etcd-prefix=/registry storage-backend=etcd3 audit-log-format=json audit-log-version=audit.k8s.io/v1
+audit-log-mode=blocking
 service-account-lookup=true enable-garbage-collector=true aggregator-reject-forwarding-redirect=true
 encryption-provider-config-automatic-reload=false kubernetes-service-node-port=0
 """)

@@ -25,7 +25,8 @@ from sextant.wire.http.messages import ClientResponse
 
 ESTABLISHED_SECONDS = 10.0
 POLL_SECONDS = 0.1
-CONFLICT_HELP = """Please review the fields above--they currently have other managers. Either leave them out of the manifest,
+CONFLICT_HELP = """Please review the fields above--they currently have other managers. Either leave them out of the \
+manifest,
 or repeat the command with --force-conflicts to take them over."""
 
 

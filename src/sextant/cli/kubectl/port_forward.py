@@ -94,7 +94,7 @@ async def _service(session: Session, target: str) -> JSONObject | None:
 
 
 def _forward(text: str, pod: JSONObject, service: JSONObject | None) -> Forward:
-    """Read ``PORT``, ``LOCAL:REMOTE`` or ``:REMOTE``; REMOTE may be a name, and is the service's port where one was named."""
+    """Read ``PORT``, ``LOCAL:REMOTE`` or ``:REMOTE``; REMOTE may be a name, and is a named service's port."""
     local, separator, remote = text.rpartition(":")
     wanted = _target_port(remote, service) if service is not None else remote
     number = int(wanted) if wanted.isdigit() else _named_port(wanted, pod)

@@ -117,7 +117,7 @@ class Operator:
         return register
 
     def timer(self, kind: type[CustomResource[Any, Any]] | ResourceType, *, every: float) -> Callable[[F], F]:
-        """Register a function that is called for each object when it appears, then ``every`` seconds, not on changes."""
+        """Register a function to call for each object when it appears, then ``every`` seconds, not on changes."""
         if every <= 0:
             raise ValueError(f"every must be a positive number of seconds: got {every}")
         return self.reconciler(kind, when=lambda old, _new: old is None, every=every)

@@ -128,7 +128,7 @@ def landlock_abi() -> int:
 
 
 def drop_privileges(kept: Collection[str] = ()) -> None:
-    """Give up all capabilities but ``kept``, for good and for all children, and enter a Landlock domain if there is one."""
+    """Give up all capabilities but ``kept``, permanently, and enter a Landlock domain if there is one."""
     numbers = {CAPABILITIES[name] for name in kept}
     _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     if (abi := landlock_abi()) >= 2:  # the first version cannot allow a rename between directories
@@ -140,7 +140,7 @@ def drop_privileges(kept: Collection[str] = ()) -> None:
 
 
 def _enter_landlock_domain(abi: int) -> None:
-    """Any domain forbids ptrace and ``/proc/PID/root`` of outsiders; one that handles a file right forbids mounts too."""
+    """A domain bars ptrace and ``/proc/PID/root`` of outsiders; one that handles a file right forbids mounts too."""
     scopes = _LANDLOCK_SCOPE_SIGNAL if abi >= LANDLOCK_SCOPES_ABI else 0
     attributes = struct.pack("=3Q", _LANDLOCK_ACCESS_FS_REFER, 0, scopes)
     with contextlib.ExitStack() as stack:

@@ -68,7 +68,7 @@ def user_name() -> str:
 
 
 def id_range(kind: str) -> tuple[int, int]:
-    """First id and size of the user's range in /etc/subuid or /etc/subgid, the largest of several; (0, 0) without one."""
+    """First id and size of the user's range in /etc/subuid or /etc/subgid, the largest if many; (0, 0) without one."""
     names = {user_name(), str(os.getuid())}
     own = [(first, size) for owner, first, size in _ranges(kind) if owner in names]
     return max(own, key=lambda found: found[1], default=(0, 0))

@@ -80,7 +80,7 @@ class DiskReserve:
 
 
 def make_room(layout: Layout) -> None:
-    """For ``up`` and ``down`` on a full disk: give up reserve, and delete writable layers if all containers are dead."""
+    """For ``up`` and ``down`` on a full disk: free the reserve, and delete writable layers if no container runs."""
     if not is_full(layout.root):
         return
     DiskReserve(layout).release()

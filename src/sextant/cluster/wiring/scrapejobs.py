@@ -1,4 +1,4 @@
-"""The jobs that scrape a cluster's own components, named and labelled as kube-prometheus' dashboards and rules expect."""
+"""The jobs that scrape a cluster's own components, labelled as kube-prometheus' dashboards and rules expect."""
 
 from pathlib import Path
 from typing import Final

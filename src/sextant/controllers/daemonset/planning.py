@@ -99,7 +99,7 @@ class _Update:
         return DaemonPlan(delete=idle + serving[: max(0, max_unavailable - unavailable)])
 
     def surge(self, max_surge: int) -> DaemonPlan:
-        """Start new pods beside old ones on ``max_surge`` nodes at a time; an old pod stays for as long as it is needed."""
+        """Start new pods beside old ones on ``max_surge`` nodes at a time; an old pod stays while it is needed."""
         result = DaemonPlan()
         waiting: list[str] = []
         surged = 0

@@ -99,7 +99,7 @@ def free_indexes(job: JSONObject, owned: Pods, settled: set[int], count: int) ->
 
 
 def make_pod(job: JSONObject, index: int | None, counts: dict[str, str] | None = None) -> JSONObject:
-    """Make the job's next pod, for ``index`` if the job is indexed; ``counts`` are annotations about the index's failures."""
+    """Make the job's next pod, for ``index`` if the job is indexed. ``counts`` are its failure annotations."""
     metadata = job["metadata"]
     suffix = "-" if index is None else f"-{index}-"
     # The server cuts long names from behind, where the index stands.

@@ -29,7 +29,7 @@ logger = logging.getLogger("sextant.images")
 
 
 def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
-    """Install ``project`` (a path with optional extras, as pip takes it) and its dependencies for Python ``version``."""
+    """Install ``project`` (a path with optional extras, as for pip) and its dependencies for Python ``version``."""
     path, bracket, extras = project.partition("[")
     # By default setuptools builds in the project's build/, and ships from there what was deleted from the sources.
     (work / "setuptools.cfg").write_text(f"[build]\nbuild_base={work}/build\n[egg_info]\negg_base={work}\n")
@@ -53,7 +53,7 @@ def site_tree(site: Path, interpreter: str) -> Tree:
 
 
 def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[str]:
-    """Return the wheel's files whose source, in a flat or a src layout, is excluded: build backends do not know that."""
+    """Return the wheel's files whose source, in a flat or a src layout, is excluded: build backends ignore that."""
     with zipfile.ZipFile(wheel) as archive:
         sources = [(name, root / name) for name in archive.namelist() for root in (project, project / "src")]
     return [name for name, source in sources if source.is_file() and ignore.excludes(source)]

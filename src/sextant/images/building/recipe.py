@@ -50,7 +50,7 @@ class Recipe(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def dockerfile_of(place: Path) -> Path | None:
-    """Return the Dockerfile that a file or a directory stands for; None for a recipe, which comes first in a directory."""
+    """Return the Dockerfile of a file or a directory; None for a recipe, which comes first in a directory."""
     if place.is_dir():
         return None if has_recipe(place) else find_dockerfile(place)
     is_named_so = any(word in place.name.lower() for word in ("dockerfile", "containerfile"))

@@ -132,7 +132,7 @@ def describe_referrer(data: bytes, media_type: str) -> tuple[str, Descriptor]:
 
 
 def write_manifest(config: Descriptor, layers: Iterable[Descriptor], **fields: Any) -> bytes:
-    """Encode an OCI manifest; of ``fields`` (``artifactType``, ``subject``, ``annotations``) the empty ones are left out."""
+    """Encode an OCI manifest; of ``fields`` (``artifactType``, ``subject``, ``annotations``) empty ones are omitted."""
     parts = {"config": config.to_json(), "layers": [layer.to_json() for layer in layers]}
     given = {name: value for name, value in fields.items() if value}
     return orjson.dumps({"schemaVersion": 2, "mediaType": OCI_MANIFEST, **parts, **given})

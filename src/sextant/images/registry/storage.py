@@ -74,7 +74,7 @@ class Storage:
         return len(garbage), size
 
     def unused_blobs(self, doomed: "Mapping[StoredRepository, Collection[str]] | None" = None) -> set[str]:
-        """Return the blobs that no manifest names; ``doomed`` lists for every repository manifests that do not count."""
+        """Return the blobs that no manifest names; ``doomed`` lists per repository manifests that do not count."""
         doomed = {self.repository(name): () for name in self.names()} if doomed is None else doomed
         return set(self.content.digests()).difference(*(found.used_digests(gone) for found, gone in doomed.items()))
 

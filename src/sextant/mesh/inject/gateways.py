@@ -38,7 +38,7 @@ def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapp
 
 
 def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONObject]:
-    """Return a gateway for Istio's own ``Gateway`` kind, with the labels, account and ports that Istio's samples expect."""
+    """Return a gateway for Istio's own ``Gateway`` kind, with the labels, account and ports of Istio's samples."""
     account = f"{name}-service-account"
     labels = {"app": name, "istio": name.removeprefix("istio-")}
     meta = {"name": name, "namespace": namespace, "labels": labels}

@@ -238,7 +238,7 @@ def virtual_services(world: World, scope: Workload, gateway: str, index: str = "
 
 
 def virtual_services_for(world: World, scope: Workload, hostname: str, section: str) -> Iterator[Config]:
-    """Yield the virtual services with ``http``, ``tls`` or ``tcp`` rules for a sidecar's host, the most specific first."""
+    """Yield the virtual services with ``http``, ``tls`` or ``tcp`` rules for a sidecar's host, most specific first."""
     if section == "tls" and hostname.startswith("*"):
         for config in virtual_services(world, scope, MESH_GATEWAY):
             if config.spec.get(section) and any(covers(hostname, host) for host in hosts_of(world, config)):

@@ -91,7 +91,7 @@ class KeySets:
         return response.body
 
     def _resolve(self, name: str) -> str:
-        """Return the address of the Service that ``name`` means, so that it works outside the cluster; else ``name``."""
+        """Return the address of the Service that ``name`` means, for use outside the cluster; else ``name``."""
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
         configs = (config for host in hosts for config in self._world.all("Service", f"host:{host}"))
         services = (service for config in configs for service in declared_by(self._world, config))

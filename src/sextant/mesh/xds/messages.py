@@ -15,12 +15,16 @@ from sextant.wire.proto.codec import Schema
 
 SCHEMA: Final = Schema("""
 Locality: 1 region string, 2 zone string, 3 sub_zone string
-Node: 1 id string, 2 cluster string, 3 metadata bytes, 4 locality Locality, 6 user_agent_name string, 7 user_agent_version string
+Node: 1 id string, 2 cluster string, 3 metadata bytes, 4 locality Locality, 6 user_agent_name string, \
+    7 user_agent_version string
 Status: 1 code int32, 2 message string
 Version: 1 key string, 2 value string
 Locator: 1 name string
-DiscoveryRequest: 1 version_info string, 2 node Node, 3 resource_names *string, 4 type_url string, 5 response_nonce string, 6 error_detail Status, 7 resource_locators *Locator
-DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscribe *string, 4 resource_names_unsubscribe *string, 5 initial_resource_versions *Version, 6 response_nonce string, 7 error_detail Status, 8 resource_locators_subscribe *Locator, 9 resource_locators_unsubscribe *Locator
+DiscoveryRequest: 1 version_info string, 2 node Node, 3 resource_names *string, 4 type_url string, \
+    5 response_nonce string, 6 error_detail Status, 7 resource_locators *Locator
+DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscribe *string, \
+    4 resource_names_unsubscribe *string, 5 initial_resource_versions *Version, 6 response_nonce string, \
+    7 error_detail Status, 8 resource_locators_subscribe *Locator, 9 resource_locators_unsubscribe *Locator
 DiscoveryTail: 1 version_info string, 4 type_url string, 5 nonce string
 DeltaDiscoveryTail: 4 type_url string, 5 nonce string, 6 removed_resources *string
 """)

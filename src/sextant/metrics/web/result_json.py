@@ -88,7 +88,7 @@ def _vector(result: Result, rows: range, times: list[str]) -> Iterable[str]:
 
 
 def value_texts(values: Floats) -> list[str]:
-    """Return ``value_text`` of each. orjson writes the same shortest digits; only where it has an exponent it differs."""
+    """Return ``value_text`` of each. orjson writes the same shortest digits; only its exponents differ."""
     written = orjson.dumps(values, option=orjson.OPT_SERIALIZE_NUMPY).decode()
     texts = f"{written[1:-1]},".replace(".0,", ",").split(",")
     texts.pop()

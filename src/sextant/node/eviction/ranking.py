@@ -65,7 +65,7 @@ def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, 
 
 
 def pressure_rejection(pod: JSONMapping, conditions: Collection[str]) -> Rejection | None:
-    """Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected; else all but critical ones."""
+    """Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected; else all non-critical."""
     if not conditions or is_critical(pod):
         return None
     is_tolerant = quality_of_service(pod) != "BestEffort" or any(

@@ -139,7 +139,7 @@ def _quoted(value: str) -> str:
 
 
 def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapping, node: JSONMapping) -> str:
-    """A request or limit in units of the divisor, rounded up; a missing limit is the pod's, or else the node's allocatable."""
+    """A request or limit in units of the divisor, rounded up; a missing limit is the pod's, else node allocatable."""
     if name := reference.get("containerName"):
         every = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
         container = next((container for container in every if container["name"] == name), container)

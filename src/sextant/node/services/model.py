@@ -59,7 +59,7 @@ def service_ports(services: Iterable[JSONMapping], slices: Iterable[JSONMapping]
 
 
 def addresses_of(service: JSONMapping) -> tuple[str, ...]:
-    """The IPv4 addresses that clients may use: cluster, external and load-balancer ones; none for a headless service."""
+    """The IPv4 addresses for clients: cluster, external and load-balancer ones; none for a headless service."""
     spec, status = service["spec"], service.get("status") or {}
     cluster = spec.get("clusterIPs") or [spec.get("clusterIP")]
     balancer = [ingress.get("ip") for ingress in (status.get("loadBalancer") or {}).get("ingress") or ()]

@@ -43,36 +43,55 @@ _FORMS: Final[Mapping[str, _Form]] = {
 _LISTS: Final = {"texts": list[str], "map": dict[str, str], "filters": list[Filter]}
 
 _TABLE: Final = """
-aws: role region endpoint access_key secret_key:secret profile role_arn external_id refresh_interval:time port:number filters:filters clusters:texts http
-azure: environment=AzurePublicCloud port:number=80 subscription_id tenant_id client_id client_secret:secret refresh_interval:time=5m authentication_method=OAuth resource_group http
-consul: server=localhost:8500 path_prefix token:secret datacenter namespace partition tag_separator=, scheme=http username password:secret allow_stale:flag=true refresh_interval:time=30s services:texts tags:texts node_meta:map filter health_filter http
+aws: role region endpoint access_key secret_key:secret profile role_arn external_id refresh_interval:time port:number \
+    filters:filters clusters:texts http
+azure: environment=AzurePublicCloud port:number=80 subscription_id tenant_id client_id client_secret:secret \
+    refresh_interval:time=5m authentication_method=OAuth resource_group http
+consul: server=localhost:8500 path_prefix token:secret datacenter namespace partition tag_separator=, scheme=http \
+    username password:secret allow_stale:flag=true refresh_interval:time=30s services:texts tags:texts node_meta:map \
+    filter health_filter http
 digitalocean: refresh_interval:time port:number=80 role=droplets http
-docker: host port:number=80 filters:filters host_networking_host=localhost refresh_interval:time match_first_network:flag=true http
+docker: host port:number=80 filters:filters host_networking_host=localhost refresh_interval:time \
+    match_first_network:flag=true http
 dockerswarm: host role port:number=80 filters:filters refresh_interval:time http
-ec2: endpoint region access_key secret_key:secret profile role_arn external_id refresh_interval:time port:number=80 filters:filters http
-ecs: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 refresh_interval:time request_concurrency:number=20 http
-elasticache: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 refresh_interval:time request_concurrency:number=10 http
+ec2: endpoint region access_key secret_key:secret profile role_arn external_id refresh_interval:time port:number=80 \
+    filters:filters http
+ecs: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 \
+    refresh_interval:time request_concurrency:number=20 http
+elasticache: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 \
+    refresh_interval:time request_concurrency:number=10 http
 eureka: server refresh_interval:time=30s http
 gce: project zone filter refresh_interval:time port:number=80 tag_separator=,
 hetzner: refresh_interval:time port:number=80 role label_selector http
 ionos: datacenter_id refresh_interval:time port:number=80 http
 kuma: refresh_interval:time=15s fetch_timeout:time=2m server client_id http
-lightsail: endpoint region access_key secret_key:secret profile role_arn external_id refresh_interval:time port:number=80 http
+lightsail: endpoint region access_key secret_key:secret profile role_arn external_id refresh_interval:time \
+    port:number=80 http
 linode: refresh_interval:time port:number=80 tag_separator=, region http
 marathon: servers:texts refresh_interval:time=30s auth_token:secret auth_token_file:file http
-msk: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 refresh_interval:time request_concurrency:number=10 http
+msk: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 \
+    refresh_interval:time request_concurrency:number=10 http
 nerve: servers:texts paths:texts timeout:time=10s
-nomad: allow_stale:flag=true namespace=default refresh_interval:time region=global server=http://localhost:4646 tag_separator=, http
-oci: auth=api_key tenancy user fingerprint key_file:file key_passphrase:secret key_passphrase_file:file region compartments:texts port:number=80 refresh_interval:time http
-openstack: identity_endpoint username userid password:secret project_name project_id domain_name domain_id application_credential_name application_credential_id application_credential_secret:secret role region refresh_interval:time port:number=80 all_tenants:flag availability=public tls
-outscale: endpoint region=eu-west-2 access_key secret_key:secret secret_key_file:file refresh_interval:time port:number=80 http
+nomad: allow_stale:flag=true namespace=default refresh_interval:time region=global server=http://localhost:4646 \
+    tag_separator=, http
+oci: auth=api_key tenancy user fingerprint key_file:file key_passphrase:secret key_passphrase_file:file region \
+    compartments:texts port:number=80 refresh_interval:time http
+openstack: identity_endpoint username userid password:secret project_name project_id domain_name domain_id \
+    application_credential_name application_credential_id application_credential_secret:secret role region \
+    refresh_interval:time port:number=80 all_tenants:flag availability=public tls
+outscale: endpoint region=eu-west-2 access_key secret_key:secret secret_key_file:file refresh_interval:time \
+    port:number=80 http
 ovhcloud: endpoint=ovh-eu application_key application_secret:secret consumer_key:secret refresh_interval:time service
 puppetdb: refresh_interval:time url query include_parameters:flag port:number=80 http
-rds: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 refresh_interval:time filters:filters request_concurrency:number=10 http
-scaleway: project_id api_url=https://api.scaleway.com zone=fr-par-1 access_key secret_key:secret secret_key_file:file name_filter tags_filter:texts refresh_interval:time port:number=80 role http
+rds: region endpoint access_key secret_key:secret profile role_arn external_id clusters:texts port:number=80 \
+    refresh_interval:time filters:filters request_concurrency:number=10 http
+scaleway: project_id api_url=https://api.scaleway.com zone=fr-par-1 access_key secret_key:secret secret_key_file:file \
+    name_filter tags_filter:texts refresh_interval:time port:number=80 role http
 serverset: servers:texts paths:texts timeout:time=10s
-stackit: project refresh_interval:time port:number=80 region=eu01 endpoint service_account_key:secret private_key:secret service_account_key_path:file private_key_path:file credentials_file_path:file http
-triton: account role=container dns_suffix endpoint groups:texts port:number=9163 refresh_interval:time version:number=1 tls
+stackit: project refresh_interval:time port:number=80 region=eu01 endpoint service_account_key:secret \
+    private_key:secret service_account_key_path:file private_key_path:file credentials_file_path:file http
+triton: account role=container dns_suffix endpoint groups:texts port:number=9163 refresh_interval:time \
+    version:number=1 tls
 uyuni: server username password:secret entitlement=monitoring_entitled separator=, refresh_interval:time http
 vultr: refresh_interval:time port:number=80 http
 """

@@ -46,8 +46,12 @@ Quantile: 1 quantile double, 2 value double
 Summary: 1 sample_count uint64, 2 sample_sum double, 3 quantile *Quantile, 4 created_timestamp Time
 Bucket: 1 cumulative_count uint64, 4 cumulative_count_float double, 2 upper_bound double, 3 exemplar Exemplar
 BucketSpan: 1 offset sint32, 2 length uint32
-Histogram: 1 sample_count uint64, 4 sample_count_float double, 2 sample_sum double, 3 bucket *Bucket, 15 created_timestamp Time, 5 schema sint32, 6 zero_threshold double, 7 zero_count uint64, 8 zero_count_float double, 9 negative_span *BucketSpan, 10 negative_delta *sint64, 11 negative_count *double, 12 positive_span *BucketSpan, 13 positive_delta *sint64, 14 positive_count *double, 16 exemplars *Exemplar
-Metric: 1 label *LabelPair, 2 gauge Number, 3 counter Number, 4 summary Summary, 5 untyped Number, 7 histogram Histogram, 6 timestamp_ms int64
+Histogram: 1 sample_count uint64, 4 sample_count_float double, 2 sample_sum double, 3 bucket *Bucket, \
+    15 created_timestamp Time, 5 schema sint32, 6 zero_threshold double, 7 zero_count uint64, \
+    8 zero_count_float double, 9 negative_span *BucketSpan, 10 negative_delta *sint64, 11 negative_count *double, \
+    12 positive_span *BucketSpan, 13 positive_delta *sint64, 14 positive_count *double, 16 exemplars *Exemplar
+Metric: 1 label *LabelPair, 2 gauge Number, 3 counter Number, 4 summary Summary, 5 untyped Number, \
+    7 histogram Histogram, 6 timestamp_ms int64
 MetricFamily: 1 name string, 2 help string, 3 type int32, 4 metric *Metric, 5 unit string
 """,
 )

@@ -151,7 +151,8 @@ delete table ip {self.table}
 table ip {self.table} {{
  chain postrouting {{
   type nat hook postrouting priority 100
-  ip saddr {network} ip daddr != {network} oifname != "{bridge}" oifname != "{self.config.tunnel}" ip daddr != 224.0.0.0/4 masquerade
+  ip saddr {network} ip daddr != {network} oifname != "{bridge}" oifname != "{self.config.tunnel}" ip daddr != \
+224.0.0.0/4 masquerade
   ip saddr 127.0.0.0/8 oifname "{bridge}" masquerade
 {hairpins}
  }}

@@ -18,7 +18,7 @@ Run = Callable[..., Awaitable[Outcome]]
 
 
 async def let_through(bridge: str, run: Run = run_program) -> bool:
-    """Accept forwarded packets from and to ``bridge`` where they would be dropped; returns whether anything was added."""
+    """Accept forwarded packets from and to ``bridge`` where they would be dropped; True if a rule was added."""
     by_nft = await _let_through_nft(bridge, run)
     return await _let_through_legacy(bridge, run) or by_nft
 

@@ -23,7 +23,7 @@ logger = logging.getLogger("sextant.runtime")
 
 
 async def discard_earlier_boot(root: Path, state: State, containers: ContainerService) -> None:
-    """After a reboot, drop the OCI runtimes' state, which containerd keeps in /run: its process ids mean nothing now."""
+    """After a reboot, drop the OCI runtimes' state, which containerd keeps in /run: its PIDs are stale."""
     if has_rebooted(root):
         logger.info("the machine has restarted: the state of its former containers' processes is discarded")
         for handler in containers.handlers.values():

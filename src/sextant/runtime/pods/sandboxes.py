@@ -77,7 +77,7 @@ class SandboxService:
         await self._launcher.close()
 
     async def resume_stopped_monitors(self) -> None:
-        """Continue any monitor that a signal has stopped: its containers' output and every call about them would block."""
+        """Continue any monitor that a signal has stopped: its containers' output and calls would block."""
         while True:
             await self._clock.sleep(_RESUME_SECONDS)
             known = [sandbox.monitor_pid for sandbox in self._state.sandboxes.values() if sandbox.state == READY]

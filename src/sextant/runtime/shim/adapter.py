@@ -1,4 +1,4 @@
-"""runc's command line in front of a shim: ``python -m sextant.runtime.shim.adapter SHIM --root DIRECTORY VERB … ID``."""
+"""runc's CLI for a shim: ``python -m sextant.runtime.shim.adapter SHIM --root DIRECTORY VERB … ID``."""
 
 import argparse
 import base64

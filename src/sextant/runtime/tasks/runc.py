@@ -26,7 +26,7 @@ class Runc:
     platforms: tuple[Platform, ...] = ()
     """The image platforms that it can run in addition to the host's."""
     is_native = True
-    """Whether containers are processes of this kernel under the pids it reports, so that their namespaces can be joined."""
+    """Whether containers are processes of this kernel under the pids it reports, with joinable namespaces."""
 
     def __init__(self, binary: str, root: Path) -> None:
         self.binary = binary

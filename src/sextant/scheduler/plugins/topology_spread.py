@@ -99,7 +99,7 @@ class TopologySpread(Plugin):
 
 
 def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelled: Mask, scored: Mask) -> Numbers:
-    """Return how crowded each node's domain is, weighed so that few large domains count no less than many small ones."""
+    """Return how crowded each node's domain is, weighted so that few large domains count as much as many small ones."""
     label, counts = columns.label(constraint.topology_key), _matching(constraint.selector, pod, columns)
     if constraint.topology_key == HOSTNAME:
         return np.where(label.ids > 0, counts * math.log(np.count_nonzero(scored) + 2) + (constraint.max_skew - 1), 0.0)

@@ -1,4 +1,4 @@
-"""VolumeBinding: a pod goes where its volumes are, where free ones suit its claims, or where they can be provisioned."""
+"""VolumeBinding: keeps the nodes on which a pod's claims are bound, can be bound or can be provisioned."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""The messages of etcd's API and of its files: field numbers and types as in etcd's rpc, kv, auth, lease, lock and election definitions.
+"""The messages of etcd's API and of its files: field numbers and types as in etcd's .proto files.
 
 ``HashedPassword`` fields exist between etcd's members only; so they are in messages of their own, which are in its log
 alone.
@@ -32,15 +32,20 @@ SCHEMA: Final = Schema(
     Role: 1 name bytes, 2 keyPermission *Permission
     Lease: 1 ID int64, 2 TTL int64, 3 RemainingTTL int64
     ResponseHeader: 1 cluster_id uint64, 2 member_id uint64, 3 revision int64, 4 raft_term uint64
-    RangeRequest: 1 key bytes, 2 range_end bytes, 3 limit int64, 4 revision int64, 5 sort_order SortOrder, 6 sort_target SortTarget, 7 serializable bool, 8 keys_only bool, 9 count_only bool, 10 min_mod_revision int64, 11 max_mod_revision int64, 12 min_create_revision int64, 13 max_create_revision int64
+    RangeRequest: 1 key bytes, 2 range_end bytes, 3 limit int64, 4 revision int64, 5 sort_order SortOrder, \
+        6 sort_target SortTarget, 7 serializable bool, 8 keys_only bool, 9 count_only bool, \
+        10 min_mod_revision int64, 11 max_mod_revision int64, 12 min_create_revision int64, 13 max_create_revision int64
     RangeResponse: 1 header ResponseHeader, 2 kvs *KeyValue, 3 more bool, 4 count int64
     PutRequest: 1 key bytes, 2 value bytes, 3 lease int64, 4 prev_kv bool, 5 ignore_value bool, 6 ignore_lease bool
     PutResponse: 1 header ResponseHeader, 2 prev_kv KeyValue
     DeleteRangeRequest: 1 key bytes, 2 range_end bytes, 3 prev_kv bool
     DeleteRangeResponse: 1 header ResponseHeader, 2 deleted int64, 3 prev_kvs *KeyValue
-    RequestOp: 1 request_range ?RangeRequest, 2 request_put ?PutRequest, 3 request_delete_range ?DeleteRangeRequest, 4 request_txn ?TxnRequest
-    ResponseOp: 1 response_range ?RangeResponse, 2 response_put ?PutResponse, 3 response_delete_range ?DeleteRangeResponse, 4 response_txn ?TxnResponse
-    Compare: 1 result CompareResult, 2 target CompareTarget, 3 key bytes, 4 version ?int64, 5 create_revision ?int64, 6 mod_revision ?int64, 7 value ?bytes, 8 lease ?int64, 64 range_end bytes
+    RequestOp: 1 request_range ?RangeRequest, 2 request_put ?PutRequest, 3 request_delete_range ?DeleteRangeRequest, \
+        4 request_txn ?TxnRequest
+    ResponseOp: 1 response_range ?RangeResponse, 2 response_put ?PutResponse, \
+        3 response_delete_range ?DeleteRangeResponse, 4 response_txn ?TxnResponse
+    Compare: 1 result CompareResult, 2 target CompareTarget, 3 key bytes, 4 version ?int64, 5 create_revision ?int64, \
+        6 mod_revision ?int64, 7 value ?bytes, 8 lease ?int64, 64 range_end bytes
     TxnRequest: 1 compare *Compare, 2 success *RequestOp, 3 failure *RequestOp
     TxnResponse: 1 header ResponseHeader, 2 succeeded bool, 3 responses *ResponseOp
     CompactionRequest: 1 revision int64, 2 physical bool
@@ -51,11 +56,14 @@ SCHEMA: Final = Schema(
     HashResponse: 1 header ResponseHeader, 2 hash uint32
     SnapshotRequest:
     SnapshotResponse: 1 header ResponseHeader, 2 remaining_bytes uint64, 3 blob bytes, 4 version string
-    WatchRequest: 1 create_request ?WatchCreateRequest, 2 cancel_request ?WatchCancelRequest, 3 progress_request ?WatchProgressRequest
-    WatchCreateRequest: 1 key bytes, 2 range_end bytes, 3 start_revision int64, 4 progress_notify bool, 5 filters *FilterType, 6 prev_kv bool, 7 watch_id int64, 8 fragment bool
+    WatchRequest: 1 create_request ?WatchCreateRequest, 2 cancel_request ?WatchCancelRequest, \
+        3 progress_request ?WatchProgressRequest
+    WatchCreateRequest: 1 key bytes, 2 range_end bytes, 3 start_revision int64, 4 progress_notify bool, \
+        5 filters *FilterType, 6 prev_kv bool, 7 watch_id int64, 8 fragment bool
     WatchCancelRequest: 1 watch_id int64
     WatchProgressRequest:
-    WatchResponse: 1 header ResponseHeader, 2 watch_id int64, 3 created bool, 4 canceled bool, 5 compact_revision int64, 6 cancel_reason string, 7 fragment bool, 11 events *Event
+    WatchResponse: 1 header ResponseHeader, 2 watch_id int64, 3 created bool, 4 canceled bool, \
+        5 compact_revision int64, 6 cancel_reason string, 7 fragment bool, 11 events *Event
     LeaseGrantRequest: 1 TTL int64, 2 ID int64
     LeaseGrantResponse: 1 header ResponseHeader, 2 ID int64, 3 TTL int64, 4 error string
     LeaseRevokeRequest: 1 ID int64
@@ -88,7 +96,9 @@ SCHEMA: Final = Schema(
     DowngradeRequest: 1 action DowngradeAction, 2 version string
     DowngradeResponse: 1 header ResponseHeader, 2 version string
     StatusRequest:
-    StatusResponse: 1 header ResponseHeader, 2 version string, 3 dbSize int64, 4 leader uint64, 5 raftIndex uint64, 6 raftTerm uint64, 7 raftAppliedIndex uint64, 8 errors *string, 9 dbSizeInUse int64, 10 isLearner bool, 11 storageVersion string, 12 dbSizeQuota int64, 13 downgradeInfo DowngradeInfo
+    StatusResponse: 1 header ResponseHeader, 2 version string, 3 dbSize int64, 4 leader uint64, 5 raftIndex uint64, \
+        6 raftTerm uint64, 7 raftAppliedIndex uint64, 8 errors *string, 9 dbSizeInUse int64, 10 isLearner bool, \
+        11 storageVersion string, 12 dbSizeQuota int64, 13 downgradeInfo DowngradeInfo
     DowngradeInfo: 1 enabled bool, 2 targetVersion string
     AuthEnableRequest:
     AuthDisableRequest:
@@ -141,7 +151,19 @@ SCHEMA: Final = Schema(
     RequestHeader: 1 ID uint64, 2 username string, 3 auth_revision uint64
     InternalAuthUserAddRequest: 1 name string, 2 password string, 3 options UserAddOptions, 4 hashedPassword string
     InternalAuthUserChangePasswordRequest: 1 name string, 2 password string, 3 hashedPassword string
-    InternalRaftRequest: 100 header RequestHeader, 1 ID uint64, 3 range RangeRequest, 4 put PutRequest, 5 delete_range DeleteRangeRequest, 6 txn TxnRequest, 7 compaction CompactionRequest, 8 lease_grant LeaseGrantRequest, 9 lease_revoke LeaseRevokeRequest, 10 alarm AlarmRequest, 11 lease_checkpoint bytes, 1000 auth_enable AuthEnableRequest, 1011 auth_disable AuthDisableRequest, 1012 authenticate bytes, 1013 auth_status bytes, 1100 auth_user_add InternalAuthUserAddRequest, 1101 auth_user_delete AuthUserDeleteRequest, 1102 auth_user_get bytes, 1103 auth_user_change_password InternalAuthUserChangePasswordRequest, 1104 auth_user_grant_role AuthUserGrantRoleRequest, 1105 auth_user_revoke_role AuthUserRevokeRoleRequest, 1106 auth_user_list bytes, 1107 auth_role_list bytes, 1200 auth_role_add AuthRoleAddRequest, 1201 auth_role_delete AuthRoleDeleteRequest, 1202 auth_role_get bytes, 1203 auth_role_grant_permission AuthRoleGrantPermissionRequest, 1204 auth_role_revoke_permission AuthRoleRevokePermissionRequest, 1300 cluster_version_set bytes, 1301 cluster_member_attr_set bytes, 1302 downgrade_info_set bytes, 9900 downgrade_version_test bytes
+    InternalRaftRequest: 100 header RequestHeader, 1 ID uint64, 3 range RangeRequest, 4 put PutRequest, \
+        5 delete_range DeleteRangeRequest, 6 txn TxnRequest, 7 compaction CompactionRequest, \
+        8 lease_grant LeaseGrantRequest, 9 lease_revoke LeaseRevokeRequest, 10 alarm AlarmRequest, \
+        11 lease_checkpoint bytes, 1000 auth_enable AuthEnableRequest, 1011 auth_disable AuthDisableRequest, \
+        1012 authenticate bytes, 1013 auth_status bytes, 1100 auth_user_add InternalAuthUserAddRequest, \
+        1101 auth_user_delete AuthUserDeleteRequest, 1102 auth_user_get bytes, \
+        1103 auth_user_change_password InternalAuthUserChangePasswordRequest, \
+        1104 auth_user_grant_role AuthUserGrantRoleRequest, 1105 auth_user_revoke_role AuthUserRevokeRoleRequest, \
+        1106 auth_user_list bytes, 1107 auth_role_list bytes, 1200 auth_role_add AuthRoleAddRequest, \
+        1201 auth_role_delete AuthRoleDeleteRequest, 1202 auth_role_get bytes, \
+        1203 auth_role_grant_permission AuthRoleGrantPermissionRequest, \
+        1204 auth_role_revoke_permission AuthRoleRevokePermissionRequest, 1300 cluster_version_set bytes, \
+        1301 cluster_member_attr_set bytes, 1302 downgrade_info_set bytes, 9900 downgrade_version_test bytes
     """,
     ENUMS,
 )

@@ -1,4 +1,4 @@
-"""The keys that network components have in common: otelcol's ``confighttp``, ``configgrpc``, ``configtls``, ``configauth``."""
+"""Shared network settings: otelcol's ``confighttp``, ``configgrpc``, ``configtls``, ``configauth``."""
 
 import os
 import ssl

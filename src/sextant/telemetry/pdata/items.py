@@ -1,4 +1,4 @@
-"""Spans, data points and log records as Python objects: views of decoded messages, nothing is copied until it is asked for.
+"""Spans, data points and log records as Python objects: views of decoded messages, which copy lazily.
 
 ::
 

@@ -150,7 +150,7 @@ class Payload:
         return message
 
     def resources(self) -> Any:
-        """Return the resources to read, like ``message``: ``resources[]`` with ``resource``, ``scopes`` (bytes), ``schema_url``."""
+        """Return a read-only message: ``resources[]`` with ``resource``, ``scopes`` (bytes), ``schema_url``."""
         if self._resources is None:
             self._resources = ResourcesData.FromString(self.data)
         return self._resources

@@ -50,7 +50,7 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
 
 
 def _count_usual_spans(data: bytes) -> int | None:
-    """Return the number of spans if each begins with its two ids, as encoders write them; a few times faster than to ask each."""
+    """Return the number of spans if each begins with its two ids, as encoders write them: a fast path."""
     count = 0
     for resource in ItemsData.FromString(data).resources:
         for scope in resource.scopes:

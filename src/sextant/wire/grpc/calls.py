@@ -38,7 +38,7 @@ def headers_of(fields: list[Field]) -> Headers:
 
 
 def status_of(error: Exception, method: str) -> GrpcError:
-    """Return the status for what a handler raised; anything but a ``GrpcError`` is logged and not shown to the client."""
+    """Return the status for what a handler raised; anything but a ``GrpcError`` is logged and kept from the client."""
     if isinstance(error, GrpcError):
         return error
     _logger.error("the handler of %s failed", method, exc_info=error)

@@ -85,7 +85,7 @@ def frame(message: bytes) -> bytes:
 
 
 def only_message(data: bytes, limit: int) -> bytes | None:
-    """Return the message if ``data`` is a whole one, not compressed and within ``limit``: the body of most unary calls."""
+    """Return the message if ``data`` is one whole, uncompressed and within ``limit``: the body of most unary calls."""
     if len(data) < 5 or data[0]:
         return None
     size = len(data) - 5

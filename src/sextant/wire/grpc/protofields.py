@@ -1,4 +1,4 @@
-"""Just enough of protobuf's encoding for the two services every gRPC server has: varints and length-delimited fields."""
+"""Minimal protobuf encoding for the health and reflection services: varints and length-delimited fields."""
 
 from collections.abc import Iterator
 

@@ -235,7 +235,7 @@ class InProcessTransport:
         return await call(self._handler, request, failure_log(self._logger, request))
 
     def _answer(self, request: Request, reply: Reply) -> _MemoryReply:
-        """Turn a handler's reply into the client's; an upgrade that was not asked for becomes a refusal, as over a socket."""
+        """Turn a handler's reply into the client's; an upgrade not asked for is refused, as over a socket."""
         if isinstance(reply, WebSocketResponse | UpgradeResponse):
             reply = plain(400, "upgrade request required")
         headers = Headers(reply.headers)

@@ -31,7 +31,7 @@ class Signal:
 
 
 class MemoryBodyStream:
-    """A ``messages.BodyStream`` whose peer reads in the same process; the same rules for a slow reader as over a socket."""
+    """A ``messages.BodyStream`` whose peer reads in the same process; a slow reader is treated as over a socket."""
 
     def __init__(self, pending_limit: int, logger: logging.Logger) -> None:
         self._limit = pending_limit

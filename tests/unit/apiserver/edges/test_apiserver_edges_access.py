@@ -102,7 +102,10 @@ async def test_reviews_about_oneself(api):
     ("path", "review"),
     [
         ("authorization.k8s.io/v1/subjectaccessreviews", {"kind": "SubjectAccessReview", "spec": {"user": "a"}}),
-        (("authorization.k8s.io/v1/subjectaccessreviews"), {"kind": "SubjectAccessReview", "spec": resource_question("get", "x")}),
+        (
+            ("authorization.k8s.io/v1/subjectaccessreviews"),
+            {"kind": "SubjectAccessReview", "spec": resource_question("get", "x")},
+        ),
         ("authorization.k8s.io/v1/selfsubjectrulesreviews", {"kind": "SelfSubjectRulesReview", "spec": {}}),
         (
             "authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews",
@@ -110,7 +113,7 @@ async def test_reviews_about_oneself(api):
         ),
         ("authentication.k8s.io/v1/tokenreviews", {"kind": "TokenReview", "spec": {}}),
     ],
-)  # fmt: skip
+)
 async def test_incomplete_questions_are_bad_requests(api, path, review):
     assert (await api.post(f"/apis/{path}", review)).code == 400
 

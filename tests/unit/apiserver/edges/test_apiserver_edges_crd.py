@@ -309,13 +309,21 @@ def broken(change: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("change", "field", "text"),
     [
-        (lambda spec, _: spec.update(group="other.example"), "metadata.name", ('must be spec.names.plural+"."+spec.group')),
+        (
+            lambda spec, _: spec.update(group="other.example"),
+            "metadata.name",
+            ('must be spec.names.plural+"."+spec.group'),
+        ),
         (lambda spec, _: spec.update(scope="Galaxy"), "spec.scope", "supported values"),
         (lambda spec, _: spec["names"].update(kind="Wid_get"), "spec.names.kind", "may have mixed case"),
         (lambda spec, _: spec["names"].update(listKind="Widget"), "spec.names.listKind", "may not be the same"),
         (lambda spec, _: spec["names"].update(shortNames=["W!"]), "spec.names.shortNames[0]", "DNS-1035"),
         (lambda _, one: one.update(storage=False), "spec.versions", "exactly one version marked as storage version"),
-        (lambda spec, one: spec.update(versions=[one, one | {"storage": False}]), "spec.versions", "unique version names"),
+        (
+            lambda spec, one: spec.update(versions=[one, one | {"storage": False}]),
+            "spec.versions",
+            "unique version names",
+        ),
         (lambda _, one: one.update(name="V1"), "spec.versions[0].name", "DNS-1035"),
         (lambda _, one: one.pop("schema"), "spec.versions[0].schema.openAPIV3Schema", "schemas are required"),
         (
@@ -346,7 +354,7 @@ def broken(change: Any) -> dict[str, Any]:
         (lambda spec, _: spec.update(preserveUnknownFields=True), "spec.preserveUnknownFields", "cannot set to true"),
         (lambda spec, _: spec.update(conversion={"strategy": "Magic"}), "spec.conversion.strategy", "supported values"),
     ],
-)  # fmt: skip
+)
 async def test_a_broken_definition_is_refused(api, change, field, text):
     answer = await api.post(CRDS, broken(change))
     assert answer.code == 422, answer.body

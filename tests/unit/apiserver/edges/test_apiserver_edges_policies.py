@@ -98,7 +98,7 @@ async def test_a_policy_changes_objects_by_patches_and_by_applying_a_part(api, u
                 "expression": """[
                     JSONPatch{op: 'test', path: '/data/size', value: '1'},
                     JSONPatch{op: 'add', path: '/data/' + jsonpatch.escapeKey('a.b'), value: object.metadata.labels.team}
-                ]"""
+                ]"""  # noqa: E501
             },
         },
     ]

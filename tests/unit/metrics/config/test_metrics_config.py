@@ -84,18 +84,36 @@ def test_an_empty_file_has_the_defaults() -> None:
     ("text", "words"),
     [
         ("scrape_configs: [{job_name: a}, {job_name: a}]", 'found multiple scrape configs with job name "a"'),
-        (("scrape_configs: [{job_name: a, scrape_interval: 1s, scrape_timeout: 2s}]"), "scrape timeout greater than scrape interval"),
-        ("scrape_configs: [{job_name: a, nonsense_sd_configs: []}]", ("line 1: field nonsense_sd_configs not found in type config.plain")),
-        (("scrape_configs: [{job_name: a, static_configs: [{targets: ['http://a']}]}]"), '"http://a" is not a valid hostname'),
+        (
+            ("scrape_configs: [{job_name: a, scrape_interval: 1s, scrape_timeout: 2s}]"),
+            "scrape timeout greater than scrape interval",
+        ),
+        (
+            "scrape_configs: [{job_name: a, nonsense_sd_configs: []}]",
+            ("line 1: field nonsense_sd_configs not found in type config.plain"),
+        ),
+        (
+            ("scrape_configs: [{job_name: a, static_configs: [{targets: ['http://a']}]}]"),
+            '"http://a" is not a valid hostname',
+        ),
         ("scrape_configs: [null]", "empty or null scrape config section"),
         ("rule_files: ['*/*.yml']", 'invalid rule file path "*/*.yml"'),
-        (("remote_write: [{url: 'http://a', sigv4: {}, basic_auth: {username: a}}]"), "Currently configured: [basic_auth sigv4]"),
+        (
+            ("remote_write: [{url: 'http://a', sigv4: {}, basic_auth: {username: a}}]"),
+            "Currently configured: [basic_auth sigv4]",
+        ),
         ("global: {scrape_interval: 1}", 'not a valid duration string: "1"'),
-        ("alerting: {alertmanagers: [{api_version: v1}]}", ("expected Alertmanager api version to be one of [v2] but got v1")),
-        (("global: {metric_name_validation_scheme: legacy}\notlp: {translation_strategy: NoTranslation}"), "is not allowed when UTF8"),
+        (
+            "alerting: {alertmanagers: [{api_version: v1}]}",
+            ("expected Alertmanager api version to be one of [v2] but got v1"),
+        ),
+        (
+            ("global: {metric_name_validation_scheme: legacy}\notlp: {translation_strategy: NoTranslation}"),
+            "is not allowed when UTF8",
+        ),
         ("remote_write: [{url: 'http://a', headers: {authorization: x}}]", "authorization header must be changed via"),
     ],
-)  # fmt: skip
+)
 def test_what_prometheus_refuses_is_refused_in_its_words(text: str, words: str) -> None:
     with pytest.raises(SettingsError) as caught:
         parse(text)

@@ -1,4 +1,4 @@
-"""What Prometheus 3.16 says to the same questions: places and words of faults, canonical queries, odd numbers, notes, limits."""
+"""Prometheus 3.16's answers: positions and texts of errors, canonical queries, odd numbers, notes, limits."""
 
 import math
 

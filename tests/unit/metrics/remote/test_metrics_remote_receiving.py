@@ -39,11 +39,17 @@ GOOD = {"labels": [label("__name__", "x")], "samples": [{"value": 1.0, "timestam
     [
         ({**GOOD, "labels": [label("a", "b")]}, "invalid metric name or labels"),
         ({**GOOD, "labels": [label("__name__", "y"), label("a", "b"), label("a", "c")]}, "a label stands in it twice"),
-        ({**GOOD, "labels": [label("__name__", "y")], "samples": [{"value": 1.0, "timestamp": 10**16}]}, "out of bounds"),
-        ({"labels": [label("__name__", "y")], "histograms": [{"positive_spans": [{"length": 2}]}]}, "spans need 2 buckets"),
+        (
+            {**GOOD, "labels": [label("__name__", "y")], "samples": [{"value": 1.0, "timestamp": 10**16}]},
+            "out of bounds",
+        ),
+        (
+            {"labels": [label("__name__", "y")], "histograms": [{"positive_spans": [{"length": 2}]}]},
+            "spans need 2 buckets",
+        ),
         ({**GOOD, "samples": [{"value": 2.0, "timestamp": NOW}]}, "duplicate sample for timestamp"),
     ],
-)  # fmt: skip
+)
 async def test_what_is_not_valid_is_told_and_the_rest_is_stored(series: dict, words: str) -> None:
     storage = MemoryStorage()
     reply = await send(pack(V1["WriteRequest"](timeseries=[GOOD, series]).SerializeToString()), storage)

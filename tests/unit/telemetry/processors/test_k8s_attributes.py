@@ -76,7 +76,7 @@ async def test_pods_are_found_by_address_and_by_attributes() -> None:
               - sources: [{{from: resource_attribute, name: host.name}}]
               - sources: [{{from: resource_attribute, name: k8s.pod.name}}, {{from: resource_attribute, name: k8s.namespace.name}}]
               - sources: [{{from: connection, name: ip}}]
-        """
+        """  # noqa: E501
         sink = Sink()
         stage = processor("k8s_attributes", config, Signal.LOGS, sink)
         async with StandaloneHost("test") as host:

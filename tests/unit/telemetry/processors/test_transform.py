@@ -161,7 +161,7 @@ async def test_exemplars_have_their_values_and_a_cache() -> None:
         - set(exemplar.cache["v"], exemplar.double_value) where exemplar.int_value == 0
         - set(exemplar.filtered_attributes["v"], exemplar.cache["v"]) where exemplar.cache["v"] != nil and metric.name == "g"
         - set(exemplar.double_value, 3.0)
-    """
+    """  # noqa: E501
     point = {"as_int": 3, "exemplars": [{"as_double": 1.5}, {"as_int": 2}]}
     found = await changed(Signal.METRICS, config, {"name": "g", "gauge": {"data_points": [point]}})
     assert found[0]["gauge"]["data_points"][0]["exemplars"] == [

@@ -143,7 +143,7 @@ def test_branches() -> None:
         - {type: add, id: first, field: attributes.by, value: first, output: last}
         - {type: add, id: second, field: attributes.by, value: second}
         - {type: noop, id: last}
-    """
+    """  # noqa: E501
     found = run(operators, Entry("ax"), Entry("b"), Entry("c"))
     assert [(entry.body, entry.attributes) for entry in found] == [
         ("ax", {"route": "ax", "by": "first"}),

@@ -139,7 +139,7 @@ def with_claims(run: JSONObject, bindings: list[JSONObject]) -> tuple[list[JSONO
 
 
 def source_of(run: JSONObject) -> JSONObject:
-    """Return ``uri``, ``entryPoint`` and ``digest`` of the task or pipeline that a run refers to; empty if it is embedded."""
+    """Return ``uri``, ``entryPoint`` and ``digest`` of a run's referenced task or pipeline; empty if it is embedded."""
     source: JSONObject = run.get("status", {}).get("provenance", {}).get("refSource", {})
     return source
 

@@ -30,7 +30,7 @@ class Verdict(NamedTuple):
 
 
 Decide = Callable[[Mapping[str, Any]], Verdict]
-"""Decides on attributes: verb, and either path or group, resource, subresource, namespace, name; service_account as "namespace:name"."""
+"""Decides on a request's attributes (verb, path or resource, ...); service_account is "namespace:name"."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -411,7 +411,7 @@ def _local(value: Timestamp, zone: str) -> dt.datetime:
 
 
 def _part(name: str, of_time: Any, of_duration: Any = None) -> None:
-    """Declare one accessor of times; durations have whole hours, minutes, seconds and the milliseconds within a second."""
+    """Declare a time accessor; durations have whole hours, minutes, seconds and the milliseconds within a second."""
 
     def part(value: Any, zone: str = "") -> int:
         if isinstance(value, Duration) and of_duration is not None:

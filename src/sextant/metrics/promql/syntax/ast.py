@@ -305,7 +305,7 @@ def children(expr: Expr) -> "tuple[Expr, ...]":
 
 
 def left_chain(expr: Binary) -> tuple[Expr, list[Binary]]:
-    """Return a chain such as ``a + b + c`` as its first operand and the operations on it, so that long ones need no recursion."""
+    """Return a chain such as ``a + b + c`` as its first operand and the operations on it, to avoid recursion."""
     operations: list[Binary] = []
     first: Expr = expr
     while isinstance(first, Binary):

@@ -30,7 +30,7 @@ class DuplicateLabelError(ValueError):
 
 
 class ResourceLabels(Config, frozen=True):
-    """Which attributes of resources become labels of each series; ``included`` and ``excluded`` may have ``*`` and ``?`` in them."""
+    """Which resource attributes become series labels. ``included`` and ``excluded`` take ``*`` and ``?``."""
 
     enabled: bool = False
     exclude_service_attributes: bool = False

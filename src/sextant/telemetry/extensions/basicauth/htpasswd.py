@@ -41,7 +41,7 @@ def is_right(password: str, kept: str) -> bool:
 
 
 def apr1(password: bytes, salt: str) -> str:
-    """Return Apache's MD5 form of a password: a thousand rounds of what crypt(3) does for ``$1$``, under another name."""
+    """Return Apache's MD5 form of a password: the algorithm of crypt(3)'s ``$1$``, under another name."""
     md5, pepper = hashlib.md5, salt.encode()
     inner = md5(password + pepper + password).digest()
     start = password + _APR1.encode() + pepper

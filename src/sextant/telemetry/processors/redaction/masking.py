@@ -46,7 +46,7 @@ class Masker:
         return str(_HASHES[name](text.encode()).hexdigest())
 
     def attribute(self, text: str, key: str, system: str) -> str:
-        """Return the text of an attribute; ``system`` is the database it may be for, which log records need not name."""
+        """Return the text of an attribute; ``system`` is its database, which log records need not name."""
         text = self._masked(text)
         if key in self._urls:
             text = sanitized(text)

@@ -75,7 +75,8 @@ class CPUConfig(ScraperConfig, frozen=True):
         system.cpu.logical.count | {cpu} | updown int | | Logical processors
         -system.cpu.physical.count | {cpu} | updown int | | Cores
         system.cpu.time | s | counter double | cpu? state | Time that processors spent in each state
-        -system.cpu.utilization | 1 | gauge double | cpu? state | Share of the time since the last measurement in each state
+        -system.cpu.utilization | 1 | gauge double | cpu? state | Share of the time since the last measurement in \
+each state
         """,
     )
 

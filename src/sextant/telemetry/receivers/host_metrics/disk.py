@@ -39,7 +39,8 @@ class DiskConfig(ScraperConfig, frozen=True):
         system.disk.operation_time | s | counter double | device direction | Time that operations took
         system.disk.operations | {operations} | counter int | device direction | Operations
         system.disk.pending_operations | {operations} | updown int | device | Operations that wait
-        system.disk.weighted_io_time | s | counter double | device | Time in which a disk worked, times the operations that waited
+        system.disk.weighted_io_time | s | counter double | device | Time in which a disk worked, \
+times the operations that waited
         """,
     )
     include: DeviceMatch = DeviceMatch()
@@ -98,9 +99,11 @@ class FilesystemConfig(ScraperConfig, frozen=True):
     catalog = catalog(
         f"{SCOPE}filesystemscraper",
         """
-        system.filesystem.inodes.usage | {inodes} | updown int | device mode mountpoint type state | Inodes of file systems
+        system.filesystem.inodes.usage | {inodes} | updown int | device mode mountpoint type state | Inodes of file \
+systems
         system.filesystem.usage | By | updown int | device mode mountpoint type state | Space on file systems
-        -system.filesystem.utilization | 1 | gauge double | device mode mountpoint type | Share of the space that is used
+        -system.filesystem.utilization | 1 | gauge double | device mode mountpoint type | Share of the space that is \
+used
         """,
     )
     include_virtual_filesystems: bool = False

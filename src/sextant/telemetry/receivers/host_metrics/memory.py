@@ -72,8 +72,10 @@ class MemoryConfig(ScraperConfig, frozen=True):
         -system.memory.linux.hugepages.page_size | By | updown int | | Size of a huge page
         -system.memory.linux.hugepages.reserved | {page} | updown int | | Free huge pages that are promised
         -system.memory.linux.hugepages.surplus | {page} | updown int | | Huge pages beyond the pool
-        -system.memory.linux.hugepages.usage | {page} | updown int | system.memory.linux.hugepages.state | Huge pages by state
-        -system.memory.linux.hugepages.utilization | 1 | gauge double | system.memory.linux.hugepages.state | Share of huge pages by state
+        -system.memory.linux.hugepages.usage | {page} | updown int | system.memory.linux.hugepages.state | Huge pages \
+by state
+        -system.memory.linux.hugepages.utilization | 1 | gauge double | system.memory.linux.hugepages.state | Share \
+of huge pages by state
         -system.memory.linux.shared | By | updown int | | Shared memory
         -system.memory.page_size | By | gauge int | | Size of a page
         system.memory.usage | By | updown int | state | Memory by what it is used for

@@ -17,11 +17,14 @@ _PROTO: Final = messages(
     "jaeger.api_v2",
     """
 Time: 1 seconds int64, 2 nanos int32
-KeyValue: 1 key string, 2 v_type int32, 3 v_str string, 4 v_bool bool, 5 v_int64 int64, 6 v_float64 double, 7 v_binary bytes
+KeyValue: 1 key string, 2 v_type int32, 3 v_str string, 4 v_bool bool, 5 v_int64 int64, 6 v_float64 double, \
+    7 v_binary bytes
 Log: 1 timestamp Time, 2 fields *KeyValue
 SpanRef: 1 trace_id bytes, 2 span_id bytes, 3 ref_type int32
 Process: 1 service_name string, 2 tags *KeyValue
-Span: 1 trace_id bytes, 2 span_id bytes, 3 operation_name string, 4 references *SpanRef, 5 flags uint32, 6 start_time Time, 7 duration Time, 8 tags *KeyValue, 9 logs *Log, 10 process Process, 11 process_id string, 12 warnings *string
+Span: 1 trace_id bytes, 2 span_id bytes, 3 operation_name string, 4 references *SpanRef, 5 flags uint32, \
+    6 start_time Time, 7 duration Time, 8 tags *KeyValue, 9 logs *Log, 10 process Process, 11 process_id string, \
+    12 warnings *string
 Batch: 1 spans *Span, 2 process Process
 PostSpansRequest: 1 batch Batch
 """,

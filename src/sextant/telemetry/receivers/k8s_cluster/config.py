@@ -39,14 +39,17 @@ CATALOG: Final = catalog(
     k8s.job.max_parallel_pods | {pod} | gauge int | | Most pods at a time
     k8s.job.successful_pods | {pod} | gauge int | | Pods that succeeded
     k8s.namespace.phase | | gauge int | | 1 for active, 0 for terminating
-    -k8s.node.condition | {condition} | gauge int | condition | 1 if a condition is true, 0 if not, -1 if that is unknown
+    -k8s.node.condition | {condition} | gauge int | condition | 1 if a condition is true, 0 if not, \
+-1 if that is unknown
     k8s.pod.phase | | gauge int | | 1 pending, 2 running, 3 succeeded, 4 failed, 5 unknown
-    -k8s.pod.status_reason | | gauge int | | 1 Evicted, 2 NodeAffinity, 3 NodeLost, 4 Shutdown, 5 UnexpectedAdmissionError, 6 another one
+    -k8s.pod.status_reason | | gauge int | | 1 Evicted, 2 NodeAffinity, 3 NodeLost, 4 Shutdown, \
+5 UnexpectedAdmissionError, 6 another one
     k8s.replicaset.available | {pod} | gauge int | | Pods that are available
     k8s.replicaset.desired | {pod} | gauge int | | Pods that are wanted
     k8s.replication_controller.available | {pod} | gauge int | | Pods that are available
     k8s.replication_controller.desired | {pod} | gauge int | | Pods that are wanted
-    k8s.resource_quota.hard_limit | {resource} | gauge int | resource | How much a namespace may use; thousandths of processors
+    k8s.resource_quota.hard_limit | {resource} | gauge int | resource | How much a namespace may use; thousandths of \
+processors
     k8s.resource_quota.used | {resource} | gauge int | resource | How much it uses
     k8s.statefulset.current_pods | {pod} | gauge int | | Pods of the current version
     k8s.statefulset.desired_pods | {pod} | gauge int | | Pods that are wanted
@@ -56,7 +59,8 @@ CATALOG: Final = catalog(
     k8s.node.condition_memory_pressure | | gauge int | | 1 if memory is low, 0 if not, -1 if that is unknown
     k8s.node.condition_disk_pressure | | gauge int | | 1 if space is low, 0 if not, -1 if that is unknown
     k8s.node.condition_pid_pressure | | gauge int | | 1 if there are too many processes, 0 if not, -1 if that is unknown
-    k8s.node.condition_network_unavailable | | gauge int | | 1 if the network is not set up, 0 if it is, -1 if that is unknown
+    k8s.node.condition_network_unavailable | | gauge int | | 1 if the network is not set up, 0 if it is, \
+-1 if that is unknown
     k8s.node.allocatable_cpu | {cpu} | gauge double | | Processors for pods
     k8s.node.allocatable_memory | By | gauge int | | Memory for pods
     k8s.node.allocatable_ephemeral_storage | By | gauge int | | Ephemeral storage for pods

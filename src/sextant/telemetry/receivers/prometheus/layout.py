@@ -72,7 +72,7 @@ class Planner:
         self.metadata: dict[str, Metadata] = {}
 
     def layout(self, series: Sequence[Labels], native: Collection[int], custom: Collection[int]) -> Layout:
-        """Return the layout; the series at ``native`` are exponential histograms, those at ``custom`` have bounds of their own."""
+        """Return the layout; the series at ``native`` are exponential histograms, ``custom`` have custom bounds."""
         layout = Layout()
         for place, labels in enumerate(series):
             values = {**dict(labels), **self._external}

@@ -96,7 +96,7 @@ class MetricsBuilder:
             recorded.add(value, attributes)
 
     def emit(self, message: Any, now: int, start: int = 0, resource: Mapping[str, str | int] | None = None) -> None:
-        """Write what was added since the last time to ``message``, as metrics of one resource; times are nanoseconds."""
+        """Write the pending points to ``message``, as metrics of one resource; times are nanoseconds."""
         metrics = [
             found for found in (metric.take(start, now) for metric in self._metrics.values()) if found is not None
         ]

@@ -127,7 +127,7 @@ def by_layout(layout: str, location: tzinfo, others: Mapping[str, tzinfo]) -> Re
 
 
 def with_year(time: Time, now: int) -> int:
-    """Return a time as nanoseconds; one without a year is of this one, or of the last if that is more than a week ahead."""
+    """Return a time as nanoseconds; one without a year is in this year, or the last if over a week ahead."""
     if time.year > 0:
         return time.nanoseconds
     today = datetime.fromtimestamp(now / _SECOND, UTC)

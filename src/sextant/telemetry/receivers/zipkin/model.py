@@ -18,7 +18,9 @@ _PROTO: Final = messages(
 Endpoint: 1 service_name string, 2 ipv4 bytes, 3 ipv6 bytes, 4 port int32
 Annotation: 1 timestamp fixed64, 2 value string
 Tag: 1 key string, 2 value string
-Span: 1 trace_id bytes, 2 parent_id bytes, 3 id bytes, 4 kind int32, 5 name string, 6 timestamp fixed64, 7 duration uint64, 8 local_endpoint Endpoint, 9 remote_endpoint Endpoint, 10 annotations *Annotation, 11 tags *Tag, 12 debug bool, 13 shared bool
+Span: 1 trace_id bytes, 2 parent_id bytes, 3 id bytes, 4 kind int32, 5 name string, 6 timestamp fixed64, \
+    7 duration uint64, 8 local_endpoint Endpoint, 9 remote_endpoint Endpoint, 10 annotations *Annotation, \
+    11 tags *Tag, 12 debug bool, 13 shared bool
 ListOfSpans: 1 spans *Span
 """,
 )

@@ -103,7 +103,7 @@ class GoAwayReceived:
 
 @dataclass(slots=True)
 class ConnectionFailed:
-    """The peer broke the protocol or a limit (``abuse`` names it); GOAWAY is on its way out and nothing more is read."""
+    """The peer broke the protocol or a limit (``abuse`` names it); GOAWAY is sent and nothing more is read."""
 
     code: int
     message: str
