@@ -82,7 +82,7 @@ def _build_arguments(dockerfile: Dockerfile) -> list[str]:
 class _Buildah:
     def __init__(self, cache: BuildCache) -> None:
         self._cache = cache
-        home = cache.root / "buildah"
+        self._home = home = cache.root / "buildah"
         (home / "tmp").mkdir(parents=True, exist_ok=True)
         self._command = [find_program("buildah"), f"--root={home}/storage", f"--runroot={home}/run"]
         self._env = {"TMPDIR": str(home / "tmp")}  # RUN --mount=type=cache lives there
@@ -90,7 +90,18 @@ class _Buildah:
     async def _run(self, *arguments: str) -> list[str]:
         return await run_step(f"buildah {arguments[0]}", [*self._command, *arguments], env=self._env)
 
+    async def _prefer_overlay(self) -> None:
+        """Without root, older buildah defaults to the vfs driver, which copies the whole image for every step."""
+        storage, option = self._home / "storage", "--storage-driver=overlay"
+        if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ or (storage / "vfs-images").exists():
+            return
+        if (storage / "overlay-images").exists() or not (await run_program(*self._command, option, "images")).code:
+            self._command.append(option)
+        else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
+            await asyncio.to_thread(shutil.rmtree, storage, ignore_errors=True)
+
     async def build(self, dockerfile: Dockerfile, context: Path, work: Path) -> LocalImage:
+        await self._prefer_overlay()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
         (work / "Dockerfile").write_text(dockerfile.for_buildah(image_ids), errors="surrogateescape")
         ignore_files = [Path(f"{dockerfile.path.absolute()}.dockerignore"), context / ".dockerignore"]
