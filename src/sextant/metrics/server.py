@@ -82,7 +82,13 @@ class MetricsServer:
             self._heard, self.storage, flush_seconds=flags.number("storage.remote.flush-deadline") / 1000
         )
         self.rules = RuleManager(
-            self.engine(), self._joint, self._heard, self.notifier, self._rule_options(), query_log=self._query_log
+            self.engine(),
+            self._joint,
+            self._heard,
+            self.notifier,
+            self._rule_options(),
+            query_log=self._query_log,
+            local=self.storage,
         )
 
     @property

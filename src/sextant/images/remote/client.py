@@ -8,8 +8,6 @@ Upstream counterpart: containerd's docker resolver.
 
 import asyncio
 import logging
-import re
-from email.utils import parsedate_to_datetime
 from urllib.parse import urlencode, urljoin, urlsplit
 
 import orjson
@@ -25,6 +23,7 @@ from sextant.images.remote.http import RegistryHttp, RegistryReply
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.proxies import is_loopback
+from sextant.wire.http.retry_after import retry_after_seconds
 
 __all__ = ["Credentials", "Registry", "is_loopback"]
 
@@ -166,14 +165,8 @@ class Registry:
 
     def _pause(self, headers: Headers, attempt: int) -> float:
         """Return the delay before a retry, from ``Retry-After`` (seconds or a date) if present."""
-        text = headers.get("retry-after").strip()
-        if re.fullmatch(r"[0-9]{1,9}", text):
-            return min(float(text), _LONGEST_PAUSE_SECONDS)
-        try:
-            seconds = parsedate_to_datetime(text).timestamp() - self._clock.now()
-        except ValueError:
-            return float(0.2 * 2**attempt)
-        return min(max(seconds, 0.0), _LONGEST_PAUSE_SECONDS)
+        seconds = retry_after_seconds(headers.get("retry-after"), self._clock.now())
+        return float(0.2 * 2**attempt) if seconds is None else min(seconds, _LONGEST_PAUSE_SECONDS)
 
     async def _follow(
         self, method: str, url: str, headers: list[tuple[str, str]], authorization: str, payload: bytes

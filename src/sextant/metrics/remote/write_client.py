@@ -75,44 +75,54 @@ class WriteClient:
     async def send(self, parts: Sequence[Part]) -> None:
         """Send the samples, returning once they are delivered or permanently dropped."""
         limit = self.settings.queue_config.sample_age_limit
-        oldest = (self._clock.now() - limit) * 1000 if limit else 0
-        wanted = [part for part in parts if part.latest >= oldest]
-        self.statistics.dropped += sum(map(len, parts)) - sum(map(len, wanted))
-        if wanted:
-            count, latest = sum(map(len, wanted)), max(part.latest for part in wanted)
-            if await self.post(request_body(wanted, is_second=self._is_second), count):
-                self.statistics.latest_sent = max(self.statistics.latest_sent, latest)
+        backoff = self._backoff()
+        while True:  # samples grow too old between retries, too
+            oldest = (self._clock.now() - limit) * 1000 if limit else 0
+            wanted = [part for part in parts if part.latest >= oldest]
+            self.statistics.dropped += sum(map(len, parts)) - sum(map(len, wanted))
+            if not (parts := wanted):
+                return
+            body, count = request_body(parts, is_second=self._is_second), sum(map(len, parts))
+            is_delivered = await (self._attempt(body, count, backoff) if limit else self.post(body, count))
+            if is_delivered:
+                self.statistics.latest_sent = max(self.statistics.latest_sent, *(part.latest for part in parts))
+            if is_delivered is not None:
+                return
 
     async def post(self, body: bytes, count: int) -> bool:
         """Post a body, retrying recoverable errors. Return False if the endpoint rejects it permanently."""
+        backoff = self._backoff()
+        while (is_delivered := await self._attempt(body, count, backoff)) is None:
+            pass
+        return is_delivered
+
+    def _backoff(self) -> Backoff:
         queue = self.settings.queue_config
-        backoff = Backoff(queue.min_backoff, max(queue.max_backoff, queue.min_backoff))
+        return Backoff(queue.min_backoff, max(queue.max_backoff, queue.min_backoff))
+
+    async def _attempt(self, body: bytes, count: int, backoff: Backoff) -> bool | None:
+        """Post once and return whether it was delivered. After a recoverable error, back off and return None."""
         statistics = self.statistics
-        while True:
-            try:
-                await self._post_once(body)
-            except RequestError as error:
-                statistics.last_error = one_sentence(error)
-                if not self._is_worth_another(error):
-                    statistics.dropped += count
-                    self._logger.error(  # noqa: TRY400 - the other side is the reason
-                        "non-recoverable error",
-                        extra={"url": str(self.settings.url), "count": count, "err": str(error)},
-                    )
-                    return False
-                wait = backoff.next()
-                if isinstance(error, StatusError) and error.retry_after is not None:
-                    wait = max(wait, min(error.retry_after, LONGEST_WAIT))
-                statistics.retried += count
-                self._logger.warning(
-                    "Failed to send batch, retrying", extra={"url": str(self.settings.url), "err": str(error)}
-                )
-                await self._clock.sleep(wait)
-            else:
-                statistics.sent += count
-                statistics.bytes += len(body)
-                statistics.last_error = ""
-                return True
+        try:
+            await self._post_once(body)
+        except RequestError as error:
+            statistics.last_error = one_sentence(error)
+            details = {"url": str(self.settings.url), "count": count, "err": str(error)}
+            if not self._is_worth_another(error):
+                statistics.dropped += count
+                self._logger.error("non-recoverable error", extra=details)  # noqa: TRY400 - the other side is the reason
+                return False
+            wait = backoff.next()
+            if isinstance(error, StatusError) and error.retry_after is not None:
+                wait = max(wait, min(error.retry_after, LONGEST_WAIT))
+            statistics.retried += count
+            self._logger.warning("Failed to send batch, retrying", extra=details)
+            await self._clock.sleep(wait)
+            return None
+        statistics.sent += count
+        statistics.bytes += len(body)
+        statistics.last_error = ""
+        return True
 
     async def _post_once(self, body: bytes) -> None:
         url = self.settings.url
@@ -120,7 +130,7 @@ class WriteClient:
         reply = await self._client.request(
             "POST", url.reveal(), headers=self._headers, body=body, timeout_seconds=self.settings.remote_timeout
         )
-        reply.check(str(url))
+        reply.check(str(url), self._clock.now())
         if self._is_second and all(reply.headers.get(name) in ("", "0") for name in _WRITTEN):
             raise UnconfirmedError(f"{url} confirms no sample of remote write 2.0: it may know 1.0 only")
 

@@ -66,7 +66,10 @@ class RuleManager:
         options: ManagerOptions = ManagerOptions(),
         *,
         query_log: QueryLog | None = None,
+        local: Queryable | None = None,
     ) -> None:
+        """Alert state is restored from ``local``, by default ``source``. That happens on the event loop's thread."""
+        self._local = source if local is None else local
         self.meter = Meter()
         count = self.meter.counter
         self._evaluations = count("prometheus_rule_evaluations_total", "Evaluations of rules.", "rule_group")
@@ -195,7 +198,7 @@ class RuleManager:
         for rule in group.alerting_rules:
             if not rule.is_restored:
                 try:
-                    restore(rule, self._source, self._host.clock.now(), self._options.tolerance)
+                    restore(rule, self._local, self._host.clock.now(), self._options.tolerance)
                 except OSError as error:
                     told = {"rule": rule.name, "problem": str(error)}
                     self._logger.warning("alerts begin anew, as their state cannot be read", extra=told)

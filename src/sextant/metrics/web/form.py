@@ -174,7 +174,7 @@ def parse_time(text: str) -> int | None:
     seconds = _number(text)
     if seconds is not None and abs(seconds) * 1000 < 1 << 62:
         return round(seconds * 1000)
-    if text in (_FIRST_TEXT, _LAST_TEXT):
+    if text in (_FIRST_TEXT, _LAST_TEXT, _LAST_TEXT.removeprefix("+")):
         return FIRST if text == _FIRST_TEXT else LAST
     match = _TIME.fullmatch(text)
     if match is None:

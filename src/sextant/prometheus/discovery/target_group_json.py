@@ -64,8 +64,9 @@ def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> Target
     targets, own = item.get("targets") or [], item.get("labels") or {}
     if not isinstance(targets, list) or not all(isinstance(target, str) for target in targets):
         raise TargetListError(f"target group {place}: targets is not a list of strings")
-    if not isinstance(own, dict) or not all(isinstance(value, str) for value in own.values()):
+    if not isinstance(own, dict) or not all(isinstance(value, str | None) for value in own.values()):
         raise TargetListError(f"target group {place}: labels is not an object with strings")
+    own = {name: value or "" for name, value in own.items()}  # Go decodes null as an empty string
     return TargetGroup(source, [{ADDRESS: target} for target in targets], {**own, **labels})
 
 

@@ -1,9 +1,10 @@
 """An HTTP client for one ``http_config``, with connection reuse, redirects and a response size limit."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import unquote, urljoin, urlsplit
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.prometheus.config.http_client import HttpClient
@@ -12,9 +13,11 @@ from sextant.prometheus.httpclient.dialer import Route, TlsSource, connect, rout
 from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError, StatusError
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
+from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers
 from sextant.wire.http.pool import Origin
+from sextant.wire.http.retry_after import retry_after_seconds
 from sextant.wire.limits import ClientLimits
 
 MAX_REDIRECTS: Final = 10
@@ -33,8 +36,8 @@ class Reply:
     headers: Headers
     body: bytes
 
-    def check(self, url: str) -> "Reply":
-        """Return the response if its status is 2xx.
+    def check(self, url: str, now: float | None = None) -> "Reply":
+        """Return the response if its status is 2xx. ``now`` is needed to read a ``Retry-After`` date.
 
         Raises:
             StatusError: it has another status.
@@ -43,8 +46,7 @@ class Reply:
         if 200 <= self.status < 300:
             return self
         text = self.body[:_SHOWN_BYTES].decode("utf-8", "replace").strip().partition("\n")[0]
-        after = self.headers.get("retry-after")
-        seconds = float(after) if after.isdigit() else None
+        seconds = retry_after_seconds(self.headers.get("retry-after"), math.inf if now is None else now)
         raise StatusError(
             f"{url}: server returned HTTP status {status_text(self.status)}: {text}", self.status, seconds
         )
@@ -122,6 +124,8 @@ class WebClient:
     ) -> Reply:
         first = urlsplit(url).netloc
         own = await self.headers()
+        if (user := urlsplit(url).username) is not None and all(name.lower() != "authorization" for name, _ in own):
+            own = [*own, ("authorization", basic_header(unquote(user), unquote(urlsplit(url).password or "")))]
         for _ in range(MAX_REDIRECTS + 1):
             reply = await self._exchange(method, url, [*headers, *own], body, largest_reply, egress)
             place = reply.headers.get("location")

@@ -10,7 +10,7 @@ from sextant.prometheus.config.http_client import TLS, Proxy
 from sextant.prometheus.httpclient.errors import RequestError
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import Route
+from sextant.wire.http.proxies import Route, bypasses_proxy
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
@@ -78,9 +78,9 @@ def route(origin: Origin, settings: Proxy, environment: Mapping[str, str] | None
     if settings.proxy_from_environment:
         known = environment if environment is not None else getproxies_environment()
         url = known.get("https" if origin.is_tls else "http", "")
-        url = "" if _is_excepted(origin, known.get("no", "")) else url
+        url = "" if bypasses_proxy(origin, known.get("no", "")) else url
     else:
-        url = "" if _is_excepted(origin, settings.no_proxy) else settings.proxy_url.reveal()
+        url = "" if bypasses_proxy(origin, settings.no_proxy) else settings.proxy_url.reveal()
     if not url:
         return Route(origin)
     fields = [(name, value.reveal()) for name, values in settings.proxy_connect_header.items() for value in values]
@@ -88,18 +88,6 @@ def route(origin: Origin, settings: Proxy, environment: Mapping[str, str] | None
         return Route.through(url, origin, fields)
     except ValueError as error:
         raise RequestError(str(error)) from error
-
-
-def _is_excepted(origin: Origin, no_proxy: str) -> bool:
-    """Whether ``no_proxy`` names the host, its domain, or everything."""
-    names = [name.strip().lower() for name in no_proxy.split(",") if name.strip()]
-    host = origin.host.lower()
-    return any(
-        name == "*"
-        or name in (host, f"{host}:{origin.port}")
-        or host.endswith(name if name.startswith(".") else f".{name}")
-        for name in names
-    )
 
 
 async def connect(way: Route, tls: TlsSource, server_name: str, limits: ClientLimits) -> ClientConnection:

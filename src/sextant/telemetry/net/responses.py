@@ -1,8 +1,6 @@
 """Interprets OTLP export responses: success, partial success, retryable or permanent error."""
 
 import logging
-from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
 from google.protobuf import json_format
@@ -24,6 +22,7 @@ from sextant.telemetry.net.status import code_of_http, message_of, retry_delay
 from sextant.telemetry.pdata.signal import Signal
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.messages import ClientResponse
+from sextant.wire.http.retry_after import retry_after_seconds
 
 _RESPONSES: Final[dict[Signal, tuple[Any, str, str]]] = {
     Signal.TRACES: (trace_service_pb2.ExportTraceServiceResponse, "rejected_spans", "dropped_spans"),
@@ -97,13 +96,5 @@ def _http_refusal(url: str, reply: ClientResponse, clock: Clock) -> NotTakenErro
 
 def _retry_after(value: str, clock: Clock) -> float | None:
     """Parse a ``Retry-After`` header, given as seconds or as a date."""
-    if value.isdecimal():
-        return min(float(value), _LONGEST_DELAY)
-    try:
-        date = parsedate_to_datetime(value) if value else None
-    except ValueError:
-        return None
-    if date is None:
-        return None
-    known = date if date.tzinfo is not None else date.replace(tzinfo=UTC)
-    return max((known - datetime.fromtimestamp(clock.now(), UTC)).total_seconds(), 0.0)
+    seconds = retry_after_seconds(value, clock.now())
+    return None if seconds is None else min(seconds, _LONGEST_DELAY)

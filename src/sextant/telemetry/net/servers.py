@@ -152,6 +152,7 @@ class HTTPEndpoint(_Endpoint):
         except UnauthenticatedError as error:
             return self._refuse(request, 401, str(error))
         encoding = request.headers.get("content-encoding").strip().lower()
+        encoding = "" if encoding == "identity" else encoding
         if encoding and encoding not in self._encodings:
             return self._refuse(request, 400, f"unsupported Content-Encoding: {encoding}")
         try:

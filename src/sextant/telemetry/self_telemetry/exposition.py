@@ -25,7 +25,7 @@ def exposition(instruments: Instruments, reader: PrometheusReader, about: Mappin
 
 
 def _family(instrument: Instrument, reader: PrometheusReader) -> Iterator[str]:
-    name = instrument.name
+    name = _name(instrument.name)
     unit = _UNITS.get(instrument.unit, "")
     if (
         unit

@@ -31,9 +31,14 @@ def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
     kind = "https_proxy" if origin.is_tls else "http_proxy"
     url = environment.get(kind.upper()) or environment.get(kind) or ""
     excepted = environment.get("NO_PROXY") or environment.get("no_proxy") or ""
-    if not url or is_loopback(origin.host) or any(_covers(host.strip(), origin) for host in excepted.split(",")):
+    if not url or is_loopback(origin.host) or bypasses_proxy(origin, excepted):
         return ""
     return url if "://" in url else f"http://{url}"
+
+
+def bypasses_proxy(origin: Origin, no_proxy: str) -> bool:
+    """Whether an entry of a comma-separated ``NO_PROXY`` list matches the origin."""
+    return any(_covers(entry.strip(), origin) for entry in no_proxy.split(","))
 
 
 def _covers(exception: str, origin: Origin) -> bool:

@@ -74,13 +74,13 @@ class Receiver:
 
 @asynccontextmanager
 async def writing(
-    text: str, *, has_past: bool = False
+    text: str, *, has_past: bool = False, user: str = ""
 ) -> AsyncIterator[tuple[FanoutStorage, Receiver, WriteStorage, Store]]:
     receiver, store = Receiver(), Store()
     async with AsyncExitStack() as stack:
         server = HttpServer(receiver, [TCPListener("127.0.0.1", 0)])
         await stack.enter_async_context(running({"server": server}))
-        url = f"http://127.0.0.1:{server.addresses[0][1]}/api/v1/write"
+        url = f"http://{user}127.0.0.1:{server.addresses[0][1]}/api/v1/write"
         settings = parse(f"remote_write: [{{url: '{url}', {text}}}]").remote_write
         heard = FanoutStorage(store)
         writers = WriteStorage(heard, store if has_past else None, flush_seconds=20)
@@ -158,6 +158,20 @@ async def test_refusals_are_repeated_in_order_or_given_up() -> None:
         storage.append([Sample(series("x"), NOW + 100, 1.0)])
         await until(lambda: statistics.dropped == 1)
         assert "HTTP status 400 Bad Request: no" in statistics.last_error
+
+
+async def test_the_credentials_of_a_url_are_sent() -> None:
+    async with writing(QUICK, user="ann:p%40w@") as (storage, receiver, _, _):
+        storage.append([Sample(series("x"), NOW, 1.0)])
+        await until(lambda: receiver.requests)
+        assert receiver.requests[0].headers.get("authorization") == "Basic YW5uOnBAdw=="
+
+
+async def test_samples_that_grow_too_old_between_retries_are_dropped() -> None:
+    async with writing(QUICK.replace("}", ", sample_age_limit: 1s}")) as (storage, receiver, writers, _):
+        receiver.refusals = [Response(503)] * 100_000
+        storage.append([Sample(series("x"), round(SystemClock().now() * 1000), 1.0)])
+        await until(lambda: writers.writers[0].endpoint.statistics.dropped == 1)
 
 
 async def test_more_senders_work_while_there_is_much_to_send() -> None:

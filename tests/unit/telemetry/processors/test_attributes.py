@@ -28,6 +28,8 @@ async def after(config: str, given: dict[str, Any], client: Client = CLIENT) -> 
         ("{key: a, value: 1, action: insert}", {}, {"a": 1}),
         ("{key: a, value: 1, action: INSERT}", {"a": 0}, {"a": 0}),
         ("{key: a, value: x, action: update}", {}, {}),
+        ("{key: a, action: convert, converted_type: int}", {"a": str(1 << 63)}, {"a": str(1 << 63)}),
+        ("{key: a, action: convert, converted_type: int}", {"a": 1e300}, {"a": 1e300}),
         ("{key: a, value: [x, 1], action: update}", {"a": 0}, {"a": ["x", 1]}),
         ("{key: a, from_attribute: b, action: upsert}", {"b": 2}, {"a": 2, "b": 2}),
         ("{key: a, from_attribute: b, action: upsert}", {}, {}),

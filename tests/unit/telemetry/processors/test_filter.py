@@ -5,8 +5,10 @@ from typing import Any
 import pytest
 
 from sextant.telemetry.component import PermanentError, Signal
+from sextant.telemetry.config import PrometheusReader
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.meter import Instruments
+from sextant.telemetry.self_telemetry.exposition import exposition
 from sextant.testing.telemetry import Sink, counted, settings_for
 from sextant.testing.telemetry_data import items, payload, processor
 
@@ -112,3 +114,9 @@ async def test_errors_may_refuse_the_payload() -> None:
 def test_wrong_configurations(config: str, message: str) -> None:
     with pytest.raises(InvalidError, match=message):
         processor("filter", config, Signal.LOGS, Sink())
+
+
+def test_a_dot_in_a_self_metrics_name_is_escaped_for_prometheus():
+    instruments = Instruments()
+    instruments.meter().counter("otelcol_processor_filter_spans.filtered", "Dropped").add()
+    assert "# TYPE otelcol_processor_filter_spans_filtered" in exposition(instruments, PrometheusReader(), {})

@@ -1,6 +1,8 @@
 """Actions on attributes, as ``attributes`` and ``resource`` have them in their configuration."""
 
 import hashlib
+import math
+import re
 import struct
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -231,8 +233,10 @@ def _converted(value: Any, kind: str) -> str | int | float | None:
     if kind == "double":
         return number
     if isinstance(value, str):
-        return int(value) if value.lstrip("+-").isdecimal() else None
-    return int(value)
+        whole = int(value) if re.fullmatch(r"[+-]?0{0,100}[0-9]{1,19}", value) else None
+    else:
+        whole = int(value) if math.isfinite(number) else None
+    return whole if whole is not None and -(1 << 63) <= whole < 1 << 63 else None
 
 
 _COMPILE: Final[dict[str, Callable[[Action], Change]]] = {

@@ -88,7 +88,9 @@ class Filter(Processor):
             self._sieves.append(MessageFilter(signal, {name: one.matches for name, one in sequences.items()}))
         name, text = _COUNTERS[signal]
         self._dropped = settings.meter.counter(
-            f"otelcol_processor_filter_{name}.filtered", f"Number of {text} dropped by the filter processor"
+            f"otelcol_processor_filter_{name}.filtered",
+            f"Number of {text} dropped by the filter processor",
+            filter=str(settings.id),
         )
 
     async def consume(self, payload: Payload) -> None:
