@@ -16,8 +16,7 @@ def etcd(arguments: Sequence[str], serve: Serve) -> int:
     """A drop-in replacement for etcd, with its flags, ETCD_... variables and configuration file.
 
     A symbolic link named etcd does the same, so units, manifests and scripts that start etcd need no change.
-    The data of
-    a stopped etcd in --data-dir is imported, and its original files are kept as member.old.
+    The data of a stopped etcd in --data-dir is imported, and its original files are kept as member.old.
 
     \b
     Examples:

@@ -123,7 +123,7 @@ def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
             default=None,
             multiple=is_list,
             metavar=None if is_switch else "VALUE",
-            help=text or f"The configuration's {path}.",
+            help=text or f"Sets the configuration field {path}.",
         )
     return options
 

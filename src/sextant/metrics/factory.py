@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -23,9 +23,9 @@ _LEVELS: Final = {"warn": "warning"}
 class MetricsConfig(msgspec.Struct, frozen=True):
     """Configuration of the metrics server. ``flags`` holds further Prometheus flags by name."""
 
-    config_file: Path = Path("prometheus.yml")
-    data: Path = Path("data")
-    listen: str = "127.0.0.1:9090"
+    config_file: Annotated[Path, msgspec.Meta(description="The prometheus.yml to load.")] = Path("prometheus.yml")
+    data: Annotated[Path, msgspec.Meta(description="The TSDB directory.")] = Path("data")
+    listen: Annotated[str, msgspec.Meta(description="The listen address, as HOST:PORT.")] = "127.0.0.1:9090"
     flags: Mapping[str, str] = {}
 
 
@@ -37,13 +37,13 @@ def create(config: MetricsConfig, deps: Deps) -> MetricsServer:
 
 
 class Prometheus:
-    r"""Scrapes targets, stores what they expose, answers PromQL, and alerts: with prometheus' flags and files.
+    """A drop-in replacement for Prometheus, with its flags and files.
 
     \b
     Examples:
       sextant run prometheus --config.file=prometheus.yml --storage.tsdb.path=data
       ln -s "$(command -v sextant)" /usr/local/bin/prometheus
-    """
+    """  # noqa: D301 - click needs a real backspace to keep the examples unwrapped
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry

@@ -4,6 +4,7 @@ import asyncio
 import signal
 from contextlib import AsyncExitStack
 from pathlib import Path
+from typing import Annotated
 from uuid import uuid4
 
 import msgspec
@@ -31,9 +32,9 @@ class SourceConfig(msgspec.Struct, frozen=True):
     With ``watch_seconds``, configuration files are polled at that interval and reloaded when they change.
     """
 
-    uris: tuple[str, ...] = ()
-    feature_gates: str = ""
-    watch_seconds: float = 0.0
+    uris: Annotated[tuple[str, ...], msgspec.Meta(description="A configuration URI; repeatable.")] = ()
+    feature_gates: Annotated[str, msgspec.Meta(description="Feature gates, as for otelcol.")] = ""
+    watch_seconds: Annotated[float, msgspec.Meta(description="Poll the files at this interval and reload.")] = 0.0
 
 
 class TelemetryService:

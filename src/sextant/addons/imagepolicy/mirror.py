@@ -7,7 +7,9 @@ import asyncio
 import logging
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Annotated
 
+import msgspec
 import orjson
 
 from sextant.addons.imagepolicy.definition import POLICIES
@@ -31,7 +33,7 @@ logger = logging.getLogger("sextant.addons.imagepolicy")
 
 @dataclass(frozen=True, slots=True)
 class MirrorConfig:
-    file: str = ""
+    file: Annotated[str, msgspec.Meta(description="The file to write the policies to.")] = ""
 
 
 class PolicyMirror:
