@@ -20,7 +20,7 @@ HEAD = """# The command line
 
 <!-- Made by scripts/generate_docs.py from the commands themselves; `make docs` regenerates it. -->
 
-Commands, flags, output and error messages are kubectl's where kubectl has them. Data goes to standard output, everything
+Commands, flags, output and errors are kubectl's where kubectl has them. Data goes to standard output, everything
 else to standard error. What the exit codes mean: [exit codes](exit-codes.md).
 """
 
