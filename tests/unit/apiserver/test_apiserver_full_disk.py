@@ -1,0 +1,41 @@
+"""The API server outlives a write that its store could not make."""
+
+import errno
+
+import pytest
+
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant.client.resources import CONFIGMAPS
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.store.disk.appender import Appender
+from sextant.store.local import local_engine
+
+
+async def test_reads_go_on_after_a_write_has_failed_on_a_full_disk(tmp_path, monkeypatch):
+    def full(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    async def names():
+        for _ in range(300):
+            try:
+                return [item["metadata"]["name"] for item in (await client.list(CONFIGMAPS, "default"))["items"]]
+            except StatusError:
+                await SystemClock().sleep(0.1)
+        pytest.fail("lists are still refused")
+
+    engine = local_engine(tmp_path, SystemClock())
+    server = CompleteApiServer(ServerConfig(), engine)
+    async with running({"store": engine, "apiserver": server}, {"apiserver": ("store",)}):
+        client = RestClient(server.transport("admin", ("system:masters",)))
+        await client.create(CONFIGMAPS, {"metadata": {"name": "before", "namespace": "default"}})
+        assert await names() == ["before"]
+        with monkeypatch.context() as patch:
+            patch.setattr(Appender, "begin", lambda *_: False)
+            patch.setattr(Appender, "write", full)
+            with pytest.raises(StatusError):
+                await client.create(CONFIGMAPS, {"metadata": {"name": "refused", "namespace": "default"}})
+        assert await names() == ["before"]
+        await client.close()
