@@ -14,6 +14,7 @@ from sextant.addons.inference.kserve.kind import InferenceService
 from sextant.addons.inference.kserve.storage import load_model
 from sextant.client.controller.custom import definition_of
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant.cluster.confinement.objects import model_paths
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response
@@ -77,17 +78,39 @@ async def test_a_canary_survives_a_bad_revision_and_a_restart_and_is_promoted(tm
             await becomes(lambda: factor_of(server, "m"), 404)
 
 
+async def bind_claim(client, source, annotations=None):
+    """Create the volume v with ``source``, and the claim c that is bound to it."""
+    modes, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}, {"storage": "1Mi"}
+    volume = {**modes, **source, "capacity": size, "claimRef": {"namespace": "default", "name": "c"}}
+    await client.create(PERSISTENTVOLUMES, {"metadata": {"name": "v", "annotations": annotations}, "spec": volume})
+    spec = {**modes, "volumeName": "v", "resources": {"requests": size}}
+    claim = await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": "c"}, "spec": spec}, "default")
+    await client.update_status(PERSISTENTVOLUMECLAIMS, {**claim, "status": {"phase": "Bound"}})
+
+
+async def test_a_restored_cluster_serves_its_own_copy_of_a_volume(tmp_path):
+    original, restored = tmp_path / "original/node/volumes", tmp_path / "restored/node/volumes"
+    put(original / "v/m.onnx", times(2))
+    put(restored / "v/m.onnx", times(3))
+    terms = [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}]
+    source = {"local": {"path": str(original / "v")}, "nodeAffinity": {"required": {"nodeSelectorTerms": terms}}}
+    async with (
+        Cluster(OPTIONS) as cluster,
+        serving(kubeconfig=str(cluster.kubeconfig), volumes_directory=str(restored)) as server,
+    ):
+        client = cluster.client()
+        await bind_claim(client, source, {"pv.kubernetes.io/provisioned-by": "sextant.dev/local"})
+        await settle(client, "pvc://c/m.onnx")
+        assert await factor_of(server, "m") == 3
+        assert await model_paths(client, restored) == [restored / "v"]
+
+
 async def test_a_claim_gives_its_own_files_only(tmp_path):
     put(tmp_path / "volume/m/1/model.onnx", times(2))
     (tmp_path / "volume/link.onnx").symlink_to(put(tmp_path / "secret.onnx", times(3)))
-    modes, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}, {"storage": "1Mi"}
     async with Cluster(OPTIONS) as cluster:
         client = cluster.client()
-        volume = {**modes, "capacity": size, "hostPath": {"path": str(tmp_path / "volume")}}
-        await client.create(PERSISTENTVOLUMES, {"metadata": {"name": "v"}, "spec": volume})
-        spec = {**modes, "volumeName": "v", "resources": {"requests": size}}
-        claim = await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": "c"}, "spec": spec}, "default")
-        await client.update_status(PERSISTENTVOLUMECLAIMS, {**claim, "status": {"phase": "Bound"}})
+        await bind_claim(client, {"hostPath": {"path": str(tmp_path / "volume")}})
         assert list((await load_model("pvc://c/m", client, "default", "")).inputs) == ["x"]
         for path in ("link.onnx", "../secret.onnx"):
             with pytest.raises(InferenceError, match="leads out of its volume"):

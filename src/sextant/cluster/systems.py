@@ -142,7 +142,8 @@ def _registry(layout: Layout) -> list[str]:
 
 
 def _inference(layout: Layout) -> list[str]:
-    return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033"]
+    volumes = f"--volumes-directory={layout.node / 'volumes'}"
+    return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033", volumes]
 
 
 def _in_cluster(name: str, layout: Layout) -> list[str]:

@@ -98,6 +98,13 @@ def test_a_faulty_file_of_the_api_server_is_told_before_the_start(tmp_path, name
         preflight.require_api_files(Layout(tmp_path))
 
 
+def test_a_faulty_confinement_file_is_told_before_the_start(tmp_path):
+    preflight.require_confinement_file(Layout(tmp_path))
+    (tmp_path / "confinement.yaml").write_text("telemetry: {reads: [/x]}")
+    with pytest.raises(SextantError, match=r"confinement.yaml: telemetry: .*`reads` \(expected \{read: "):
+        preflight.require_confinement_file(Layout(tmp_path))
+
+
 def test_a_failed_write_names_the_file(tmp_path):
     allowed = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, allowed[1]))

@@ -36,6 +36,11 @@ def test_a_downloaded_model_reads_no_file_of_the_server(tmp_path, monkeypatch, l
         Model(adding(location.format(tmp_path), as_constant=as_constant))
 
 
+def test_a_file_that_cannot_be_opened_is_reported_in_words(tmp_path):
+    with pytest.raises(InferenceError, match=r"m\.onnx: Not a directory"):
+        Model(put(tmp_path / "file", MARKER) / "m.onnx")
+
+
 def test_a_link_beside_a_model_leads_nowhere(tmp_path):
     file = put(tmp_path / "model/model.onnx", adding("weights"))
     (tmp_path / "model/weights").symlink_to(put(tmp_path / "marker.txt", MARKER))

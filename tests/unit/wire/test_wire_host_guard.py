@@ -63,3 +63,11 @@ async def test_the_environment_names_a_reverse_proxy(monkeypatch):
     monkeypatch.setenv("SEXTANT_ALLOWED_HOSTS", "Traces.example, other.example")
     assert await status("POST", host="traces.example:443", origin="https://traces.example") == 200
     assert await status(host="evil.example") == 403
+
+
+async def test_a_proxy_may_be_given_with_its_scheme_or_port_and_a_pattern_is_warned_of(monkeypatch, caplog):
+    monkeypatch.setenv("SEXTANT_ALLOWED_HOSTS", "a.example:8443,https://b.example/ c.example,*.d.example")
+    for host in ("a.example:8443", "b.example", "c.example"):
+        assert await status(host=host) == 200, host
+    assert await status(host="x.d.example") == 403
+    assert "'*.d.example' is neither a whole host name nor *" in caplog.text

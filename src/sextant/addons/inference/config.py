@@ -48,6 +48,7 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     canary: dict[str, Annotated[int, Meta(ge=0, le=100)]] = field(default_factory=dict)
     """By model, the percentage of requests that its newest version gets."""
     sources: tuple[Source, ...] = ()
+    volumes_directory: Annotated[str, Meta(description="Where the node keeps the volumes that it provisions.")] = ""
 
     def __post_init__(self) -> None:
         if (self.tls_certificate or self.tls_key or self.tls_client_ca) and not (self.tls_certificate and self.tls_key):

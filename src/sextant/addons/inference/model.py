@@ -39,6 +39,10 @@ def open_session(source: Path | bytes) -> Any:
             file = Path(empty, "model.ort" if source[4:8] == b"ORTM" else "model.onnx")
             file.write_bytes(source)
             return open_session(file)
+    try:
+        source.open("rb").close()  # onnxruntime would report only the error's number
+    except OSError as error:
+        raise InferenceError(f"cannot load the model: {source}: {error.strerror}") from error
     library = load_library()
     options = library.SessionOptions()
     options.intra_op_num_threads = options.inter_op_num_threads = 1

@@ -60,7 +60,10 @@ class InferenceServer:
             if config.kubeconfig:
                 client = connect(load_file(Path(config.kubeconfig)).client_config(), user_agent="sextant-inference")
                 closing.push_async_callback(client.close)
-                await InferenceServices(client, self.catalogue, self.url, config.image_policy).operator.start(host)
+                services = InferenceServices(
+                    client, self.catalogue, self.url, config.image_policy, config.volumes_directory
+                )
+                await services.operator.start(host)
             for source in config.sources:
                 if not config.kubeconfig:  # then no model comes later, and a mistake is told at once
                     frame_type(source, self.catalogue)

@@ -109,6 +109,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
     preflight.require_room(layout)
     preflight.require_api_files(layout)
     preflight.require_node_files(layout)
+    preflight.require_confinement_file(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)

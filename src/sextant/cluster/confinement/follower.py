@@ -20,11 +20,11 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.systems import System
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError
+from sextant.node.volumes.claims import persistent_directory
 from sextant.wire.http.messages import TransportError
 
 INTERVAL_SECONDS = 1.0
 _LOOKUP_SECONDS = 10.0
-_LOOKUPS = {"models": model_paths, "modules": module_paths}
 
 logger = logging.getLogger("sextant.supervisor")
 
@@ -86,7 +86,9 @@ class Follower:
             return []
         if self._client is None:
             self._client = connect(load_file(self._layout.kubeconfig).client_config(), user_agent="sextant-supervisor")
-        return await _LOOKUPS[declared.named_by_objects](self._client)
+        if declared.named_by_objects == "modules":
+            return await module_paths(self._client)
+        return await model_paths(self._client, persistent_directory(self._layout.node))
 
     async def _disconnect(self) -> None:
         if self._client is not None:

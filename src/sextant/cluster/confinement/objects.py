@@ -11,6 +11,7 @@ from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMES, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
+from sextant.node.volumes.claims import host_directory
 from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME, AllowList, Exemption
 
 _INFERENCE_SERVICES = ResourceType("serving.kserve.io", "v1beta1", "inferenceservices", "InferenceService")
@@ -21,7 +22,7 @@ _CLUSTER_POLICIES = ResourceType(
 logger = logging.getLogger("sextant.supervisor")
 
 
-async def model_paths(client: RestClient) -> list[Path]:
+async def model_paths(client: RestClient, own_volumes: Path | None = None) -> list[Path]:
     """Return the allowed paths, and the directories of the volumes that InferenceServices name with ``pvc://``."""
     claims = {
         (service["metadata"]["namespace"], uri.removeprefix("pvc://").partition("/")[0])
@@ -29,12 +30,12 @@ async def model_paths(client: RestClient) -> list[Path]:
         for holder in (*service["spec"]["predictor"].values(), *(service.get("status") or {}).values())
         if isinstance(holder, dict) and (uri := holder.get("storageUri", "")).startswith("pvc://")
     }
-    volumes = [volume["spec"] for volume in await _items(client, PERSISTENTVOLUMES)] if claims else []
+    volumes = await _items(client, PERSISTENTVOLUMES) if claims else []
     return await _allowed_paths(client) + [
-        Path(source["path"])
+        directory
         for volume in volumes
-        if (claim := volume.get("claimRef")) and (claim.get("namespace"), claim.get("name")) in claims
-        if (source := volume.get("hostPath") or volume.get("local"))
+        if (claim := volume["spec"].get("claimRef")) and (claim.get("namespace"), claim.get("name")) in claims
+        if (directory := host_directory(volume, own_volumes))
     ]
 
 
@@ -47,13 +48,13 @@ async def module_paths(client: RestClient) -> list[Path]:
 
 async def _allowed_paths(client: RestClient) -> list[Path]:
     """Return the paths that the egress policy lets namespaced objects name: by its allow-list, or as older than it."""
-    entries = (await _data(client, ALLOW_LIST_NAME)).get("allow", "").splitlines()
+    paths = AllowList.parse((await _data(client, ALLOW_LIST_NAME)).get("allow", "")).paths
     for uid, record in (await _data(client, EXEMPTIONS_NAME)).items():
         try:
-            entries += msgspec.json.decode(record, type=Exemption).allow
+            paths += AllowList.of(msgspec.json.decode(record, type=Exemption).allow).paths
         except msgspec.DecodeError as error:
             logger.debug("the exemption %s allows nothing, as the system that reads it reports: %s", uid, error)
-    return list(AllowList.parse("\n".join(entries)).paths)
+    return list(paths)
 
 
 async def _data(client: RestClient, name: str) -> dict[str, str]:

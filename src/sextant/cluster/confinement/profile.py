@@ -59,12 +59,15 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
 
     """
     file = layout.root / OVERRIDES_FILE
-    try:
-        overrides = msgspec.convert(config.read_mapping(file) if file.exists() else {}, dict[str, Override])
-    except msgspec.ValidationError as error:
-        raise config.ConfigError(f"{file}: {error}") from error
+    overrides = {}
+    for name, entry in (config.read_mapping(file) if file.exists() else {}).items():
+        try:
+            overrides[name] = msgspec.convert(entry, Override)
+        except msgspec.ValidationError as error:
+            expected = "{read: [PATH], write: [PATH], enabled: true}"
+            raise config.ConfigError(f"{file}: {name}: {error} (expected {expected})") from error
     valid = [system.name for system in systems() if system.confinement] if overrides else []
-    if unknown := sorted(overrides.keys() - valid):
+    if unknown := sorted(overrides.keys() - valid, key=str):
         raise config.ConfigError(f"{file}: unknown system {unknown[0]!r} (valid values: {', '.join(valid)})")
     return overrides
 

@@ -99,6 +99,12 @@ def require_node_files(layout: Layout) -> None:
         resolve_name("sextant.node.kubeletconfig:read_kubelet_configuration")(layout.root / "kubelet.yaml")
 
 
+def require_confinement_file(layout: Layout) -> None:
+    """Raise if ``confinement.yaml`` would end every start of a confined system."""
+    if (layout.root / "confinement.yaml").exists():
+        resolve_name("sextant.cluster.confinement.profile:load_overrides")(layout)
+
+
 def require_room(layout: Layout) -> None:
     """Raise if there is too little disk space for a cluster to survive its first writes."""
     make_room(layout)

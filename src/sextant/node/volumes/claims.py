@@ -84,11 +84,21 @@ def is_provisioned(volume: JSONMapping, own: Path) -> bool:
     return provisioner == "sextant.dev/local" and path.parts[-3:] == (own / metadata["name"]).parts[-3:]
 
 
+def host_directory(volume: JSONMapping, own: Path | None) -> Path | None:
+    """Return the directory of a ``hostPath`` or ``local`` PersistentVolume; None for other types.
+
+    A restored cluster has its own copy below ``own``, while the object goes on naming the original's.
+    """
+    if own is not None and is_provisioned(volume, own) and (copy := own / volume["metadata"]["name"]).is_dir():
+        return Path(copy)
+    source = volume["spec"].get("hostPath") or volume["spec"].get("local")
+    return Path(source["path"]) if source else None
+
+
 def local_place(volume: JSONMapping, own: Path) -> Path:
     """Return a ``local`` volume's path. A volume that this node provisions is created below ``own``."""
-    name, place = volume["metadata"]["name"], Path(volume["spec"]["local"]["path"])
-    if is_provisioned(volume, own) and (own / name).is_dir():
-        place = own / name  # a restored cluster has its own copy, and must not write to the original's
+    name, place = volume["metadata"]["name"], host_directory(volume, own)
+    assert place is not None, "the volume is local"
     if place == own / name:
         own.mkdir(parents=True, exist_ok=True, mode=0o700)
         if not place.is_dir():

@@ -4,6 +4,7 @@ A loopback port without authentication trusts the machine's users, but not the w
 ``HttpServer`` applies the guard by default; the rules themselves are pure.
 """
 
+import logging
 import os
 import re
 from collections.abc import Awaitable, Callable, Collection
@@ -22,10 +23,26 @@ ALLOWED_HOSTS_VARIABLE: Final = "SEXTANT_ALLOWED_HOSTS"
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 _AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::[0-9]*)?")
 
+logger = logging.getLogger("sextant.wire.http")
+
 
 def _host_of(authority: str) -> str:
     found = _AUTHORITY.fullmatch(authority.lower())
     return (found[1] or found[2]) if found else ""
+
+
+def _allowed_names(text: str) -> frozenset[str]:
+    """Return the host names in the variable's value, without schemes and ports, and warn of entries that have none."""
+    names = set()
+    for entry in text.replace(",", " ").split():
+        name = entry if entry == "*" else _host_of(entry.rpartition("://")[2].removesuffix("/"))
+        if name and not name.startswith("."):
+            names.add(name)
+        else:
+            logger.warning(
+                "%s: %r is neither a whole host name nor *, and allows nothing", ALLOWED_HOSTS_VARIABLE, entry
+            )
+    return frozenset(names)
 
 
 def _is_loopback(host: str) -> bool:
@@ -69,7 +86,7 @@ class HostGuard:
     def protect(self, handler: Handler, listen_hosts: Collection[str]) -> Handler:
         """Return the handler for a server that is bound to the IP addresses ``listen_hosts``."""
         on_loopback = all(map(_is_loopback, listen_hosts))
-        names = {name.strip().lower() for name in os.environ.get(ALLOWED_HOSTS_VARIABLE, "").split(",")} - {""}
+        names = _allowed_names(os.environ.get(ALLOWED_HOSTS_VARIABLE, ""))
         if not listen_hosts or not (on_loopback or self.guards_writes_everywhere):
             return handler
 

@@ -1,6 +1,7 @@
 """The InferenceService controller. Revisions are stored in the status, so a canary survives a restart."""
 
 from functools import partial
+from pathlib import Path
 
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import InferenceError
@@ -23,11 +24,14 @@ def model_name(service: InferenceService) -> str:
 class InferenceServices:
     """Reconciles InferenceServices. A revision gets traffic only once it is loaded and warmed up."""
 
-    def __init__(self, client: RestClient, catalogue: Catalogue, url: str, image_policy: str) -> None:
+    def __init__(
+        self, client: RestClient, catalogue: Catalogue, url: str, image_policy: str, volumes_directory: str = ""
+    ) -> None:
         self._client = client
         self._catalogue = catalogue
         self._url = url
         self._image_policy = image_policy
+        self._volumes = Path(volumes_directory) if volumes_directory else None
         self._loaded: dict[str, dict[Revision, Model]] = {}
         self.operator = Operator("sextant-inference", client)
         register = self.operator.reconciler(
@@ -68,7 +72,9 @@ class InferenceServices:
         loaded = self._loaded.get(name, {})
         self._loaded[name] = models = {
             revision: loaded.get(revision)
-            or await load_model(revision.storage_uri, self._client, service.namespace, self._image_policy, egress)
+            or await load_model(
+                revision.storage_uri, self._client, service.namespace, self._image_policy, egress, volumes=self._volumes
+            )
             for revision in dict.fromkeys(revisions)
         }
         self._catalogue.serve(name, {str(one.version): model for one, model in models.items()}, percent)

@@ -13,15 +13,25 @@ from sextant.addons.inference.repository import model_files, places_in
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.client.rest import RestClient
 from sextant.images.locations import fetch_file
+from sextant.node.volumes.claims import host_directory
 from sextant.wire.egress import EgressPolicy
 
 MAX_MODEL_BYTES = 2 << 30
 
 
 async def load_model(
-    uri: str, client: RestClient, namespace: str, image_policy: str, egress: EgressPolicy | None = None
+    uri: str,
+    client: RestClient,
+    namespace: str,
+    image_policy: str,
+    egress: EgressPolicy | None = None,
+    *,
+    volumes: Path | None = None,
 ) -> Model:
-    """Load the model at ``uri``. ``egress`` applies to addresses and host files; a claim is the namespace's own."""
+    """Load the model at ``uri``. ``egress`` applies to addresses and host files; a claim is the namespace's own.
+
+    ``volumes`` is where the node keeps the volumes that it provisions.
+    """
     if uri.startswith("gs://") and not image_policy:
         return await _load_bucket(uri)
     if image_policy or not uri.startswith(("pvc://", "file://")):
@@ -31,7 +41,7 @@ async def load_model(
     scheme, claim, path, *_ = urlsplit(uri)
     path, root = unquote(path).lstrip("/"), Path("/")
     if scheme == "pvc":
-        root = await _claim_directory(client, namespace, claim)
+        root = await _claim_directory(client, namespace, claim, volumes)
     elif egress is not None:
         real = await egress.check_file(root / path)
         root = real if await asyncio.to_thread(real.is_dir) else real.parent
@@ -47,14 +57,14 @@ async def _load_bucket(uri: str) -> Model:
         return await asyncio.to_thread(lambda: _load_download(first.read_bytes()))
 
 
-async def _claim_directory(client: RestClient, namespace: str, name: str) -> Path:
+async def _claim_directory(client: RestClient, namespace: str, name: str, volumes: Path | None) -> Path:
     claim = await client.get(PERSISTENTVOLUMECLAIMS, name, namespace)
     if claim.get("status", {}).get("phase") != "Bound":
         raise InferenceError(f"the claim {name} is not bound")
-    volume = (await client.get(PERSISTENTVOLUMES, claim["spec"]["volumeName"]))["spec"]
-    if not (local := volume.get("hostPath") or volume.get("local")):
+    volume = await client.get(PERSISTENTVOLUMES, claim["spec"]["volumeName"])
+    if (directory := await asyncio.to_thread(host_directory, volume, volumes)) is None:
         raise InferenceError(f"the volume of the claim {name} is no directory of this machine")
-    return Path(local["path"])
+    return directory
 
 
 def _load_download(data: bytes) -> Model:
