@@ -9,7 +9,7 @@ import asyncio
 import os
 import re
 import socket
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
@@ -42,6 +42,7 @@ _DENIED_NETWORKS: Final = [(ip_network(text), reason) for reason, texts in _DENI
 _EMBEDDING_IPV4: Final = [IPv6Network(text) for text in ("::ffff:0:0/96", "::ffff:0:0:0/96", "64:ff9b::/96", "::/96")]
 """IPv4-mapped, IPv4-translated, NAT64 and IPv4-compatible addresses."""
 _NUMERIC: Final = re.compile(r"[0-9][0-9a-fx.]*", re.IGNORECASE)
+_COMMENT: Final = re.compile(r"(?:^|\s)#.*")
 _ENDPOINT: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9_.-]+))(?::(?P<port>[0-9]{1,5}))?")
 
 
@@ -94,9 +95,9 @@ class AllowList:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read one entry per line; a line that begins with ``#`` is a comment."""
-        lines = (line.strip() for line in text.splitlines())
-        return cls.of(line for line in lines if line and not line.startswith("#"))
+        """Read one entry per line. As in YAML, a comment begins with a ``#`` at the line's start or after a space."""
+        lines = (_COMMENT.sub("", line).strip() for line in text.removeprefix("\ufeff").splitlines())
+        return cls.of(filter(None, lines))
 
     @classmethod
     def of(cls, entries: Iterable[str]) -> Self:
@@ -106,6 +107,8 @@ class AllowList:
                 paths.append(Path(entry))
             elif endpoint := _parse_endpoint(entry.lower()):
                 endpoints.append(endpoint)
+                if endpoint[0] == "localhost":
+                    endpoints += [(ip_network(address), endpoint[1]) for address in ("127.0.0.1", "::1")]
             else:
                 invalid.append(entry)
         return cls(tuple(endpoints), tuple(paths), tuple(invalid))
@@ -119,6 +122,15 @@ class AllowList:
         )
 
 
+def allow_list_warnings(data: Mapping[str, str]) -> list[str]:
+    """Return a message for each part of the allow-list ConfigMap's ``data`` that allows nothing."""
+    keys = [f"data[{key}]: ignored: the egress policy reads only the key allow" for key in data if key != "allow"]
+    return keys + [
+        f"data[allow]: {entry!a:.200} is ignored: it is not HOST, HOST:PORT, a CIDR or an absolute path"
+        for entry in AllowList.parse(data.get("allow", "")).invalid
+    ]
+
+
 def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | None] | None:
     try:
         return ip_network(entry, strict=False), None
@@ -128,6 +140,8 @@ def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | 
         return None
     host, port = found["ipv6"] or found["name"], int(found["port"]) if found["port"] else None
     address = parse_address(host)
+    if address is None and host.rpartition(".")[2].isdecimal():
+        return None  # a mistyped address: no top-level domain is a number
     return (host.removesuffix(".") if address is None else ip_network(address)), port
 
 

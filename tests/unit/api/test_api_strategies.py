@@ -246,3 +246,13 @@ def test_warnings_name_hidden_variables():
     obj = {"spec": {"containers": [{"name": "c", "env": env}]}}
     (warning,) = for_kind("", "Pod").warnings(obj)
     assert warning.startswith('spec.containers[0].env[1]: hides previous definition of "A"')
+
+
+def test_whoever_writes_the_egress_allow_list_is_warned_of_what_allows_nothing():
+    data = {"Allow": "", "allow": "127.0.0.1:9000\nhttp://127.0.0.1:9001"}
+    obj = {"metadata": {"name": "sextant-egress", "namespace": "kube-system"}, "data": data}
+    key, entry = for_kind("", "ConfigMap").warnings(obj)
+    assert key.startswith("data[Allow]: ignored")
+    assert entry.startswith("data[allow]: 'http://127.0.0.1:9001' is ignored")
+    obj["metadata"]["namespace"] = "default"
+    assert for_kind("", "ConfigMap").warnings(obj) == []

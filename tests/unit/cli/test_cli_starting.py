@@ -25,8 +25,9 @@ from sextant.cluster.supervision import preflight, waiting
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.process_status import Phase, ProcessState, save_states
 from sextant.cluster.supervision.readiness import NeverReadyError
+from sextant.cluster.supervision.startup import parts_of
 from sextant.cluster.supervision.supervisor import ProcessSpec
-from sextant.cluster.systems import chosen, systems
+from sextant.cluster.systems import System, chosen, systems
 from sextant.cluster.wiring import identity
 from sextant.foundation import extras, yamlio
 from sextant.foundation.clock import SystemClock
@@ -96,6 +97,15 @@ def test_a_faulty_file_of_the_api_server_is_told_before_the_start(tmp_path, name
     (tmp_path / f"{name}.yaml").write_text("kind: Other")
     with pytest.raises(SextantError, match=f"{name}.yaml"):
         preflight.require_api_files(Layout(tmp_path))
+
+
+def test_without_root_the_collector_answers_pods_and_the_users_reverse_proxy(tmp_path, monkeypatch):
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setenv("SEXTANT_ALLOWED_HOSTS", "proxy.example")
+    monkeypatch.setattr("sextant.cluster.supervision.startup.chosen", lambda _: [System("telemetry", "")])
+    (collector,) = parts_of(Layout(tmp_path), ClusterSettings())
+    hosts = collector.environment["SEXTANT_ALLOWED_HOSTS"].split(",")
+    assert {"otel-collector.kube-system", "proxy.example"} <= set(hosts)
 
 
 def test_a_faulty_confinement_file_is_told_before_the_start(tmp_path):

@@ -129,6 +129,16 @@ def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, t
 
 
 @needs_root
+def test_an_output_that_cannot_be_created_is_reported_and_holds_up_nothing_else(layout, tmp_path):
+    file = put(layout.root / "metrics.yaml", "{}")
+    with confined("metrics", layout) as ask:
+        put(file, f"query_log_file: {put(tmp_path / 'file')}/log")
+        with pytest.raises(ConfigError, match=r"cannot create .*/file/log: Not a directory"):
+            Follower(BY_NAME["metrics"], layout, SystemClock()).update(ask.pid, [])
+        assert "query_log_file" in ask("open('data/metrics.yaml').read()")
+
+
+@needs_root
 def test_a_capability_that_the_configuration_needs_is_kept_with_a_warning(layout, tmp_path, capfd):
     os.chown(put(tmp_path / "logs/app.log"), 1234, 1234)
     put(layout.root / "telemetry.yaml", "receivers: {filelog: {include: [logs/*.log]}}")

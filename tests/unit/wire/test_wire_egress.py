@@ -33,6 +33,13 @@ def test_other_addresses_are_not_denied_and_names_are_no_addresses():
         assert parse_address(name) is None
 
 
+def test_an_allow_list_as_people_write_it():
+    allowed = AllowList.parse("\ufefflocalhost:9000 # minio\r\n/srv/c# models\t# ours\r\n127.0.0.1.9001\r\n")
+    assert ([str(path) for path in allowed.paths], allowed.invalid) == (["/srv/c# models"], ("127.0.0.1.9001",))
+    for host, port, is_allowed in [("127.0.0.1", 9000, True), ("127.0.0.2", 9000, False), ("127.0.0.1", 9001, False)]:
+        assert allowed.allows_address(host, parse_address(host), port) is is_allowed, (host, port)
+
+
 def test_an_allow_list_covers_only_what_it_names():
     allowed = AllowList.parse(
         "# ours\r\n 127.0.0.1:5001 \r\n[::1]:80\nMinio.Test:9000\n169.254.7.0/24\nhttp://x/\na:99999"

@@ -34,7 +34,7 @@ def load_library() -> Any:
 def open_session(source: Path | bytes) -> Any:
     """Return a single-threaded ONNX session. On CPUs, several concurrent calls beat one multi-threaded call."""
     if isinstance(source, bytes):
-        # onnxruntime looks for external data beside the model's file, and for a model in memory in the working directory.
+        # onnxruntime looks for external data beside the model, or for a model in memory in the working directory.
         with TemporaryDirectory(prefix="sextant-model-") as empty:
             file = Path(empty, "model.ort" if source[4:8] == b"ORTM" else "model.onnx")
             file.write_bytes(source)

@@ -12,6 +12,7 @@ from sextant.api.strategies.generic import METADATA, Strategy, unchanged
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import config_map_key, invalid_each
+from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, allow_list_warnings
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
@@ -64,6 +65,10 @@ class ConfigMapStrategy(Strategy):
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return _check_frozen(new, old, ("data", "binaryData")) + self.check(new)
+
+    def warnings(self, obj: JSONObject) -> list[str]:
+        is_allow_list = (meta.namespace(obj), meta.name(obj)) == (ALLOW_LIST_NAMESPACE, ALLOW_LIST_NAME)
+        return allow_list_warnings(obj.get("data") or {}) if is_allow_list else []
 
 
 class SecretStrategy(Strategy):

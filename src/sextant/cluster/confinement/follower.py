@@ -1,7 +1,7 @@
 """Keeps a confined system's view of the host current, from the supervisor and without a restart.
 
 A bind mount shows one inode, while editors replace files and configurations come to name new ones. A path that has been
-granted stays so until the system restarts or the path is deleted, since a system may go on with its former configuration.
+granted stays so until the system restarts or the path is deleted, since a system may keep its former configuration.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ from sextant.cluster.confinement.sandbox import Grant, is_confined, update_names
 from sextant.cluster.layout import Layout
 from sextant.cluster.systems import System
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
 from sextant.node.volumes.claims import persistent_directory
 from sextant.wire.http.messages import TransportError
@@ -52,7 +53,12 @@ class Follower:
             await self._disconnect()
 
     def update(self, pid: int, named_by_objects: list[Path]) -> None:
-        """Mount what is new or replaced, and unmount what has been deleted."""
+        """Mount what is new or replaced, and unmount what has been deleted.
+
+        Raises:
+            ConfigError: an output cannot be created; all else has been updated.
+
+        """
         if not is_confined(pid):
             return
         if pid != self._pid:
@@ -63,6 +69,8 @@ class Follower:
         deleted = [grant.path for grant in self._shown if grants[grant.path] not in current]
         if current != self._shown and update_namespace(pid, current, deleted):
             self._shown = current
+        if profile.problems:
+            raise ConfigError("; ".join(profile.problems))
 
     async def _attempt(self, current_pid: Callable[[], int]) -> None:
         problem, paths = "", []

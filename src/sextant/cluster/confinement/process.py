@@ -31,6 +31,8 @@ def confine(system: System, layout: Layout) -> None:
         return
     sandbox.drop_privileges(profile.capabilities)
     _use_scratch(scratch)
+    for problem in profile.problems:
+        _warn(problem)
     for capability, reason in profile.capabilities.items():
         _warn(f"{system.name} keeps {capability}: {reason}")
     if (abi := sandbox.landlock_abi()) < sandbox.LANDLOCK_SCOPES_ABI:

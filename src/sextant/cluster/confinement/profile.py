@@ -49,6 +49,8 @@ class Profile:
     grants: frozenset[Grant]
     capabilities: dict[str, str]
     obstacle: str
+    problems: tuple[str, ...] = ()
+    """Why outputs that the configuration names could not be created; those are not granted."""
 
 
 def load_overrides(layout: Layout) -> dict[str, Override]:
@@ -99,7 +101,8 @@ def profile_of(
     if declared.pulls_artifacts or needs.names_artifacts:
         logins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute() / "config.json"
         needs.read |= {logins, *_registry_hosts()}
-    named = {*_named_grants(needs, layout, own), *map(Grant, _REPLACED if is_update else _installation())}
+    problems: list[str] = []
+    named = {*_named_grants(needs, layout, own, problems), *map(Grant, _REPLACED if is_update else _installation())}
     grants = {part for grant in named for form in _with_real_path(grant) for part in _around(form, layout.root)}
     writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
     grants = {grant for grant in grants if writable.isdisjoint((grant.path, *grant.path.parents))}
@@ -107,16 +110,16 @@ def profile_of(
     grants = {grant for grant in grants if grant.path not in aliases}
     grants |= {Grant(path, source=str(source)) for path, source in aliases.items()}
     obstacle = needs.obstacle if override.enabled else f"{layout.root / OVERRIDES_FILE} says so"
-    return Profile(frozenset(grants), _capabilities(needs, grants), obstacle)
+    return Profile(frozenset(grants), _capabilities(needs, grants), obstacle, tuple(sorted(problems)))
 
 
 def _registry_hosts() -> set[Path]:
-    """Return the directories with registries' mirrors and certificates, and the files that their ``hosts.toml`` name."""
+    """Return the directories with registries' mirrors and certificates, and the files named in ``hosts.toml``."""
     texts = [file.read_text(errors="replace") for root in _REGISTRY_HOSTS for file in Path(root).glob("*/hosts.toml")]
     return {Path(name) for name in (*_REGISTRY_HOSTS, *re.findall(r"""["'](/[^"'\n]+)["']""", "\n".join(texts)))}
 
 
-def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterator[Grant]:
+def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...], problems: list[str]) -> Iterator[Grant]:
     """Yield grants for configured paths, except in writable directories, where the system could plant links."""
     written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 
@@ -130,16 +133,25 @@ def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...]) -> Iterat
         else:
             yield Grant(directory)
             yield from (Grant(match) for match in outside(expand(pattern)) if match.is_symlink())
-    for directory in outside(needs.written_directories):
-        if not directory.exists():
-            directory.mkdir(mode=0o700, parents=True)
-        yield Grant(directory, is_writable=True)
-    for file in outside(needs.written_files):
-        if not file.is_relative_to("/dev"):
-            if not file.exists():
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.touch(mode=0o600)
-            yield Grant(file, is_writable=True)
+    files = [file for file in outside(needs.written_files) if not file.is_relative_to("/dev")]
+    for output in (*outside(needs.written_directories), *files):
+        try:
+            _create_output(output, is_directory=output in needs.written_directories)
+        except OSError as error:
+            problems.append(f"cannot create {output}: {error.strerror}")
+        else:
+            yield Grant(output, is_writable=True)
+
+
+def _create_output(path: Path, *, is_directory: bool) -> None:
+    if path.exists():
+        return
+    if not path.parent.exists():
+        path.parent.mkdir(parents=True, exist_ok=True)
+    if is_directory:
+        path.mkdir(mode=0o700)
+    else:
+        path.touch(mode=0o600)
 
 
 def _installation() -> set[Path]:

@@ -111,16 +111,16 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
         NODE: lambda since: wait_until(lambda: check_node(layout, name, since)),
     }
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
-    own_environment = {"telemetry": {ALLOWED_HOSTS_VARIABLE: _COLLECTOR_NAMES}} if os.geteuid() else {}
+    hosts = f"{_COLLECTOR_NAMES},{os.environ.get(ALLOWED_HOSTS_VARIABLE, '')}"
+    own_environment = {"telemetry": {ALLOWED_HOSTS_VARIABLE: hosts}} if os.geteuid() else {}
     return [
         ProcessSpec(
             system.name,
             system.command(layout),
             system.log_file(layout),
             asked.get(system.name),
-            default_environment=traced
-            | own_environment.get(system.name, {})
-            | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
+            default_environment=traced | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
+            environment=own_environment.get(system.name, {}),
             oom_score_adj=CORE_OOM_SCORE_ADJ if system.name in asked else OTHER_OOM_SCORE_ADJ,
         )
         for system in chosen(settings)

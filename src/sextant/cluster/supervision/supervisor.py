@@ -52,9 +52,11 @@ class ProcessSpec:
     oom_score_adj: int | None = None
     watchdog_seconds: float = WATCHDOG_SECONDS
     has_hung: bool = False
+    environment: dict[str, str] = field(default_factory=dict)
+    """Variables that override the supervisor's own, which ``default_environment`` does not."""
 
     async def spawn(self) -> asyncio.subprocess.Process:
-        environment = self.default_environment | dict(os.environ)
+        environment = self.default_environment | dict(os.environ) | self.environment
         self._close_channel()
         self._channel, self.has_hung = ReadySocket(), False
         environment |= {"NOTIFY_SOCKET": self._channel.address, "WATCHDOG_USEC": str(int(self.watchdog_seconds * 1e6))}
