@@ -5,13 +5,13 @@ from contextlib import asynccontextmanager
 import pytest
 
 from sextant.addons.instrumentation.admission import INJECT_SDK
+from sextant.apiserver.egress import publish_local_registry
 from sextant.client import resources as r
 from sextant.cluster.bundled.collector import sync_collector_service
 from sextant.cluster.bundled.component import BundledConfig, BundledObjects
 from sextant.cluster.bundled.objects import find
-from sextant.cluster.bundled.registry import sync_registry_hosting
 from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
@@ -131,9 +131,15 @@ async def test_an_ingress_of_an_unknown_class_says_so(client):
         await becomes(events, ["there is no IngressClass 'nginx'; the bundled gateway serves the class 'istio'"])
 
 
-async def test_the_registry_is_announced_only_while_it_runs(client):
-    await sync_registry_hosting(client, "localhost:5000")
-    announced = await client.get(r.CONFIGMAPS, "local-registry-hosting", "kube-public")
-    assert announced["data"] == {"localRegistryHosting.v1": 'host: "localhost:5000"\n'}
-    await sync_registry_hosting(client, "")
-    assert await find(client, r.CONFIGMAPS, "local-registry-hosting", "kube-public") is None
+async def test_the_bundled_objects_leave_the_registry_to_the_api_server():
+    async with Cluster(ClusterOptions((), scheduler=False)) as cluster:
+        client = cluster.client()
+        await publish_local_registry("127.0.0.1:5000", cluster.api.server)
+        async with running({"bundled": BundledObjects(cluster.client(), BundledConfig("10.88.0.1"))}):
+
+            async def has_endpoints():
+                return bool(await find(client, r.ENDPOINTSLICES, "otel-collector", "kube-system"))
+
+            await becomes(has_endpoints)
+            announced = await client.get(r.CONFIGMAPS, "local-registry-hosting", "kube-public")
+    assert announced["data"] == {"localRegistryHosting.v1": 'host: "127.0.0.1:5000"\n'}

@@ -7,7 +7,6 @@ from sextant.client.endpoint import client_for
 from sextant.client.rest import RestClient
 from sextant.cluster.bundled.collector import sync_collector_service
 from sextant.cluster.bundled.ingress import IngressInstaller
-from sextant.cluster.bundled.registry import sync_registry_hosting
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.registry import Deps, Factory
@@ -21,12 +20,10 @@ class BundledConfig:
     collector_address: str = ""
     """Where pods reach the collector; empty if the cluster has none."""
     has_mesh: bool = False
-    registry_host: str = ""
-    """Where both this machine and its node reach the bundled registry; empty if they do not."""
 
 
 class BundledObjects:
-    """Keeps the collector's Service and the registry's ConfigMap, and installs the ingress gateway when an Ingress needs it."""
+    """Keeps the collector's Service, and installs the ingress gateway when an Ingress needs it."""
 
     def __init__(self, client: RestClient, config: BundledConfig) -> None:
         self._client = client
@@ -36,7 +33,6 @@ class BundledObjects:
         """The jobs run in the background: a webhook or a full disk that refuses them must not block the start."""
         jobs = {
             "collector service": lambda: sync_collector_service(self._client, self._config.collector_address),
-            "registry hosting": lambda: sync_registry_hosting(self._client, self._config.registry_host),
             "ingress": lambda: IngressInstaller(self._client, has_mesh=self._config.has_mesh).run(),
         }
         for name, job in jobs.items():

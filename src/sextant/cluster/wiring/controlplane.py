@@ -3,7 +3,6 @@
 In two stages: the API server is ready before the controllers and the scheduler (and what they import) are even loaded.
 """
 
-import os
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -63,10 +62,7 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
 
     running = {system.name for system in chosen(settings)}
     collector = settings.gateway if "telemetry" in running else ""
-    registry = (
-        "localhost:5000" if "registry" in running and os.geteuid() == 0 else ""
-    )  # a rootless node cannot reach it
-    return {"bundled-objects": BundledConfig(collector, "mesh" in running, registry)}
+    return {"bundled-objects": BundledConfig(collector, "mesh" in running)}
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
