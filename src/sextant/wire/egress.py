@@ -200,18 +200,17 @@ class EgressPolicy:
             OSError: the name has no address.
 
         """
-        permitted: list[str] = []
-        denials: list[EgressDeniedError] = []
-        for text in await _look_up(host, port):
-            try:
-                await self._check_address(host, text, port)
-            except EgressDeniedError as denial:
-                denials.append(denial)
-            else:
-                permitted.append(text)
-        if not permitted:
-            raise denials[0]
-        return permitted
+        found = {text: _resolved(text) for text in await _look_up(host, port)}
+
+        def permitted(allowed: AllowList) -> list[str]:
+            return [
+                text
+                for text, address in found.items()
+                if not denial_reason(address) or allowed.allows_address(host, address, port)
+            ]
+
+        reason = denial_reason(next(iter(found.values())))
+        return permitted(await self._require(permitted, join_host_port(host, port), reason))
 
     async def check_proxied(self, host: str, port: int) -> None:
         """Check a host that a proxy will resolve: no address that it has here may be denied.
@@ -243,22 +242,29 @@ class EgressPolicy:
         return real
 
     async def _check_address(self, host: str, text: str, port: int) -> None:
-        address = parse_address(text)
-        assert address is not None, "a resolver returns addresses"
+        address = _resolved(text)
         if reason := denial_reason(address):
             destination = join_host_port(host, port)
             await self._require(lambda allowed: allowed.allows_address(host, address, port), destination, reason)
 
-    async def _require(self, covers: Callable[[AllowList], bool], destination: str, reason: str) -> None:
-        if covers(self.trusted) or covers(await self.allow_list()):
-            return
-        if not covers(await self.exemptions()):
+    async def _require(self, covers: Callable[[AllowList], object], destination: str, reason: str) -> AllowList:
+        """Return the first list that covers a destination; the exemptions come last, since their use is warned of."""
+        if covers(allowed := self.trusted) or covers(allowed := await self.allow_list()):
+            return allowed
+        if not covers(allowed := await self.exemptions()):
             raise EgressDeniedError(destination, reason)
         if self.warn is not None:
             self.warn(
                 f"{destination} is {reason}, allowed only until this object is edited because it predates the egress "
                 f"policy: add it to the ConfigMap {ALLOW_LIST_NAMESPACE}/{ALLOW_LIST_NAME}"
             )
+        return allowed
+
+
+def _resolved(text: str) -> Address:
+    address = parse_address(text)
+    assert address is not None, "a resolver returns addresses"
+    return address
 
 
 def _real_path(path: Path) -> Path:
