@@ -1,7 +1,7 @@
 """The pod log, exec, attach and portforward subresources, and the pod, service and node proxies."""
 
 from dataclasses import replace
-from ipaddress import IPv6Address, ip_address
+from ipaddress import ip_address
 from urllib.parse import quote, urlencode
 
 from sextant.apimachinery import meta
@@ -11,13 +11,15 @@ from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.proxy.kubelets import Kubelet, KubeletClients
 from sextant.apiserver.proxy.passthrough import forward, forward_page, forward_upgrade
-from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
+from sextant.apiserver.request.authorization import Attributes, Authorizer, attributes_of, refusal
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.path import is_true
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.subresources.logsocket import as_websocket
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.egress import denial_reason, parse_address
 from sextant.wire.http.messages import Reply, Response
+from sextant.wire.urls import build_url, join_host_port
 
 _PODS = GroupResource("", "pods")
 _FINISHED = frozenset({"Succeeded", "Failed"})
@@ -92,6 +94,10 @@ class StreamHandlers:
         if context.request.headers.get("upgrade") and context.info.verb == "get":
             # A kubelet's exec is a GET, too; "get" on nodes/proxy is given to those who read metrics.
             await self._require_create(context)
+        section, namespace, pod, *_ = (*filter(None, context.info.parts[3:]), "", "", "")
+        if section == "containerLogs":
+            asked = attributes_of(context)
+            await self._require(replace(asked, resource="pods", subresource="log", namespace=namespace, name=pod))
         name = context.info.name.partition(":")[0]
         kubelet = await self._kubelets.of(name)
         return await self._proxy(context, kubelet)
@@ -131,7 +137,9 @@ class StreamHandlers:
             return
         if context.info.verb != "get":
             raise method_not_supported(_PODS, context.info.verb)
-        wanted = replace(attributes_of(context), verb="create")
+        await self._require(replace(attributes_of(context), verb="create"))
+
+    async def _require(self, wanted: Attributes) -> None:
         decision = await self._authorizer.authorize(wanted)
         if not decision.allowed:
             raise refusal(wanted, decision.reason)
@@ -142,7 +150,7 @@ class StreamHandlers:
         if not (port.isascii() and port.isdecimal() and 0 < int(port) < 1 << 16):
             # A port ends up in a URL: "x@192.0.2.1" there would name another host.
             raise bad_request(f'invalid port "{port}": must be a number between 1 and 65535')
-        url = f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
+        url = build_url(scheme, join_host_port(host, port))
         return await self._proxy(context, await self._kubelets.backend(url))
 
     async def _proxy(self, context: RequestContext, upstream: Kubelet) -> Reply:
@@ -174,14 +182,13 @@ class StreamHandlers:
 
 
 def is_proxyable(host: str) -> bool:
-    """Whether an address from an object may be proxied to. Host-local addresses such as loopback may not."""
+    """Whether an address from an object may be proxied to. Those that the egress policy denies by default may not."""
     try:
-        address = ip_address(host)
+        ip_address(host)  # no name, and no spelling that a resolver could read otherwise
     except ValueError:
         return False
-    if isinstance(address, IPv6Address):
-        address = address.ipv4_mapped or address
-    return not (address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified)
+    address = parse_address(host)
+    return address is not None and not denial_reason(address)
 
 
 def _node_of(pod: JSONObject) -> str:

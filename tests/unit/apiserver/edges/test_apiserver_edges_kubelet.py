@@ -1,5 +1,6 @@
 """Requests that end at a kubelet: over TLS with both certificates checked, streamed and upgraded."""
 
+import json
 from contextlib import AsyncExitStack
 
 import pytest
@@ -25,6 +26,7 @@ from sextant.wire.http.messages import (
 )
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ClientTLS, ServerTLS
+from tests.support.waits import becomes
 
 POD = "/api/v1/namespaces/default/pods/p"
 PAGE = b"""<html><!-- <a href="/a"> --><a class=x href="/a?b=1">A</a> <img src='/i.png'><a href="rel">R</a>
@@ -232,6 +234,41 @@ async def test_looking_at_pods_is_not_running_things_in_them(client: HttpClient,
         await client.websocket(far, subprotocols=["v5.channel.k8s.io"], headers=as_bob)
     assert 'cannot create resource \\"nodes/proxy\\"' in through_node.value.response.body.decode()
     assert [path for _, path in kubelet.asked if path.startswith("/exec")] == []
+
+
+async def test_the_metrics_system_gets_neither_logs_nor_streams_through_the_node_proxy(client, kubelet):
+    async def create(plural, **fields):
+        body = json.dumps({"metadata": {"name": "m"}, **fields}).encode()
+        headers = [("content-type", "application/json")]
+        assert (await client.request("POST", f"/apis/{group}/v1/{plural}", headers=headers, body=body)).status == 201
+
+    async def grant(prefix, kind, resource):
+        await create(f"{prefix}roles", rules=[{"apiGroups": [""], "resources": [resource], "verbs": ["get"]}])
+        role = {"apiGroup": group, "kind": kind, "name": "m"}
+        await create(f"{prefix}rolebindings", roleRef=role, subjects=[{"kind": "User", "name": "m"}])
+
+    async def status(path):
+        return (await client.request("GET", f"{proxy}/{path}", headers=as_metrics)).status
+
+    group, proxy, as_metrics = "rbac.authorization.k8s.io", "/api/v1/nodes/n1/proxy", [("impersonate-user", "m")]
+    await grant("cluster", "ClusterRole", "nodes/proxy")
+    await becomes(lambda: status("pods"), 200)
+    for path in ("containerLogs/default/p/c", "/containerLogs/default/p/c", "container%4Cogs/default/p/c"):
+        assert await status(path) in (400, 403)
+    for path in ("exec/default/p/c?command=sh", "attach/default/p/c", "portForward/default/p"):
+        with pytest.raises(UpgradeRefusedError) as caught:
+            await client.websocket(f"{proxy}/{path}", headers=as_metrics)
+        assert caught.value.response.status == 403
+    assert {path for _, path in kubelet.asked} == {"/pods?"}
+    await grant("namespaces/default/", "Role", "pods/log")
+    await becomes(lambda: status("containerLogs/default/p/c"), 200)
+    assert await status("containerLogs/kube-system/p/c") == 403
+
+
+@pytest.mark.parametrize("address", ["100.100.100.200", "fd00:ec2::254", "64:ff9b::7f00:1", "0.1.2.3", "010.0.0.1"])
+def test_the_proxy_has_the_address_rules_of_the_egress_policy(address):
+    assert not is_proxyable(address)
+    assert is_proxyable("10.88.0.5")
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "127.0.0.2", "::1", "0.0.0.0", "localhost"])
