@@ -28,7 +28,14 @@ _KINDS: Final = (
     ("tekton.dev", "taskruns"),
     ("tekton.dev", "pipelineruns"),
 )
-_LOCATION_FIELDS: Final = frozenset({"storageUri", "module", "jwksUri", "jwks_uri", "issuer", "image"})
+_IMAGE_POLICIES: Final = ("policy.sigstore.dev", "clusterimagepolicies")
+_WORKLOADS: Final = (
+    ("", "pods"),
+    *(("apps", plural) for plural in ("daemonsets", "deployments", "replicasets", "statefulsets")),
+    *(("batch", plural) for plural in ("cronjobs", "jobs")),
+)
+_FILE_FIELDS: Final = frozenset({"storageUri", "module"})
+_LOCATION_FIELDS: Final = _FILE_FIELDS | {"jwksUri", "jwks_uri", "issuer", "image", "reference", "bundle"}
 _MANAGED: Final = {"app.kubernetes.io/managed-by": "sextant"}
 
 logger = logging.getLogger("sextant.apiserver")
@@ -47,35 +54,54 @@ async def record_exemptions(server: ApiServer) -> None:
 
 
 async def _records(server: ApiServer) -> dict[str, str]:
-    records = {}
-    for group, plural in _KINDS:
-        registered = server.registry.any_version(group, plural)
-        for obj in (await registered.store.list())["items"] if registered else ():
-            if entries := _entries(obj.get("spec"), obj.get("status") or {}):
-                metadata = obj["metadata"]
-                exemption = egress.Exemption(f"{plural} {meta.key_of(obj)}", metadata.get("generation", 0), entries)
-                records[metadata["uid"]] = msgspec.json.encode(exemption).decode()
-    return records
+    found = [
+        (plural, obj, _entries(obj.get("spec"), obj.get("status") or {}))
+        for group, plural in _KINDS
+        for obj in await _stored(server, group, plural)
+    ]
+    if image_policies := await _stored(server, *_IMAGE_POLICIES):
+        registries = await _registries_of_workloads(server)
+        found += [(_IMAGE_POLICIES[1], policy, registries) for policy in image_policies]
+    return {
+        obj["metadata"]["uid"]: msgspec.json.encode(
+            egress.Exemption(f"{plural} {meta.key_of(obj)}", obj["metadata"].get("generation", 0), entries)
+        ).decode()
+        for plural, obj, entries in found
+        if entries
+    }
+
+
+async def _stored(server: ApiServer, group: str, plural: str) -> list[JSONObject]:
+    registered = server.registry.any_version(group, plural)
+    return list((await registered.store.list())["items"]) if registered else []
+
+
+async def _registries_of_workloads(server: ApiServer) -> list[str]:
+    """Return ``HOST:PORT`` of the registries that image policies may have to ask for the stored workloads."""
+    specs = [obj.get("spec") for kind in _WORKLOADS for obj in await _stored(server, *kind)]
+    hosts = {image.partition("/")[0] for image in _locations(specs) if "/" in image}
+    return sorted({egress.entry_for(f"{scheme}://{host}") for host in hosts for scheme in ("http", "https")} - {""})
 
 
 def _entries(spec: object, status: JSONObject) -> list[str]:
     """Return the allow-list entries for an object: none for a finished run, and of files only those it has loaded."""
     if status.get("completionTime"):
         return []
-    loaded = set(map(egress.entry_for, _locations(spec if status.get("policyStatus") == "active" else status)))
+    is_active = status.get("policyStatus") == "active"
+    loaded = set(map(egress.entry_for, _locations(spec if is_active else status, _FILE_FIELDS)))
     named = set(map(egress.entry_for, _locations([spec, status]))) - {""}
     return sorted(entry for entry in named if entry in loaded or not entry.startswith("/"))
 
 
-def _locations(value: object) -> Iterator[str]:
+def _locations(value: object, fields: frozenset[str] = _LOCATION_FIELDS) -> Iterator[str]:
     if isinstance(value, list):
         for item in value:
-            yield from _locations(item)
+            yield from _locations(item, fields)
     elif isinstance(value, dict):
         for key, item in value.items():
             if not isinstance(item, str):
-                yield from _locations(item)
-            elif key in _LOCATION_FIELDS or (key == "value" and value.get("name") == "bundle"):
+                yield from _locations(item, fields)
+            elif key in fields or (key == "value" and value.get("name") == "bundle" and "bundle" in fields):
                 yield item
 
 

@@ -1,7 +1,7 @@
 """The egress policy of a cluster: the administrator's allow-list and the recorded exemptions, read from the API."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Final
@@ -28,6 +28,8 @@ from sextant.wire.egress import (
 from sextant.wire.http.messages import TransportError
 
 WARNING_REASON: Final = "EgressExempted"
+ConfigMapReader = Callable[[str, str], Awaitable[dict[str, str]]]
+"""Returns the data of the ConfigMap with a namespace and a name; empty if there is none."""
 
 logger = logging.getLogger("sextant.client.egress")
 
@@ -45,18 +47,30 @@ def egress_policy(
         if record_event is not None:
             record_event(WARNING_REASON, message)
 
-    return EgressPolicy(partial(read_allow_list, client), partial(_read_exemptions, client, [metadata]), warn)
+    return stored_egress_policy(partial(_read, client), [metadata], warn)
+
+
+def stored_egress_policy(
+    read: ConfigMapReader, objects: Sequence[JSONMapping], warn: Callable[[str], None]
+) -> EgressPolicy:
+    """Return the policy that the ConfigMaps hold, with the exemptions of ``objects``, given by their metadata."""
+    return EgressPolicy(partial(_read_allow_list, read), partial(_read_exemptions, read, objects), warn)
 
 
 def shared_egress_policy(client: RestClient, objects: Sequence[JSONMapping]) -> EgressPolicy:
     """Return the policy for one request that serves several objects, given by their metadata."""
-    return replace(egress_policy(client, objects[0]), exemptions=partial(_read_exemptions, client, objects))
+    exemptions = partial(_read_exemptions, partial(_read, client), objects)
+    return replace(egress_policy(client, objects[0]), exemptions=exemptions)
 
 
 async def read_allow_list(client: RestClient) -> AllowList:
     """Return the administrator's entries and the cluster's own registry. What cannot be read allows nothing."""
-    entries = (await _read(client, ALLOW_LIST_NAMESPACE, ALLOW_LIST_NAME)).get("allow", "")
-    hosting = (await _read(client, LOCAL_REGISTRY_NAMESPACE, LOCAL_REGISTRY_NAME)).get(LOCAL_REGISTRY_KEY, "")
+    return await _read_allow_list(partial(_read, client))
+
+
+async def _read_allow_list(read: ConfigMapReader) -> AllowList:
+    entries = (await read(ALLOW_LIST_NAMESPACE, ALLOW_LIST_NAME)).get("allow", "")
+    hosting = (await read(LOCAL_REGISTRY_NAMESPACE, LOCAL_REGISTRY_NAME)).get(LOCAL_REGISTRY_KEY, "")
     allowed = AllowList.parse(f"{entries}\n{_registry_entry(hosting)}")
     for entry in allowed.invalid:
         _warn_once(f"ConfigMap {ALLOW_LIST_NAME}: {entry!r} is not HOST, HOST:PORT, a CIDR or an absolute path")
@@ -72,9 +86,9 @@ def _registry_entry(hosting: str) -> str:
     return host.replace("localhost:", "127.0.0.1:") if host.startswith("localhost:") else host
 
 
-async def _read_exemptions(client: RestClient, objects: Sequence[JSONMapping]) -> AllowList:
+async def _read_exemptions(read: ConfigMapReader, objects: Sequence[JSONMapping]) -> AllowList:
     """The API server sets uid and generation, so neither a new nor an edited object matches a record."""
-    records = await _read_records(client)
+    records = await _read_records(read)
     return AllowList.of(
         entry
         for metadata in objects
@@ -83,9 +97,9 @@ async def _read_exemptions(client: RestClient, objects: Sequence[JSONMapping]) -
     )
 
 
-async def _read_records(client: RestClient) -> dict[str, Exemption]:
+async def _read_records(read: ConfigMapReader) -> dict[str, Exemption]:
     records = {}
-    for uid, text in (await _read(client, ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME)).items():
+    for uid, text in (await read(ALLOW_LIST_NAMESPACE, EXEMPTIONS_NAME)).items():
         try:
             records[uid] = msgspec.json.decode(text, type=Exemption)
         except msgspec.DecodeError as error:

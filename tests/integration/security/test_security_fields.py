@@ -35,7 +35,7 @@ OTHERS = {
     "not local, and by pods": """
         Endpoint.addresses EndpointAddress.ip IngressRule.host HTTPIngressPath.path PodIP.ip PodStatus.podIP
         ServiceSpec.clusterIP ServiceSpec.clusterIPs ServiceSpec.externalName""",
-    "pulled by the node as by a kubelet, and verified by image policies at the same registry": """
+    "pulled by the node as by a kubelet; image policies apply the egress policy (test_images_admission.py)": """
         Container.image EphemeralContainer.image ImageVolumeSource.reference tekton:sidecars.image""",
     "used by the node as by a kubelet, and forbidden by Pod Security baseline": """
         HostPathVolumeSource.path HTTPGetAction.host TCPSocketAction.host ContainerPort.hostIP""",

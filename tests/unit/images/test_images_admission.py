@@ -7,15 +7,22 @@ import pytest
 from sextant.addons.imagepolicy.definition import POLICIES, manifests
 from sextant.apimachinery.admission import admission_rule
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.egress import RECORDED_KEY, record_exemptions
 from sextant.client.controller.operator import install_definitions
 from sextant.client.discovery import Discovery
-from sextant.client.resources import DEPLOYMENTS, NAMESPACES, PODS
+from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, NAMESPACES, PODS
+from sextant.images.errors import CodedError
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import Access
+from sextant.store.engine import DeleteRangeRequest
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.egress import EgressPolicy
+from tests.support.egress import allow
 from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving
 
 
 @contextlib.asynccontextmanager
-async def guarded(*policies, rules=()):
+async def guarded(*policies, rules=(), allowed=()):
     async with Cluster(ClusterOptions((), scheduler=False, admission_rules=rules)) as cluster:
         client = cluster.client()
         *rights, definition = manifests()
@@ -23,6 +30,7 @@ async def guarded(*policies, rules=()):
             await client.create((await Discovery(client).resource_of(one)).type, one)
         await install_definitions(client, [definition], "test")
         await client.call("POST", "/api/v1/namespaces/default/serviceaccounts", body={"metadata": {"name": "default"}})
+        await allow(client, *allowed)
         for one in policies:
             await client.create(POLICIES, one)
         yield cluster
@@ -73,7 +81,7 @@ async def test_a_later_mutation_is_verified_too(served):
     def swap(review):
         review.object["spec"]["containers"][0]["image"] = str(bad)
 
-    async with guarded(policy(BY_KEY), rules=[swap]) as cluster:
+    async with guarded(policy(BY_KEY), rules=[swap], allowed=[served.address]) as cluster:
         with pytest.raises(StatusError, match="no signatures found"):
             await cluster.client().create(PODS, pod(good))
 
@@ -81,7 +89,7 @@ async def test_a_later_mutation_is_verified_too(served):
 async def test_outage_warning_strict_namespace_and_syntax(tmp_path):
     async with serving(tmp_path) as served:
         tag, uncovered = f"{served.address}/app:1", f"{served.address}/other"
-    async with guarded(policy(BY_KEY, glob="**/app")) as cluster:
+    async with guarded(policy(BY_KEY, glob="**/app"), allowed=[served.address]) as cluster:
         client = cluster.client()
         with pytest.raises(StatusError, match="does not answer"):
             await client.create(PODS, pod(tag))
@@ -93,3 +101,37 @@ async def test_outage_warning_strict_namespace_and_syntax(tmp_path):
             await client.create(POLICIES, policy(BY_KEY, name="q", match=[]))
         with pytest.raises(StatusError, match="no matching policies"):
             await client.create(PODS, pod(uncovered))
+
+
+async def test_a_wildcard_policy_asks_no_registry_on_loopback_unless_workloads_used_it_before(served, tmp_path):
+    image, denied = await served.push(key=KEY), "which the egress policy denies"
+    async with guarded() as cluster, serving(tmp_path / "other") as other:
+        client, server = cluster.client(), cluster.api.server
+        for name in (image, "localhost/built-here"):
+            await client.create(PODS, pod(name))
+        await client.create(POLICIES, policy(BY_KEY))
+        for name in (image, f"{served.address}/app:1"):
+            with pytest.raises(StatusError, match=denied):
+                await client.create(PODS, pod(name))
+        await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in a store of an earlier release
+        await record_exemptions(server)
+        await client.get(CONFIGMAPS, "sextant-egress-exemptions", "kube-system")
+        await client.create(PODS, pod(image))
+        with pytest.raises(StatusError, match=denied):
+            await client.create(PODS, pod(f"{other.address.replace('127.0.0.1', 'localhost')}/app:1"))
+        await client.patch(POLICIES, "p", {"spec": {"exclude": [{"glob": "localhost/built-here"}]}})
+        with pytest.raises(StatusError, match=denied):
+            await client.create(PODS, pod(image))
+
+
+async def test_a_registry_with_a_host_directory_needs_no_entry_in_the_egress_policy(served, tmp_path):
+    async def resolve():
+        async with Access(hosts_directories=[tmp_path], egress=EgressPolicy()).open(tag) as repository:
+            return (await repository.resolve()).digest
+
+    image, tag = await served.push(), parse_reference(f"{served.address}/app:1")
+    (tmp_path / "_default").mkdir()
+    with pytest.raises(CodedError, match="is a loopback address"):
+        await resolve()
+    (tmp_path / served.address).mkdir()
+    assert await resolve() == image.digest

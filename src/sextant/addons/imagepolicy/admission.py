@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.apimachinery.admission import DeniedError, Review, admission_rule
+from sextant.client.egress import stored_egress_policy
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
@@ -13,6 +14,7 @@ from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.policy.model import Policy, parse_policy
 from sextant.images.policy.verifier import verify_image
 from sextant.images.remote.access import Access, secret_credentials
+from sextant.wire.egress import EgressPolicy
 
 INCLUDE_LABEL = "policy.sigstore.dev/include"
 REGISTRY_SECONDS = 10.0
@@ -57,7 +59,8 @@ async def pin_digests(review: Review[object]) -> None:
         if not asking:
             continue
         try:
-            async with timeout(review.clock, REGISTRY_SECONDS), (await _access(review)).open(image) as repository:
+            access = await _access(review, image, policies)
+            async with timeout(review.clock, REGISTRY_SECONDS), access.open(image) as repository:
                 use.holder[use.key] = f"{use.text}@{(await repository.resolve()).digest}"
         except (CodedError, TimeoutError) as problem:
             _object_to(review, use, problem, asking)
@@ -74,7 +77,8 @@ async def verify_images(review: Review[object]) -> None:
         if (review.namespace, image) in passed:
             continue
         try:
-            async with timeout(review.clock, REGISTRY_SECONDS), (await _access(review)).open(image) as repository:
+            access = await _access(review, image, policies)
+            async with timeout(review.clock, REGISTRY_SECONDS), access.open(image) as repository:
                 verdict = await verify_image(image, repository, policies, must_be_covered=is_strict)
         except CodedError as problem:
             raise DeniedError(f"{use.place}: {problem}") from problem
@@ -152,10 +156,21 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
             raise DeniedError(f"{use.place}: {problem}") from problem
 
 
-async def _access(review: Review[object]) -> Access:
-    """Return registry access with the pod's pull secrets."""
+async def _access(review: Review[object], image: Reference, policies: list[Policy]) -> Access:
+    """Return registry access with the pod's pull secrets; under the egress policy unless a policy names the registry."""
     spec, find = _pod_spec(review.resource, review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
     secrets = [await find("", "secrets", review.namespace, name.get("name", "")) for name in names]
-    return Access(secret_credentials(secrets), clock=review.clock)
+    egress = None if any(policy.names_registry(image) for policy in policies) else await _egress_policy(review)
+    return Access(secret_credentials(secrets), clock=review.clock, egress=egress)
+
+
+async def _egress_policy(review: Review[object]) -> EgressPolicy:
+    """Exemptions belong to the image policies, since a workload's pods are new objects each time."""
+
+    async def read(namespace: str, name: str) -> dict[str, str]:
+        return dict((await review.objects.find("", "configmaps", namespace, name) or {}).get("data") or {})
+
+    owners = [policy["metadata"] for policy in await review.objects.list(POLICIES.group, POLICIES.plural)]
+    return stored_egress_policy(read, owners, lambda message: review.warn(f"{POLICIES.kind}: {message}"))

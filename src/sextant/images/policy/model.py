@@ -179,6 +179,10 @@ class Policy:
             pattern.matches(image) for pattern in self.spec.exclude
         )
 
+    def names_registry(self, image: Reference) -> bool:
+        """Whether a pattern spells out the image's registry, as opposed to matching it with a wildcard."""
+        return any(pattern.glob.partition("/")[0].rstrip("*") == image.host for pattern in self.spec.images)
+
     def needs_digest(self, image: Reference) -> bool:
         """Whether verification needs the tag resolved to a digest."""
         patterns = (*self.spec.images, *self.spec.exclude)

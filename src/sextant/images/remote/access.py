@@ -13,7 +13,7 @@ from sextant.images.oci.documents import decode, from_base64
 from sextant.images.oci.reference import DEFAULT_HOST, Reference
 from sextant.images.remote.auth import Credentials
 from sextant.images.remote.client import Registry
-from sextant.images.remote.hosts import hosts_of
+from sextant.images.remote.hosts import hosts_of, is_configured
 from sextant.images.remote.repository import Repository
 from sextant.wire.egress import EgressPolicy, entry_for
 from sextant.wire.http.proxies import is_loopback
@@ -41,11 +41,8 @@ class Access:
         """Yield the repository of ``reference``. Credentials go to the registry itself, never to its mirrors."""
         host = reference.host
         plain = is_loopback(host) or host in self.insecure
-        servers = hosts_of(
-            host,
-            [hosts_directory for hosts_directory in self.hosts_directories if os.access(hosts_directory, os.X_OK)],
-            plain_http=plain,
-        )
+        directories = [directory for directory in self.hosts_directories if os.access(directory, os.X_OK)]
+        servers = hosts_of(host, directories, plain_http=plain)
         fitting = [place for place in self.credentials if f"{reference.repository}/".startswith(f"{place}/")]
         async with AsyncExitStack() as stack:
             registries = []
@@ -53,8 +50,8 @@ class Access:
                 shown = self.credentials[max(fitting, key=len)] if fitting and server.serves(host) else Credentials()
                 is_last = server is servers[-1]
                 egress = self.egress
-                if egress is not None and not server.serves(host):  # a mirror is the administrator's choice
-                    egress = egress.trusting(entry_for(server.origin))
+                if egress is not None and (not server.serves(host) or is_configured(host, directories)):
+                    egress = egress.trusting(entry_for(server.origin))  # the administrator's choice
                 registries.append(
                     Registry(host, shown, self.clock, plain_http=plain, server=server, is_last=is_last, egress=egress)
                 )

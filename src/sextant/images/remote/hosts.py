@@ -64,6 +64,12 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
     return [own]
 
 
+def is_configured(registry: str, directories: Sequence[Path]) -> bool:
+    """Whether an administrator has made a host directory for this very registry."""
+    names = (_directory_name(registry), registry)
+    return any((directory / name).is_dir() for directory in directories for name in names)
+
+
 def _directory_name(registry: str) -> str:
     """Return the registry's directory name without a colon, which some file systems forbid."""
     name, colon, port = registry.rpartition(":")
