@@ -29,6 +29,7 @@ from sextant.mesh.inject.capture import PROXY_USER, InjectionError, ruleset
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.ingress import Topology
+from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.workloads import CANONICAL_NAME, PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
 from sextant.mesh.model.world import World
@@ -93,6 +94,11 @@ def is_wanted(labels: Mapping[str, str], annotations: Mapping[str, str], of_name
     ):
         return False
     return NAMESPACE_LABEL in of_namespace or of_namespace.get(REVISION) == "default" or labels.get(INJECT) == "true"
+
+
+def injection_inputs(world: World) -> World:
+    """Return a copy of what injection reads, which another thread may use."""
+    return world.copy("ProxyConfig", KUBERNETES_GATEWAY)
 
 
 def inject_manifest(world: World, installation: Installation, manifest: JSONObject, namespace: str) -> JSONObject:

@@ -1,5 +1,6 @@
 """The admission webhooks: injection for the pods that ask for it, and validation of Istio's kinds."""
 
+import asyncio
 import base64
 from typing import Final
 
@@ -9,7 +10,15 @@ from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.inject.pods import INJECT, NAMESPACE_LABEL, REVISION, Installation, idle_annotations, inject
+from sextant.mesh.inject.pods import (
+    INJECT,
+    NAMESPACE_LABEL,
+    REVISION,
+    Installation,
+    idle_annotations,
+    inject,
+    injection_inputs,
+)
 from sextant.mesh.kubernetes.objects import FIELD_MANAGER, find, manifest
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.world import World
@@ -18,7 +27,8 @@ from sextant.mesh.validation.checks import problems
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import not_found, text_page
 
-MAX_REVIEW_BYTES: Final = 16 << 20
+MAX_REVIEW_BYTES: Final = 6 << 20
+"""As in istiod: twice what the API server accepts, for an object and its former version."""
 _MUTATING, _VALIDATING = (
     ResourceType("admissionregistration.k8s.io", "v1", f"{kind.lower()}s", kind, namespaced=False)
     for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
@@ -26,12 +36,17 @@ _MUTATING, _VALIDATING = (
 
 
 async def review(world: World, installation: Installation, request: Request) -> Response:
-    """Answer an AdmissionReview at ``/inject`` or ``/validate``."""
+    """Answer an AdmissionReview at ``/inject`` or ``/validate``, off the event loop."""
     hook = request.path.strip("/").partition("/")[0]
     if hook not in ("inject", "validate"):
         return not_found()
+    body = await request.body(MAX_REVIEW_BYTES)
+    return await asyncio.to_thread(_answer, injection_inputs(world), installation, hook, body)
+
+
+def _answer(world: World, installation: Installation, hook: str, body: bytes) -> Response:
     try:
-        document = orjson.loads(await request.body(MAX_REVIEW_BYTES))
+        document = orjson.loads(body)
         asked = document["request"]
         verdict = _injection(world, installation, asked) if hook == "inject" else _validation(asked)
     except SextantError as error:

@@ -78,13 +78,14 @@ class World(Graph):
                 del self._shelves[config.kind, index]
             self.touch(config.kind, index)
 
-    def copy(self) -> "World":
-        """Return a copy with the same objects and no cached derived values."""
+    def copy(self, *kinds: str) -> "World":
+        """Return a copy with the same objects, or only those of ``kinds``, and no cached derived values."""
         other = World(self.base_settings, self.domain)
         other.configure(self._settings)
         other.rejected.update(self.rejected)
-        for config in self._objects.values():
-            other.put(config)
+        for shelf in [self._shelves.get((kind, ""), {}) for kind in kinds] or [self._objects]:
+            for config in shelf.values():
+                other.put(config)
         other.stand_ins.update(self.stand_ins)
         return other
 

@@ -1,19 +1,32 @@
 """The service call graph, built from Envoy's load reports (LRS)."""
 
+import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
-from typing import Final
+from itertools import islice
+from typing import Final, NamedTuple
+
+from google.protobuf.message import DecodeError
 
 from sextant.mesh.server.control import PushController
-from sextant.mesh.xds.discovery import Caller
+from sextant.mesh.xds.discovery import LARGE_REQUEST_BYTES, Caller
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.messages import Node
 from sextant.mesh.xds.types import message_class
 from sextant.wire.grpc.calls import AsyncCall
+from sextant.wire.grpc.framing import GrpcError, Status
 
 STREAM_LOAD_STATS: Final = "/envoy.service.load_stats.v3.LoadReportingService/StreamLoadStats"
 MAX_EDGES: Final = 10_000
 _MESSAGES: Final = "envoy.service.load_stats.v3.LoadStats"
+
+
+class _Report(NamedTuple):
+    """One load report, summed by called host. Only the first report of a stream has its node."""
+
+    node: Node
+    requests: Counter[str]
+    errors: Counter[str]
 
 
 class Traffic:
@@ -23,27 +36,41 @@ class Traffic:
         self.requests = Counter[tuple[str, str]]()
         self.errors = Counter[tuple[str, str]]()
         self._control = control
+        self._decoding = asyncio.Lock()
 
     async def stream(self, call: AsyncCall) -> AsyncIterator[bytes]:
         source = ""
         while (data := await call.receive()) is not None:
-            report = message_class(f"{_MESSAGES}Request").FromString(data)
+            if len(data) <= LARGE_REQUEST_BYTES:
+                report = _decode(data, is_first=not source)
+            else:
+                async with self._decoding:
+                    report = await asyncio.to_thread(_decode, data, is_first=not source)
             if not source:
-                node = Node(report.node.id, metadata=document_of(report.node.metadata))
-                workload, _ = await self._control.identify(Caller(node, call.peer, tuple(call.metadata)))
+                workload, _ = await self._control.identify(Caller(report.node, call.peer, tuple(call.metadata)))
                 source = f"{workload.name}.{workload.namespace}"
                 interval = max(5, len(self._control.discovery.clients) // 100)
                 yield message(
                     f"{_MESSAGES}Response", {"send_all_clusters": True, "load_reporting_interval": f"{interval}s"}
                 ).SerializeToString()
-            for cluster in report.cluster_stats:
-                edge = (
-                    source[:320],
-                    cluster.cluster_name.rpartition("|")[2].removesuffix(f".svc.{self._control.world.domain}")[:255],
-                )
-                if cluster.cluster_name.startswith("outbound|") and (
-                    edge in self.requests or len(self.requests) < MAX_EDGES
-                ):
-                    for upstream_locality_stat in cluster.upstream_locality_stats:
-                        self.requests[edge] += upstream_locality_stat.total_issued_requests
-                        self.errors[edge] += upstream_locality_stat.total_error_requests
+            for host, requests in islice(report.requests.items(), MAX_EDGES):
+                edge = (source[:320], host.removesuffix(f".svc.{self._control.world.domain}")[:255])
+                if edge in self.requests or len(self.requests) < MAX_EDGES:
+                    self.requests[edge] += requests
+                    self.errors[edge] += report.errors[host]
+
+
+def _decode(data: bytes, *, is_first: bool) -> _Report:
+    try:
+        request = message_class(f"{_MESSAGES}Request").FromString(data)
+    except DecodeError as error:
+        raise GrpcError(Status.INVALID_ARGUMENT, f"this is no load report: {error}") from error
+    node = Node(request.node.id, metadata=document_of(request.node.metadata)) if is_first else Node()
+    report = _Report(node, Counter(), Counter())
+    for cluster in request.cluster_stats:
+        if cluster.cluster_name.startswith("outbound|"):
+            host = cluster.cluster_name.rpartition("|")[2]
+            for locality in cluster.upstream_locality_stats:
+                report.requests[host] += locality.total_issued_requests
+                report.errors[host] += locality.total_error_requests
+    return report

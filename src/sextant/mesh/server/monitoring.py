@@ -1,7 +1,9 @@
 """The HTTP port: readiness and metrics for everybody; the page, ``/debug`` and the proxy's image for this machine."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from importlib.resources import files
 from typing import Any, Final
 
@@ -19,11 +21,13 @@ from sextant.mesh.debug.explain import RequestToExplain, Step, explain
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
 from sextant.mesh.generate.snapshot import snapshot_for
-from sextant.mesh.inject.pods import Installation, inject_manifest
+from sextant.mesh.inject.pods import Installation, inject_manifest, injection_inputs
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
+from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.services import services_in
 from sextant.mesh.model.workloads import Workload, proxy_name
+from sextant.mesh.model.world import World
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
@@ -34,8 +38,14 @@ from sextant.wire.http.messages import Handler, Reply, Request, Response
 from sextant.wire.http.pages import StatusPages, not_found, text_page
 
 MAX_BODY_BYTES: Final = 16 << 20
+"""For the views that take manifests, which work in a thread."""
+MAX_QUESTION_BYTES: Final = 256 << 10
+"""For the other views, which read the live configuration on the event loop."""
 _TOO_DEEP: Final = f"the request is nested deeper than {DEEPEST} levels\n"
 _POLICY: Final = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'"
+
+
+_View = Callable[[JSONObject], object]
 
 
 class _Manifests(msgspec.Struct):
@@ -53,13 +63,17 @@ class Monitoring:
         self._control = control
         self._world = world = control.world
         self._traffic = traffic
-        self._installation = installation
         self._registry = registry
         self._status = StatusPages(
             {"synced": lambda: None if control.is_synced else "objects are being read"}, self._metrics
         )
-        self._debug: dict[str, Callable[[JSONObject], object]] = {
-            "": lambda _: [f"/debug/{name}" for name in self._debug if name],
+        self._working = asyncio.Lock()
+        self._detached: dict[str, Callable[[], _View]] = {
+            "plan": lambda: partial(_plan, world.copy(), self._workloads(), control.patches),
+            "inject": lambda: partial(_inject, injection_inputs(world), installation),
+        }
+        self._debug: dict[str, _View] = {
+            "": lambda _: [f"/debug/{name}" for name in (*self._debug, *self._detached) if name],
             "syncz": lambda _: self._proxies(),
             "registryz": lambda _: self._services(),
             "endpointz": lambda _: {
@@ -71,8 +85,6 @@ class Monitoring:
             "traffic": lambda _: self._edges(),
             "config_dump": self._config_dump,
             "explain": lambda asked: explain(world, self._served, msgspec.convert(asked, RequestToExplain)),
-            "plan": lambda asked: self._plan(msgspec.convert(asked, _Manifests)),
-            "inject": lambda asked: self._inject(msgspec.convert(asked, _Manifests)),
         }
 
     async def __call__(self, request: Request) -> Reply:
@@ -92,26 +104,21 @@ class Monitoring:
             return text_page(503, "the mesh is still reading its objects\n")
         asked = {key: values[0] for key, values in request.query().items()}
         if section == "debug":
-            return self._answer(name, asked, await request.body(MAX_BODY_BYTES))
+            return await self._show(name, asked, request)
         if section == "page.css":
             return Response(
                 200, [("content-type", "text/css")], files("sextant.mesh").joinpath("assets", section).read_bytes()
             )
         return Response() if section == "ready" else self._page(asked)
 
-    def _answer(self, name: str, query: JSONObject, body: bytes) -> Response:
-        if name not in self._debug:
+    async def _show(self, name: str, query: JSONObject, request: Request) -> Response:
+        if name in self._debug:
+            return _answer(self._debug[name], query, await request.body(MAX_QUESTION_BYTES))
+        if name not in self._detached:
             return not_found()
-        try:
-            asked = msgspec.json.decode(body, type=dict[str, Any]) if body else query
-            if is_nested_deeper(asked):
-                return text_page(400, _TOO_DEEP)
-            answer = self._debug[name](asked)
-        except (SextantError, msgspec.DecodeError) as error:
-            return text_page(400, f"{error}\n")
-        except RecursionError:
-            return text_page(400, _TOO_DEEP)
-        return Response(200, [("content-type", "application/json")], msgspec.json.encode(answer))
+        body = await request.body(MAX_BODY_BYTES)
+        async with self._working:  # one copy of the configuration at a time
+            return await asyncio.to_thread(_answer, self._detached[name](), query, body)
 
     def _metrics(self) -> list[str]:
         return [
@@ -186,20 +193,11 @@ class Monitoring:
                 }
         raise ExplainError(f"no proxy {name!r} is connected in namespace {namespace}")
 
-    def _plan(self, asked: _Manifests) -> Plan:
-        members = self._control.discovery.members
-        proxies = {
+    def _workloads(self) -> dict[Workload, list[str]]:
+        return {
             self._control.workloads[group]: [proxy_name(client.node) for client in clients]
-            for group, clients in members.items()
+            for group, clients in self._control.discovery.members.items()
         }
-        configs = list(configs_of(asked.documents, asked.namespace))
-        imagined = {Workload(namespace=asked.namespace): [f"any sidecar in {asked.namespace}"]}
-        return plan(self._world, proxies or imagined, self._control.patches, configs, delete=asked.delete)
-
-    def _inject(self, asked: _Manifests) -> list[JSONObject]:
-        return [
-            inject_manifest(self._world, self._installation, document, asked.namespace) for document in asked.documents
-        ]
 
     def _page(self, asked: Mapping[str, str]) -> Response:
         name, _, value = asked.get("header", "").partition(":")
@@ -215,3 +213,28 @@ class Monitoring:
         return Response(
             200, [("content-type", "text/html; charset=utf-8"), ("content-security-policy", _POLICY)], text.encode()
         )
+
+
+def _answer(view: _View, query: JSONObject, body: bytes) -> Response:
+    try:
+        asked = msgspec.json.decode(body, type=dict[str, Any]) if body else query
+        if is_nested_deeper(asked):
+            return text_page(400, _TOO_DEEP)
+        answer = view(asked)
+    except (SextantError, msgspec.DecodeError) as error:
+        return text_page(400, f"{error}\n")
+    except RecursionError:
+        return text_page(400, _TOO_DEEP)
+    return Response(200, [("content-type", "application/json")], msgspec.json.encode(answer))
+
+
+def _plan(world: World, proxies: Mapping[Workload, list[str]], patches: tuple[Patch, ...], body: JSONObject) -> Plan:
+    asked = msgspec.convert(body, _Manifests)
+    configs = list(configs_of(asked.documents, asked.namespace))
+    imagined = {Workload(namespace=asked.namespace): [f"any sidecar in {asked.namespace}"]}
+    return plan(world, proxies or imagined, patches, configs, delete=asked.delete)
+
+
+def _inject(world: World, installation: Installation, body: JSONObject) -> list[JSONObject]:
+    asked = msgspec.convert(body, _Manifests)
+    return [inject_manifest(world, installation, document, asked.namespace) for document in asked.documents]

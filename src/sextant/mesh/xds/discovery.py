@@ -8,6 +8,7 @@ A few lines make a control plane::
         ...                                            # later: discovery.set([...]) again; clients get the difference
 """
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -62,6 +63,11 @@ STALL_SECONDS: Final = 30.0
 """A client that reads none of its pending responses for this long is disconnected."""
 MAX_EARLY_REQUESTS: Final = 16
 """How many requests a client may send before it is admitted."""
+LARGE_REQUEST_BYTES: Final = 32 << 10
+"""A longer request is decoded in a thread: 4 MiB of short fields take seconds, and need no credentials."""
+MAX_BACKLOG_REQUESTS: Final = 1024
+MAX_BACKLOG_BYTES: Final = 16 << 20
+"""How much a client may send while an earlier request of its own is being decoded."""
 MAX_AGE_SECONDS: Final = 1800.0
 CLIENTS_A_TURN: Final = 200
 """Responses sent between yields to the event loop, so that ACKs and pings are still handled during a push."""
@@ -117,6 +123,7 @@ class Discovery:
         self._group_of = group_of
         self._refused = refused or log_refusal
         self._pushing: set[str] = set()
+        self._decoding = asyncio.Lock()
         self._host: Host | None = None
 
     @property
@@ -217,6 +224,13 @@ class Discovery:
             logger.exception("cannot admit %r", caller.node.id)
             client.end(GrpcError(Status.INTERNAL, "admission failed; see the server's log"))
 
+    def decode_backlog(self, client: "Client") -> None:
+        """Have a client's backlog decoded off the event loop. All clients take turns at one thread."""
+        if self._host is None:
+            client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
+        else:
+            self._host.spawn(client.work_off_backlog(self._decoding), name="large requests")
+
     def move(self, client: "Client", group: str) -> None:
         """Make a client a member of ``group``; it gets the difference to what it has."""
         if group not in self.groups:
@@ -244,12 +258,13 @@ class Discovery:
 class Client:
     """One xDS stream, implemented as the callbacks of its gRPC call."""
 
-    __slots__ = ("_call", "_discovery", "_early", "_stall", "_type_url", "exchange", "group", "node")
+    __slots__ = ("_backlog", "_call", "_discovery", "_early", "_stall", "_type_url", "exchange", "group", "node")
 
     def __init__(self, discovery: Discovery, type_url: str, is_delta: bool, call: StreamCall) -> None:
         self._discovery = discovery
         self._type_url = type_url
         self._call = call
+        self._backlog: list[bytes] = []
         self._early: tuple[Request, ...] = ()
         self._stall: tuple[int, float] | None = None
         self.group: str | None = None
@@ -261,10 +276,39 @@ class Client:
         return not self._call.is_done
 
     def on_message(self, message: bytes) -> None:
+        if not self._backlog and len(message) <= LARGE_REQUEST_BYTES:
+            self._on_request(self._decode(message))
+        elif len(self._backlog) >= MAX_BACKLOG_REQUESTS or sum(map(len, self._backlog)) > MAX_BACKLOG_BYTES:
+            self.end(GrpcError(Status.RESOURCE_EXHAUSTED, "too many requests wait to be decoded"))
+        else:
+            self._backlog.append(message)
+            if len(self._backlog) == 1:
+                self._discovery.decode_backlog(self)
+
+    async def work_off_backlog(self, turn: asyncio.Lock) -> None:
+        """Handle a large request, and in their order those that have come since."""
         try:
-            request = decode_delta_request(message) if self.exchange.is_delta else decode_request(message)
+            while self._backlog:  # the end of the call empties it
+                async with turn:
+                    if not self._backlog:
+                        return
+                    request = await asyncio.to_thread(self._decode, self._backlog[0])
+                if self._backlog:
+                    del self._backlog[0]
+                    self._on_request(request)
+        except Exception:  # one caller's failure must not end the server
+            logger.exception("cannot handle a request of %r", self.node.id)
+            self.end(GrpcError(Status.INTERNAL, "the request failed; see the server's log"))
+
+    def _decode(self, message: bytes) -> Request | GrpcError:
+        try:
+            return decode_delta_request(message) if self.exchange.is_delta else decode_request(message)
         except ProtoError as error:
-            self.end(GrpcError(Status.INVALID_ARGUMENT, f"this is no discovery request: {error}"))
+            return GrpcError(Status.INVALID_ARGUMENT, f"this is no discovery request: {error}")
+
+    def _on_request(self, request: Request | GrpcError) -> None:
+        if isinstance(request, GrpcError):
+            self.end(request)
             return
         if not request.type_url:
             request = replace(request, type_url=self._type_url)
@@ -336,6 +380,7 @@ class Client:
 
     def on_end(self, error: GrpcError | None) -> None:
         del error
+        self._backlog.clear()
         self._discovery.leave(self)
 
 
