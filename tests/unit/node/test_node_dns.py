@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.node.dns import message as dns
 from sextant.node.dns.server import DNSServer
 from sextant.node.dns.zone import Zone, build_zone
@@ -275,3 +275,44 @@ def test_a_slice_of_names_does_not_break_the_zone() -> None:
     slices = [endpoint_slice("db", [{"addresses": [one]}]) for one in ("db.example.com", "10.88.0.5")]
     zone = build_zone("cluster.local", 1, [service("db", "None", HTTP)], slices)
     assert [one.data for one in look_up(zone, "db.d.svc.cluster.local", dns.A)[1]] == [bytes([10, 88, 0, 5])]
+
+
+@pytest.mark.parametrize(
+    "question",
+    [b"\xc0\x0c", b"\x01a" * 30_000, b"\x40" + bytes(65_000)],
+    ids=["pointer loop", "long name", "long label"],
+)
+def test_a_name_past_the_limits_is_refused(question: bytes) -> None:
+    with pytest.raises(dns.DNSFormatError, match="bad label"):
+        dns.parse_query(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + question + bytes(5))
+
+
+async def over_tcp(zone, name: str, count: int) -> list[bytes]:
+    """Send ``count`` queries at once on one connection, and return the replies."""
+    server, query = DNSServer("127.0.0.1", 0, zone), ask(name, dns.A)
+    async with running({"dns": server}):
+        reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write((len(query).to_bytes(2, "big") + query) * count)
+        replies = [await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big")) for _ in range(count)]
+        writer.close()
+        await writer.wait_closed()
+    return replies
+
+
+async def test_an_answer_too_long_for_tcp_keeps_the_records_that_fit() -> None:
+    pods = [{"addresses": [f"10.88.{n >> 8}.{n & 255}"]} for n in range(5000)]
+    large = build_zone("cluster.local", 1, [service("db", "None", [])], [endpoint_slice("db", pods)])
+    (reply,) = await over_tcp(lambda: large, "db.d.svc.cluster.local", 1)
+    assert dns.is_truncated(reply)
+    assert len(dns.parse_answers(reply)) == (65535 - 40) // 16
+
+
+async def test_other_work_runs_between_pipelined_queries(zone: Zone) -> None:
+    def watched() -> Zone:
+        order.append("query")
+        asyncio.get_running_loop().call_soon(order.append, "other")
+        return zone
+
+    order: list[str] = []
+    await over_tcp(watched, "web.d.svc.cluster.local", 50)
+    assert order == ["query", "other"] * 50

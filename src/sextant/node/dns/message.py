@@ -2,8 +2,9 @@
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address
+from itertools import chain
 
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 255
 CLASS_IN = 1
@@ -13,6 +14,7 @@ MAX_NAME = 255
 MAX_LABEL = 63
 PLAIN_UDP_SIZE = 512
 MAX_UDP_SIZE = 1232
+MAX_TCP_SIZE = 65535
 _HEADER = struct.Struct("!6H")
 _POINTER_TO_QUESTION = b"\xc0\x0c"
 
@@ -153,11 +155,17 @@ def encode_name(name: str) -> bytes:
 
 
 def build_reply(query: Query, answer: Answer, *, limit: int | None = None) -> bytes:
-    """Encode a reply. If it exceeds ``limit``, only the question is kept and the TC bit is set."""
-    reply = _encode(query, answer, truncated=False)
-    if limit is not None and len(reply) > limit:
-        return _encode(query, Answer(answer.rcode, is_authoritative=answer.is_authoritative), truncated=True)
-    return reply
+    """Encode a reply. If it exceeds ``limit``, only the question is kept and the TC bit is set.
+
+    Without a limit the reply is for TCP, where a client cannot ask again: it keeps the records that fit in a message.
+    """
+    room = (MAX_TCP_SIZE if limit is None else limit) - len(_encode(query, Answer(), truncated=False))
+    for count, record in enumerate(chain(answer.records, answer.authority)):
+        room -= len(_encode_record(query, record))
+        if room < 0:
+            kept = answer.records[:count] if limit is None else ()
+            return _encode(query, replace(answer, records=kept, authority=()), truncated=True)
+    return _encode(query, answer, truncated=False)
 
 
 def _encode(query: Query, answer: Answer, *, truncated: bool) -> bytes:

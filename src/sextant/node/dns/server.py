@@ -145,6 +145,8 @@ class DNSServer:
             writer.write(len(reply).to_bytes(2, "big") + reply)
             async with asyncio.timeout(TCP_IDLE_SECONDS):
                 await writer.drain()
+            # Pipelined queries are already buffered, so nothing above need have yielded.
+            await asyncio.sleep(0)  # noqa: TID251 - yields to the loop, waits for no time
 
     async def _answer_in_full(self, data: bytes, query: dns.Query) -> bytes:
         answer = self._local(query)
