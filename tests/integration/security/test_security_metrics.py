@@ -137,7 +137,8 @@ async def test_dropped_targets_do_not_show_a_pods_manifest(cluster, tmp_path):
     async def is_listed():
         return b"visible" in await dropped()
 
-    await run_pod(cluster, {"kubectl.kubernetes.io/last-applied-configuration": "DB_PASSWORD=MARKER", "a": "visible"})
+    manifests = ("kubectl.kubernetes.io/last-applied-configuration", "kapp.k14s.io/original")
+    await run_pod(cluster, {**dict.fromkeys(manifests, "DB_PASSWORD=MARKER"), "a": "visible"})
     async with prometheus(tmp_path, scraping(cluster, {"action": "drop"})) as client:
         await becomes(is_listed)
         assert b"MARKER" not in await dropped()

@@ -14,8 +14,8 @@ Find = Callable[[str, str], Object | None]
 """Returns the object of a kind (``pods``, ``services``, …) by its key, if it is known."""
 
 _PREFIX: Final = "__meta_kubernetes_"
-_LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
-"""Holds the whole manifest with its environment; discovered labels are shown to callers without credentials."""
+_APPLIED_MANIFESTS: Final = ("kubectl.kubernetes.io/last-applied-configuration", "kapp.k14s.io/original")
+"""These hold the whole manifest with its environment; discovered labels are shown to callers without credentials."""
 _INVALID: Final = re.compile(r"[^a-zA-Z0-9_]")
 _NODE_ADDRESSES: Final = ("InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname")
 
@@ -260,7 +260,7 @@ def _own_labels(obj: Object, kind: str) -> Labels:
     found: Labels = {}
     for what, word in (("labels", "label"), ("annotations", "annotation")):
         for name, value in (obj["metadata"].get(what) or {}).items():
-            if name != _LAST_APPLIED:
+            if name not in _APPLIED_MANIFESTS:
                 found[f"{_PREFIX}{kind}_{word}_{_sanitized(name)}"] = value
             found[f"{_PREFIX}{kind}_{word}present_{_sanitized(name)}"] = "true"
     return found
