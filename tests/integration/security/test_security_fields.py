@@ -100,7 +100,7 @@ def fields_in(schema, holder):
 
 
 def row_name(field, schema_name):
-    """A built-in field is ``TYPE.FIELD``. Custom kinds repeat their types inline, so theirs is ``GROUP:PARENT.FIELD``."""
+    """A built-in field is ``TYPE.FIELD``. Custom kinds inline their types, so theirs is ``GROUP:PARENT.FIELD``."""
     if schema_name.startswith("io.k8s.") and not schema_name.startswith("io.k8s.networking.gateway."):
         return field
     group = schema_name.split(".")[1]
