@@ -157,7 +157,7 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
 
 
 async def _access(review: Review[object], image: Reference, policies: list[Policy]) -> Access:
-    """Return registry access with the pod's pull secrets; under the egress policy unless a policy names the registry."""
+    """Return registry access with the pod's pull secrets, under the egress policy unless a policy names the host."""
     spec, find = _pod_spec(review.resource, review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()

@@ -121,7 +121,7 @@ class Static(_Part, frozen=True):
 
 
 class Attestation(_Part, frozen=True):
-    """A statement of this type must be signed; ``builder`` is its SLSA builder id, ``require`` a part of its predicate."""
+    """A required signed statement; ``builder`` is its SLSA builder id, ``require`` a part of its predicate."""
 
     predicate_type: str
     name: str = ""

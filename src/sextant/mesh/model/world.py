@@ -47,7 +47,8 @@ class World(Graph):
     def all(self, kind: str, index: str = "") -> Sequence[Config]:
         """Return the objects of a kind, oldest first.
 
-        ``index`` narrows them to a namespace, to ``host:NAME`` or ``alias:TARGET``, or for endpoint slices to ``NAMESPACE/SERVICE``.
+        ``index`` narrows them to a namespace, to ``host:NAME`` or ``alias:TARGET``, or for endpoint slices to
+        ``NAMESPACE/SERVICE``.
         """
         return self._sorted(kind, index)
 

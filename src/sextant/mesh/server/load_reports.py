@@ -30,7 +30,7 @@ class _Report(NamedTuple):
 
 
 class Traffic:
-    """Requests (for TCP, connections) and errors since the control plane started, by calling workload and called service."""
+    """Requests (for TCP, connections) and errors since the start, by calling workload and called service."""
 
     def __init__(self, control: PushController) -> None:
         self.requests = Counter[tuple[str, str]]()
