@@ -142,7 +142,7 @@ def test_tls_routes_for_a_part_of_a_wildcard_service():
     narrow = obj(
         "VirtualService", "hosts: [a.test], tls: [{match: [{sniHosts: [a.test]}], route: [{destination: {host: web}}]}]"
     )
-    assert [fate(f"https://{name}.test", wide, narrow) for name in "ab"] == [[TO_WEB], ["outbound|443||*.test"]]
+    assert [fate(f"https://{name}.test", wide, narrow) for name in "ab"] == [[TO_WEB], ["PassthroughCluster"]]
 
 
 def test_at_a_gateway_whatever_takes_everything_comes_last():

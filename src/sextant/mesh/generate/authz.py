@@ -329,7 +329,7 @@ def _request_principal(value: str) -> Principal:
     splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]
     if value.startswith("*"):
         splits.append(("*", value))
-    elif value.endswith("*"):
+    elif value.endswith("*") and not splits:  # with a slash, the issuer before it is exact, as in Istio
         splits.append((value, "*"))
     pairs = (zip(("iss", "sub"), split, strict=True) for split in splits or [(value, "")])
     both = ([Principal(metadata=claim_matcher([claim], _wildcard(text))) for claim, text in pair] for pair in pairs)

@@ -111,7 +111,7 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
                 subnets = tuple(
                     address for address in service.addresses if "/" in address and socket.host == ANY_ADDRESS
                 )
-                by_name = port.protocol is Protocol.TLS and is_shared and not service.addresses
+                by_name = port.protocol is Protocol.TLS and is_shared and (subnets or not service.addresses)
                 for forwarding in _forwardings(world, scope, service, port):
                     names = forwarding.server_names or ((service.hostname,) if by_name else ())
                     found.append(
@@ -123,9 +123,13 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
 def _forwardings(world: World, scope: Workload, service: Service, port: Port) -> Iterator[Forwarding]:
     for route in service_routes(world, scope.namespace, service, port, ("TLSRoute", "TCPRoute")):
         yield forwarding(world, route, route.spec.get("hostnames", ()))
+    context = RouteContext(world, scope, port.number)
     for section in ("tls", "tcp"):
-        for config in virtual_services_for(world, scope, service.hostname, section):
-            yield from forwardings(RouteContext(world, scope, port.number), config, section)
+        configs = virtual_services_for(world, scope, service.hostname, section)
+        routes = [route for config in configs for route in forwardings(context, config, section)]
+        yield from routes
+        if routes and section == "tls" and port.protocol is Protocol.TLS:
+            return  # as in Istio, server names that no rule lists do not reach the service
     yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
 
 

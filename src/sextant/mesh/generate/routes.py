@@ -83,6 +83,10 @@ class RouteContext:
             return False
         if match.get("gateways"):
             return self.gateway in gateway_names(match, namespace)
+        return self.is_source(match)
+
+    def is_source(self, match: JSONMapping) -> bool:
+        """Whether the proxy has a match's source labels and namespace. HTTP matches with gateways do not ask this."""
         is_source = match.get("sourceLabels", {}).items() <= self.proxy.labels.items()
         return bool(is_source and match.get("sourceNamespace", "") in ("", self.proxy.namespace))
 
@@ -159,7 +163,7 @@ def forwardings(context: RouteContext, config: Config, section: str) -> Iterator
     for index, rule in enumerate(config.spec.get(section, ())):
         targets = tuple((target["name"], target["weight"]) for target in _targets(context, rule, config.namespace))
         for match in rule.get("match") or [{}]:
-            if context.meets(match, config.namespace):
+            if context.meets(match, config.namespace) and context.is_source(match):
                 names, subnets = tuple(match.get("sniHosts", ())), tuple(match.get("destinationSubnets", ()))
                 yield Forwarding(targets, names, subnets, config, f"spec.{section}[{index}]")
 

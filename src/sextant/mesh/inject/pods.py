@@ -31,7 +31,15 @@ from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.ingress import Topology
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import hierarchy
-from sextant.mesh.model.workloads import CANONICAL_NAME, PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
+from sextant.mesh.model.workloads import (
+    CANONICAL_NAME,
+    CANONICAL_REVISION,
+    PROXY_CONFIG,
+    ROUTER,
+    SIDECAR,
+    TEMPLATES,
+    Workload,
+)
 from sextant.mesh.model.world import World
 
 INJECT: Final = "sidecar.istio.io/inject"
@@ -163,7 +171,12 @@ def inject(world: World, installation: Installation, original: JSONObject, names
     else:
         _add_sidecar(spec, proxy, ruleset(annotations) if captures else "")
     spec["volumes"] = [*(spec.get("volumes") or ()), *_VOLUMES.values(), *_named_items(annotations, "userVolume")]
-    canonical = {CANONICAL_NAME: workload.name[:63].rstrip("-."), **({TLS_MODE: "istio"} if captures else {})}
+    revision = labels.get("app.kubernetes.io/version") or labels.get("version") or "latest"
+    canonical = {
+        CANONICAL_NAME: workload.name[:63].rstrip("-."),
+        CANONICAL_REVISION: revision,
+        **({TLS_MODE: "istio"} if captures else {}),
+    }
     pod["metadata"] = meta | {"labels": canonical | labels, "annotations": _annotated(annotations, spec)}
     return pod
 

@@ -16,6 +16,7 @@ ROUTER: Final = "router"
 PROXYLESS: Final = "grpc"
 GATEWAY_NAME: Final = "gateway.networking.k8s.io/gateway-name"
 CANONICAL_NAME: Final = "service.istio.io/canonical-name"
+CANONICAL_REVISION: Final = "service.istio.io/canonical-revision"
 NAME_LABELS: Final = (CANONICAL_NAME, "app.kubernetes.io/name", "app")
 TEMPLATES: Final = "inject.istio.io/templates"
 PROXY_CONFIG: Final = "proxy.istio.io/config"
