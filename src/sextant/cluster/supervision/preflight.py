@@ -21,9 +21,9 @@ from sextant.foundation.programs import find_program
 
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
 EXAMPLE_PROGRAMS = {"busybox": "busybox-static"}
-"""What the examples' images are built from."""
+"""The programs, with their packages, that the examples' images are built from."""
 BUILD_PROGRAMS = {"buildah": "buildah"}
-"""What builds Dockerfiles."""
+"""The Dockerfile builder and its package."""
 LEAST_FREE_BYTES = 64 << 20
 _API_FILES = {
     "admission.yaml": "admission.config:read_admission_settings",
