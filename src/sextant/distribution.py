@@ -6,6 +6,8 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("system", "apiserver"): "sextant.apiserver.factory:FACTORY",
     ("system", "controllers"): "sextant.controllers.factory:FACTORY",
     ("system", "scheduler"): "sextant.scheduler.factory:FACTORY",
+    ("system", "kube-controller-manager"): "sextant.controllers.program.standalone:FACTORY",
+    ("program", "kube-controller-manager"): "sextant.controllers.program.flags:PROGRAM",
     ("system", "kube-scheduler"): "sextant.scheduler.program.standalone:FACTORY",
     ("program", "kube-scheduler"): "sextant.scheduler.program.flags:PROGRAM",
     ("system", "resource-metrics"): "sextant.controllers.autoscaling.metricsapi:FACTORY",

@@ -249,6 +249,7 @@ _PROVIDED = frozenset(
         "apiserver",
         "controllers",
         "scheduler",
+        "kube-controller-manager",
         "kube-scheduler",
         "resource-metrics",
         "runtime",

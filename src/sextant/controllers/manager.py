@@ -49,6 +49,7 @@ class ControllerManager:
         self._constructors = CONTROLLERS if constructors is None else constructors
         self._recorder = EventRecorder(client, COMPONENT_NAME)
         self._tasks: TaskSet | None = None
+        self._candidacy: asyncio.Task[None] | None = None
         self.controllers: dict[str, Controller] = {}
 
     async def start(self, host: Host) -> None:
@@ -68,11 +69,15 @@ class ControllerManager:
             await self._tasks.cancel()
             await self._recorder.flush()
             self._tasks = None
+        if self._candidacy is not None:  # releases the lease while the client is still open
+            self._candidacy.cancel()
+            await asyncio.wait([self._candidacy])
 
     async def _main(self, host: Host) -> None:
         if self._lease is None:
             await self._run_all(host)
             return
+        self._candidacy = asyncio.current_task()
         elector = LeaderElector(self._client, self._lease)
         host.report(Status.READY, "waiting to lead")
         async with elector.leading():

@@ -1,0 +1,79 @@
+"""Per-controller credentials, as with kube-controller-manager's ``--use-service-account-credentials``."""
+
+import asyncio
+from collections.abc import Iterable
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import SERVICEACCOUNTS
+from sextant.client.rest import RestClient
+from sextant.controllers.factory import NAMESPACE
+from sextant.wire.http.messages import ClientResponse, ClientStream, Transport
+
+_TOKEN_SECONDS, _RENEW_AFTER_SECONDS = 3600, 2400
+
+
+class ServiceAccountTransport:
+    """Sends requests over ``anonymous`` with a token of a service account in kube-system.
+
+    ``issuer`` creates the account if necessary and requests its tokens. A rejected token is replaced.
+    """
+
+    def __init__(self, anonymous: Transport, issuer: RestClient, account: str) -> None:
+        self._anonymous = anonymous
+        self._issuer = issuer
+        self._account = account
+        self._token = ""
+        self._renew_at = 0.0
+        self._requesting = asyncio.Lock()
+
+    async def request(
+        self,
+        method: str,
+        target: str,
+        *,
+        headers: Iterable[tuple[str, str]] = (),
+        body: bytes = b"",
+        timeout_seconds: float | None = None,
+    ) -> ClientResponse:
+        signed = [*headers, await self._authorization()]
+        reply = await self._anonymous.request(
+            method, target, headers=signed, body=body, timeout_seconds=timeout_seconds
+        )
+        if reply.status == 401:
+            self._token = ""
+        return reply
+
+    async def stream(
+        self,
+        method: str,
+        target: str,
+        *,
+        headers: Iterable[tuple[str, str]] = (),
+        body: bytes = b"",
+        timeout_seconds: float | None = None,
+    ) -> ClientStream:
+        signed = [*headers, await self._authorization()]
+        reply = await self._anonymous.stream(method, target, headers=signed, body=body, timeout_seconds=timeout_seconds)
+        if reply.status == 401:
+            self._token = ""
+        return reply
+
+    async def close(self) -> None:
+        """Do nothing: the connections are shared with other accounts."""
+
+    async def _authorization(self) -> tuple[str, str]:
+        async with self._requesting:
+            if not self._token or self._issuer.clock.monotonic() >= self._renew_at:
+                self._token = await self._new_token()
+                self._renew_at = self._issuer.clock.monotonic() + _RENEW_AFTER_SECONDS
+            return "authorization", f"Bearer {self._token}"
+
+    async def _new_token(self) -> str:
+        try:
+            await self._issuer.create(SERVICEACCOUNTS, {"metadata": {"name": self._account}}, NAMESPACE)
+        except StatusError as error:
+            if error.reason != "AlreadyExists":
+                raise
+        wanted = {"spec": {"expirationSeconds": _TOKEN_SECONDS}}
+        granted = await self._issuer.post_subresource(SERVICEACCOUNTS, self._account, "token", wanted, NAMESPACE)
+        return str(granted["status"]["token"])

@@ -1,0 +1,47 @@
+"""The controller names that kube-controller-manager's ``--controllers`` accepts beyond those of ``builtin``."""
+
+from typing import Final
+
+ALIASES: Final = {
+    "attachdetach": "persistentvolume-attach-detach-controller",
+    "bootstrapsigner": "bootstrap-signer-controller",
+    "csrapproving": "certificatesigningrequest-approving-controller",
+    "csrcleaner": "certificatesigningrequest-cleaner-controller",
+    "csrsigning": "certificatesigningrequest-signing-controller",
+    "endpoint": "endpoints-controller",
+    "endpointslicemirroring": "endpointslice-mirroring-controller",
+    "garbagecollector": "garbage-collector-controller",
+    "horizontalpodautoscaling": "horizontal-pod-autoscaler-controller",
+    "legacy-service-account-token-cleaner": "legacy-serviceaccount-token-cleaner-controller",
+    "nodeipam": "node-ipam-controller",
+    "nodelifecycle": "node-lifecycle-controller",
+    "podgc": "pod-garbage-collector-controller",
+    "pv-protection": "persistentvolume-protection-controller",
+    "pvc-protection": "persistentvolumeclaim-protection-controller",
+    "resource-claim-controller": "resourceclaim-controller",
+    "root-ca-cert-publisher": "root-ca-certificate-publisher-controller",
+    "storage-version-gc": "storageversion-garbage-collector-controller",
+    "svm": "storage-version-migrator-controller",
+}
+"""Former names. The others only lack the suffix ``-controller``."""
+
+ABSENT: Final = frozenset(
+    {
+        "certificatesigningrequest-cleaner-controller",
+        "clusterrole-aggregation-controller",
+        "device-taint-eviction-controller",
+        "legacy-serviceaccount-token-cleaner-controller",
+        "persistentvolume-expander-controller",
+        "podgroup-protection-controller",
+        "resourceclaim-controller",
+        "resourcepoolstatusrequest-controller",
+        "selinux-warning-controller",
+        "service-cidr-controller",
+        "storage-version-migrator-controller",
+        "storageversion-garbage-collector-controller",
+        "ttl-controller",
+        "validatingadmissionpolicy-status-controller",
+        "volumeattributesclass-protection-controller",
+    }
+)
+"""The original's controllers that this manager does not have. Disabling one is accepted."""

@@ -1,0 +1,76 @@
+"""A standalone controller manager, with its own API connection and secure port."""
+
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import ClientConfig, load_client_config
+from sextant.client.leaderelection import LeaseSettings
+from sextant.client.rest import RestClient
+from sextant.controllers.context import ControllersConfig
+from sextant.controllers.manager import ClientAs, ControllerManager
+from sextant.controllers.program.credentials import ServiceAccountTransport
+from sextant.extension.secure import SecureServer, SecureServingOptions
+from sextant.foundation.component import Host
+from sextant.foundation.instruments import PROCESS
+from sextant.foundation.registry import Factory
+from sextant.wire.http.pages import StatusPages
+
+_USER_AGENT = "kube-controller-manager"
+
+
+@dataclass(frozen=True, slots=True)
+class StandaloneConfig:
+    connection: ClientConfig
+    controllers: ControllersConfig
+    reviewer: ClientConfig
+    """The cluster that authenticates and authorizes the port's callers."""
+    lease: LeaseSettings | None = None
+    listening: SecureServingOptions | None = None
+    uses_service_accounts: bool = False
+
+
+class Standalone:
+    def __init__(self, config: StandaloneConfig) -> None:
+        self._config = config
+        self._stack = AsyncExitStack()
+
+    async def start(self, host: Host) -> None:
+        config, client = self._config, self._connect(self._config.connection)
+        client_as = self._as_service_accounts(client) if config.uses_service_accounts else None
+        manager = ControllerManager(client, config.controllers, client_as=client_as, lease=config.lease)
+        self._stack.push_async_callback(manager.stop)
+        await manager.start(host)
+        if config.listening is not None:
+            pages = StatusPages(metrics=PROCESS.lines)
+            server = SecureServer(
+                lambda context: pages(context.request), self._connect(config.reviewer), config.listening
+            )
+            self._stack.push_async_callback(server.stop)
+            await server.start(host)
+
+    async def stop(self) -> None:
+        await self._stack.aclose()
+
+    def _connect(self, connection: ClientConfig) -> RestClient:
+        client = connect(connection, user_agent=_USER_AGENT)
+        self._stack.push_async_callback(client.close)
+        return client
+
+    def _as_service_accounts(self, issuer: RestClient) -> ClientAs:
+        own = self._config.connection
+        anonymous = ClientConfig(
+            own.server, ca_data=own.ca_data, insecure=own.insecure, server_name=own.server_name, proxy_url=own.proxy_url
+        )
+        transport = self._connect(anonymous).transport
+        return lambda account: RestClient(ServiceAccountTransport(transport, issuer, account), _USER_AGENT)
+
+
+def _by_kubeconfig() -> StandaloneConfig:
+    connection = load_client_config()
+    return StandaloneConfig(connection, ControllersConfig(), connection)
+
+
+FACTORY: Factory[StandaloneConfig, Standalone] = Factory(
+    "system", "kube-controller-manager", _by_kubeconfig, lambda config, _deps: Standalone(config)
+)

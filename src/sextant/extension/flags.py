@@ -1,0 +1,86 @@
+"""The flags that kube-scheduler and kube-controller-manager share: API access, leader election, serving and logging."""
+
+import argparse
+from dataclasses import replace
+from pathlib import Path
+from typing import NoReturn
+
+from sextant.client.kubeconfig import ClientConfig, in_cluster, load_file
+from sextant.extension.secure import SecureServingOptions
+from sextant.foundation.config import ConfigError
+
+VERSION = "Kubernetes v1.37.0+sextant"
+DEBUG_FROM = 4
+_ELECTION = ("lease-duration", "renew-deadline", "retry-period", "resource-lock", "resource-name", "resource-namespace")
+_WITHOUT_EFFECT = (
+    "kube-api-qps",
+    "kube-api-burst",
+    "kube-api-content-type",
+    "profiling",
+    "contention-profiling",
+    "vmodule",
+    "log-flush-frequency",
+    "http2-max-streams-per-connection",
+)
+"""Flags that are accepted but ignored; they tune the original's performance and logging."""
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise ConfigError(message.replace("unrecognized arguments", "unknown flag"))
+
+
+def switch(text: str) -> bool:
+    """Parse a boolean flag's value."""
+    if text.lower() not in ("1", "t", "true", "0", "f", "false"):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
+    return text.lower() in ("1", "t", "true")
+
+
+def component_parser(name: str, *, secure_port: int) -> argparse.ArgumentParser:
+    """Return a parser with the shared flags. It raises ConfigError instead of exiting."""
+    parser = _Parser(name, f"{name} [flags]", allow_abbrev=False, add_help=False)
+    flag = parser.add_argument
+    flag("--kubeconfig", default="", metavar="FILE", help="default: the pod's service account")
+    flag("--master", default="", metavar="URL", help="the API server, in place of the kubeconfig's")
+    flag("--leader-elect", type=switch, nargs="?", const=True, metavar="BOOL", help="default: true")
+    for setting in _ELECTION:
+        flag(f"--leader-elect-{setting}", dest=setting.replace("-", "_"), metavar="VALUE")
+    flag("--bind-address", default="127.0.0.1", metavar="IP", help="default: %(default)s")
+    flag("--secure-port", type=int, default=secure_port, metavar="PORT", help="0 serves nothing; default: %(default)s")
+    flag("--tls-cert-file", default="", metavar="FILE", help="default: a self-signed certificate")
+    flag("--tls-private-key-file", default="", metavar="FILE")
+    flag(
+        "--authentication-kubeconfig",
+        "--authorization-kubeconfig",
+        dest="reviewer",
+        metavar="FILE",
+        help="the cluster that authenticates and authorizes callers; default: that of --kubeconfig",
+    )
+    flag("--feature-gates", action="append", metavar="GATES", help="ignored, with a warning")
+    flag("--logging-format", choices=("text", "json"), default="text")
+    flag("-v", "--v", type=int, default=0, metavar="LEVEL", help=f"from {DEBUG_FROM}: debug messages")
+    for ignored in _WITHOUT_EFFECT:
+        flag(f"--{ignored}", nargs="?", metavar="VALUE", help="no effect")
+    flag("--version", action="store_true")
+    flag("-h", "--help", action="store_true")
+    return parser
+
+
+def serving_options(flags: argparse.Namespace) -> SecureServingOptions | None:
+    """Return where to serve, or None for ``--secure-port=0``."""
+    if not 0 <= flags.secure_port <= 65535:
+        raise ConfigError(f"--secure-port {flags.secure_port} must be between 0 and 65535, inclusive")
+    if bool(flags.tls_cert_file) != bool(flags.tls_private_key_file):
+        raise ConfigError("--tls-cert-file and --tls-private-key-file belong together")
+    if not flags.secure_port:
+        return None
+    return SecureServingOptions(flags.bind_address, flags.secure_port, flags.tls_cert_file, flags.tls_private_key_file)
+
+
+def client_config(kubeconfig: str, master: str) -> ClientConfig:
+    """Return the connection that ``--kubeconfig`` and ``--master`` describe; without both, the pod's."""
+    if not kubeconfig:
+        return ClientConfig(master) if master else in_cluster()
+    found = load_file(Path(kubeconfig)).client_config()
+    return replace(found, server=master or found.server)

@@ -1,0 +1,106 @@
+"""The program kube-controller-manager: its flags, its credentials and its port."""
+
+import pytest
+
+from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.apiserver.server import ApiServerConfig
+from sextant.client.endpoint import client_for, connect
+from sextant.client.kubeconfig import ClientConfig, single_user, write
+from sextant.client.resources import DEPLOYMENTS, LEASES, PODS, SERVICEACCOUNTS
+from sextant.controllers.builtin import CONTROLLERS
+from sextant.controllers.program.flags import kube_controller_manager
+from sextant.controllers.program.names import ABSENT, ALIASES
+from sextant.controllers.program.standalone import Standalone
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.store.local import local_engine
+from sextant.testing.ports import free_port
+from sextant.wire.http.server import TCPListener
+from sextant.wire.tls import ServerTLS
+from tests.support.waits import becomes
+
+UNUSED_SERVER = "--master=https://api.invalid"
+
+
+def configured(*arguments):
+    systems = {}
+    kube_controller_manager(arguments, lambda given, **_: systems.update(given))
+    return systems["kube-controller-manager"]
+
+
+def test_controllers_are_chosen_by_present_and_former_names():
+    names = configured(UNUSED_SERVER, "--controllers=*,bootstrapsigner,-ttl,-job", "--controllers=-podgc")
+    assert set(CONTROLLERS) - set(names.controllers.controllers) == {
+        "job-controller",
+        "pod-garbage-collector-controller",
+    }
+    assert set(ALIASES.values()) <= {*CONTROLLERS, *ABSENT}
+    assert ABSENT.isdisjoint(CONTROLLERS)
+
+
+def test_flags_reach_the_controllers(capsys):
+    config = configured(
+        UNUSED_SERVER,
+        "--leader-elect-lease-duration=1m",
+        "--node-monitor-grace-period=2m",
+        "--concurrent-job-syncs=9",
+        "--cluster-name=kubernetes",
+    )
+    assert (config.lease.name, config.lease.lease_seconds) == ("kube-controller-manager", 60)
+    assert (config.controllers.node_grace_seconds, config.controllers.concurrency) == (120, {"job": 9})
+    assert "--cluster-name has no effect" in capsys.readouterr().err
+    assert configured(UNUSED_SERVER, "--leader-elect=false").lease is None
+
+
+@pytest.mark.parametrize(
+    ("flags", "text"),
+    [
+        ("--nope", "unknown flag: --nope"),
+        ("--controllers=jobs", "unknown controllers ['jobs']"),
+        ("--controllers=ttl", "ttl-controller is not implemented"),
+        ("--allocate-node-cidrs", "not supported"),
+        ("--leader-elect-lease-duration=1s", "renew deadline < lease duration"),
+        ("--cluster-signing-key-file=ca.key", "belong together"),
+        ("--cluster-signing-key-file=absent.key --cluster-signing-cert-file=absent.crt", "absent.crt"),
+        ("--concurrent-job-syncs=0", "greater than 0"),
+    ],
+)
+def test_wrong_flags(flags, text, capsys):
+    assert kube_controller_manager([UNUSED_SERVER, *flags.split()], None) == 1
+    assert text in capsys.readouterr().err
+
+
+async def test_it_works_with_kubeadms_flags_and_rights(tmp_path):
+    pki, engine = ClusterPKI(tmp_path / "pki", SystemClock()), local_engine(tmp_path / "store", SystemClock())
+    serving, own, port = pki.server([]), pki.controller_manager(), free_port()
+    listener = TCPListener("127.0.0.1", 0, ServerTLS(str(serving.certificate), str(serving.key), str(pki.ca_file)))
+    api = CompleteApiServer(ServerConfig(ApiServerConfig([listener]), EdgesConfig(pki)), engine)
+    admin = client_for(api, "admin", ("system:masters",))
+
+    async def pods():
+        return len((await admin.list(PODS, "default"))["items"])
+
+    async with running({"store": engine, "apiserver": api}, {"apiserver": ("store",)}):
+        url, keys = f"https://127.0.0.1:{api.server.addresses[0][1]}", (own.certificate, own.key)
+        write(tmp_path / "config", single_user(url, "own", pki.ca_bundle(), *(file.read_bytes() for file in keys)))
+        config = configured(
+            *(f"--{name}={tmp_path / 'config'}" for name in ("kubeconfig", "authentication-kubeconfig")),
+            *(f"--{name}={pki.ca_file}" for name in ("root-ca-file", "client-ca-file", "cluster-signing-cert-file")),
+            f"--cluster-signing-key-file={pki.ca_key_file}",
+            f"--secure-port={port}",
+            "--controllers=*,bootstrapsigner,tokencleaner",
+            "--use-service-account-credentials=true",
+        )
+        template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "app", "image": "app:1"}]}}
+        spec = {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": template}
+        await admin.create(DEPLOYMENTS, {"metadata": {"name": "web"}, "spec": spec}, "default")
+        async with running({"manager": Standalone(config)}):
+            await becomes(pods, 3)
+            assert await admin.get(SERVICEACCOUNTS, "deployment-controller", "kube-system")
+            prober = connect(ClientConfig(f"https://127.0.0.1:{port}", insecure=True))
+            assert (await prober.transport.request("GET", "/healthz")).status == 200
+            assert (await prober.transport.request("GET", "/metrics")).status in {401, 403}
+            await prober.close()
+        assert not (await admin.get(LEASES, "kube-controller-manager", "kube-system"))["spec"].get("holderIdentity")
