@@ -10,7 +10,7 @@ import logging
 import random
 import socket
 import uuid
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -20,6 +20,7 @@ from sextant.client.resources import LEASES
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import timeout
+from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
@@ -212,3 +213,39 @@ class LeaderElector:
     async def _create(self, spec: JSONObject) -> JSONObject:
         metadata = {"name": self._settings.name, "namespace": self._settings.namespace}
         return await self._client.create(LEASES, {"metadata": metadata, "spec": spec})
+
+
+class Candidacy:
+    """A component that runs ``work`` only while this process holds the Lease ``name`` in kube-system.
+
+    Losing the lease cancels the work and ends the process. With ``rejoins``, the process becomes a candidate again
+    instead; the work must then be restartable.
+    """
+
+    def __init__(
+        self, client: RestClient, name: str, work: Callable[[], Awaitable[None]], *, rejoins: bool = False
+    ) -> None:
+        self._elector = LeaderElector(client, LeaseSettings("kube-system", name, unique_identity()))
+        self._work = work
+        self._rejoins = rejoins
+        self._task: asyncio.Task[None] | None = None
+
+    async def start(self, host: Host) -> None:
+        host.spawn(self._run(host), name="leader election")
+
+    async def stop(self) -> None:
+        """Cancel the work and release the lease. Call it while the client is still open."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+
+    async def _run(self, host: Host) -> None:
+        self._task = asyncio.current_task()
+        while True:
+            try:
+                async with self._elector.leading():
+                    return await self._work()
+            except LeadershipLostError as error:
+                if not self._rejoins:
+                    raise
+                host.logger.warning("%s; waiting to lead again", error)

@@ -13,6 +13,11 @@ _WEBHOOKS: Final = "admissionregistration.k8s.io | mutatingwebhookconfigurations
 _MESH_GROUPS: Final = "networking.istio.io security.istio.io telemetry.istio.io gateway.networking.k8s.io"
 _TEKTON: Final = ("tasks", "taskruns", "pipelines", "pipelineruns", "stepactions")
 
+
+def _election(lease: str) -> tuple[str, str]:
+    return "create | coordination.k8s.io | leases", f"get update | coordination.k8s.io | leases | {lease}"
+
+
 METRICS: Final = (
     f"{_READ} | core | endpoints limitranges namespaces nodes pods replicationcontrollers resourcequotas services",
     f"{_READ} | core | persistentvolumeclaims persistentvolumes",
@@ -29,6 +34,7 @@ METRICS: Final = (
 )
 TELEMETRY: Final = (f"{_READ} | core | namespaces pods", f"{_READ} | apps | replicasets")
 MESH: Final = (
+    *_election("sextant-mesh"),
     f"{_READ} | core | configmaps namespaces nodes pods secrets services",
     f"{_READ} | discovery.k8s.io | endpointslices",
     f"{_READ} | networking.k8s.io | ingressclasses ingresses",
@@ -54,6 +60,7 @@ INFERENCE: Final = (
     _EGRESS_POLICY,
 )
 POLICIES: Final = (
+    *_election("sextant-policies"),
     f"{_DEFINE} | admissionpolicies.policies.kubewarden.io clusteradmissionpolicies.policies.kubewarden.io",
     "watch patch | policies.kubewarden.io | *",
     f"create patch delete | {_WEBHOOKS}",
@@ -61,6 +68,7 @@ POLICIES: Final = (
     _EVENTS,
 )
 PIPELINES: Final = (
+    *_election("sextant-pipelines"),
     f"{_DEFINE} | {' '.join(f'{plural}.tekton.dev' for plural in _TEKTON)}",
     f"get create | tekton.dev | {' '.join(_TEKTON)}",  # what a bundle holds is validated by a dry run
     "list watch patch delete | tekton.dev | pipelineruns taskruns",

@@ -8,8 +8,9 @@ import pytest
 from sextant.client import resources as r
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.events import EventCorrelator, EventRecorder
-from sextant.client.leaderelection import LeaderElector, LeadershipLostError, LeaseSettings
+from sextant.client.leaderelection import Candidacy, LeaderElector, LeadershipLostError, LeaseSettings
 from sextant.client.rest import RestClient
+from sextant.foundation.lifecycle import running
 from sextant.wire.http.messages import ClientResponse, Headers, TransportError
 
 JSON = Headers({"content-type": "application/json"})
@@ -108,6 +109,27 @@ async def test_a_renewal_that_hangs_does_not_extend_the_deadline(server, clock):
     await clock.advance(4)
     assert log == ["a leads", "a lost"]
     await task
+
+
+async def test_a_candidacy_that_rejoins_works_again_after_an_outage(server, clock):
+    log = []
+
+    async def work():
+        log.append("starts")
+        try:
+            await asyncio.Event().wait()
+        finally:
+            log.append("stops")
+
+    async with running({"work": Candidacy(RestClient(server, clock=clock), "lock", work, rejoins=True)}):
+        await clock.advance(1)
+        server.is_cut = True
+        await clock.advance(11)
+        assert log == ["starts", "stops"]
+        server.is_cut = False
+        await clock.advance(6)
+        assert log == ["starts", "stops", "starts"]
+    assert server.lease["spec"]["holderIdentity"] == ""
 
 
 async def test_the_times_in_the_lease_are_not_believed(server, clock):

@@ -3,6 +3,7 @@
 import base64
 import gzip
 import json
+from contextlib import AsyncExitStack
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -15,7 +16,7 @@ from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.runs import condition_of, is_done
 from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
+from sextant.client.resources import LEASES, PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation import yamlio
 from sextant.foundation.lifecycle import running
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
@@ -103,6 +104,27 @@ async def test_a_run_waits_survives_a_restart_and_is_cancelled(cluster):
         assert [one["metadata"]["name"] for one in (await client.list(PODS))["items"]] == ["r-z-pod"]
         await client.delete(PODS, "r-z-pod", "default")
         await reaches(cluster, PIPELINERUNS, "r", "Failed: Tasks Completed: 2 (Failed: 1, Cancelled 1)")
+
+
+async def test_a_standby_controller_takes_over_when_the_leader_stops(cluster):
+    def candidate():
+        return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig(leader_elect=True))})
+
+    async def holder():
+        return (await cluster.client().get(LEASES, "sextant-pipelines", "kube-system"))["spec"]["holderIdentity"]
+
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with AsyncExitStack() as stack:
+        leading = await stack.enter_async_context(AsyncExitStack())
+        await leading.enter_async_context(candidate())
+        await create(cluster, TASKRUNS, "a", spec={"taskSpec": TASK})
+        await reaches(cluster, TASKRUNS, "a", "Pending: Pending")
+        first = await holder()
+        await stack.enter_async_context(candidate())
+        await leading.aclose()
+        await create(cluster, TASKRUNS, "b", spec={"taskSpec": TASK})
+        await reaches(cluster, TASKRUNS, "b", "Pending: Pending")
+        assert await holder() not in {"", first}
 
 
 async def test_the_catalogue_is_valid_and_a_broken_task_is_not(cluster):

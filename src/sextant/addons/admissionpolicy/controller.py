@@ -37,11 +37,11 @@ class Policies:
     A policy is active once its settings validate; a failed update keeps the previous version.
     """
 
-    def __init__(self, client: RestClient, webhook: Webhook, image_policy: str) -> None:
+    def __init__(self, client: RestClient, webhook: Webhook, image_policy: str, *, leader_elect: bool = False) -> None:
         self._client = client
         self._webhook = webhook
         self._image_policy = image_policy
-        self.operator = Operator(MANAGER, client)
+        self.operator = Operator(MANAGER, client, leader_elect=leader_elect)
         kinds: tuple[type[Any], ...] = (AdmissionPolicy, ClusterAdmissionPolicy)
         for kind in kinds:
             register = self.operator.reconciler(

@@ -15,12 +15,15 @@ from sextant.wasm.engine import engine
 
 class PoliciesConfig(Struct, frozen=True, forbid_unknown_fields=True):
     image_policy: Annotated[str, Meta(description="A file of ClusterImagePolicies that every module must pass.")] = ""
+    leader_elect: Annotated[
+        bool, Meta(description="Load policies only while holding the Lease kube-system/sextant-policies.")
+    ] = False
 
 
 class PolicyServer:
     def __init__(self, client: RestClient, config: PoliciesConfig) -> None:
         self._webhook = Webhook()
-        self._policies = Policies(client, self._webhook, config.image_policy)
+        self._policies = Policies(client, self._webhook, config.image_policy, leader_elect=config.leader_elect)
 
     async def start(self, host: Host) -> None:
         engine()  # without its library the server would be ready, and could enforce nothing
@@ -32,6 +35,7 @@ class PolicyServer:
             raise
 
     async def stop(self) -> None:
+        await self._policies.operator.stop()
         await self._webhook.stop()
 
 

@@ -1,6 +1,7 @@
 """The pipelines controller component: its configuration, informers and work queues."""
 
 import asyncio
+from collections.abc import Callable
 from functools import partial
 from typing import Annotated
 
@@ -20,6 +21,7 @@ from sextant.client.controller.operator import install_definitions
 from sextant.client.controller.runner import Reconcile, Runner, controller_key
 from sextant.client.endpoint import client_for
 from sextant.client.events import EventRecorder
+from sextant.client.leaderelection import Candidacy
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.component import Host
@@ -47,6 +49,9 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keep_runs: Annotated[
         int, Meta(description="Finished runs of each kind that a namespace keeps; 100 by default, 0 for all.", ge=0)
     ] = 100
+    leader_elect: Annotated[
+        bool, Meta(description="Run tasks only while holding the Lease kube-system/sextant-pipelines.")
+    ] = False
 
 
 class Pipelines:
@@ -60,6 +65,7 @@ class Pipelines:
         caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
         lists = (text.replace(",", " ").split() for text in (config.allowed_namespaces, config.blocked_namespaces))
         self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER), ResolverNamespaces(*lists))
+        self._candidacy = Candidacy(client, "sextant-pipelines", self._lead)
 
     async def start(self, host: Host) -> None:
         cluster = self._cluster
@@ -69,16 +75,28 @@ class Pipelines:
                 f"{TASKRUNS.group_resource} is defined by another controller, which would run the same tasks"
             )
         await install_definitions(cluster.client, [definition(kind) for kind in KINDS.values()], MANAGER)
+        if self._config.leader_elect:
+            await self._candidacy.start(host)
+        else:
+            await self._start_work(host.spawn)
+
+    async def _lead(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            await self._start_work(group.create_task)
+
+    async def _start_work(self, spawn: Callable[..., object]) -> None:
+        cluster = self._cluster
         for resource, cache in cluster.caches.items():
-            host.spawn(cache.run(), name=f"pipelines.{resource.plural}")
+            spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
-        host.spawn(cluster.events.run(), name="pipelines.events")
+        spawn(cluster.events.run(), name="pipelines.events")
         if self._config.keep_runs:
-            host.spawn(prune(cluster, self._config.keep_runs), name="pipelines.pruner")
+            spawn(prune(cluster, self._config.keep_runs), name="pipelines.pruner")
         for runner in self._runners():
-            host.spawn(runner.run(), name=f"pipelines.{runner.name}")
+            spawn(runner.run(), name=f"pipelines.{runner.name}")
 
     async def stop(self) -> None:
+        await self._candidacy.stop()
         await self._cluster.client.close()
 
     def _runners(self) -> list[Runner]:

@@ -19,6 +19,7 @@ import uuid
 from argparse import Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from sextant.client.cache.factory import InformerFactory
@@ -34,7 +35,7 @@ from sextant.client.discovery import Discovery
 from sextant.client.endpoint import connect
 from sextant.client.events import EventRecorder
 from sextant.client.kubeconfig import load_client_config
-from sextant.client.leaderelection import LeaderElector, LeaseSettings
+from sextant.client.leaderelection import Candidacy, LeaderElector, LeaseSettings
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation import logs, yamlio
@@ -61,14 +62,23 @@ class NotEstablishedError(SextantError):
 class Operator:
     """A set of reconcilers that run together, over shared caches and as one field manager.
 
-    It is also a component: ``start`` and ``stop`` run it inside a larger process.
+    It is also a component: ``start`` and ``stop`` run it inside a larger process. With ``leader_elect``, the
+    component reconciles only while it holds the Lease ``name`` in kube-system.
     """
 
     def __init__(
-        self, name: str, client: RestClient | None = None, *, namespace: str = "", rules: Sequence[JSONObject] = ()
+        self,
+        name: str,
+        client: RestClient | None = None,
+        *,
+        namespace: str = "",
+        rules: Sequence[JSONObject] = (),
+        leader_elect: bool = False,
     ) -> None:
         """``namespace`` limits what is watched. ``rules`` are RBAC rules for what the reconcilers do not declare."""
         self.name = name
+        self._leader_elect = leader_elect
+        self._candidacy: Candidacy | None = None
         self._client = client
         self.namespace = namespace
         self._rules = rules
@@ -136,10 +146,16 @@ class Operator:
         if self._client is None:
             raise ValueError(f"operator {self.name!r} runs as a component: give it a client")
         await self.install(self._client)
-        host.spawn(self._run_installed(self._client), name=f"operator.{self.name}")
+        if self._leader_elect:
+            self._candidacy = Candidacy(self._client, self.name, partial(self._run_installed, self._client))
+            await self._candidacy.start(host)
+        else:
+            host.spawn(self._run_installed(self._client), name=f"operator.{self.name}")
 
     async def stop(self) -> None:
-        """Do nothing: the host cancels the tasks, and unfinished work is reconciled after the next start."""
+        """Release the lease, if any. The host cancels the tasks; unfinished work is reconciled after the next start."""
+        if self._candidacy is not None:
+            await self._candidacy.stop()
 
     def main(self, arguments: Sequence[str] | None = None) -> None:
         """Be the operator's command line: ``run`` (the default), ``crds``, ``manifests`` and ``--help``."""

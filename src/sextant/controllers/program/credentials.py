@@ -7,7 +7,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import SERVICEACCOUNTS
 from sextant.client.rest import RestClient
 from sextant.controllers.factory import NAMESPACE
-from sextant.wire.http.messages import ClientResponse, ClientStream, Transport
+from sextant.wire.http.messages import ClientResponse, ClientStream, Headers, RawStream, Transport, WebSocket
 
 _TOKEN_SECONDS, _RENEW_AFTER_SECONDS = 3600, 2400
 
@@ -57,6 +57,17 @@ class ServiceAccountTransport:
         if reply.status == 401:
             self._token = ""
         return reply
+
+    async def websocket(
+        self, target: str, *, subprotocols: Iterable[str] = (), headers: Iterable[tuple[str, str]] = ()
+    ) -> WebSocket:
+        signed = [*headers, await self._authorization()]
+        return await self._anonymous.websocket(target, subprotocols=subprotocols, headers=signed)
+
+    async def upgrade(
+        self, method: str, target: str, *, headers: Iterable[tuple[str, str]] = ()
+    ) -> tuple[Headers, RawStream]:
+        return await self._anonymous.upgrade(method, target, headers=[*headers, await self._authorization()])
 
     async def close(self) -> None:
         """Do nothing: the connections are shared with other accounts."""

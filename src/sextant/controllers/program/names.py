@@ -22,6 +22,7 @@ ALIASES: Final = {
     "root-ca-cert-publisher": "root-ca-certificate-publisher-controller",
     "storage-version-gc": "storageversion-garbage-collector-controller",
     "svm": "storage-version-migrator-controller",
+    "tokencleaner": "token-cleaner-controller",
 }
 """Former names. The others only lack the suffix ``-controller``."""
 

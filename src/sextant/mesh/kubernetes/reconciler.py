@@ -1,6 +1,6 @@
 """Reconciles trust bundles, gateway deployments and status in the cluster.
 
-All replicas compute the same result and write only differences, so they need no leader election.
+It writes only differences. Replicas whose results may differ, such as in what their proxies rejected, elect a leader.
 """
 
 import asyncio

@@ -48,3 +48,6 @@ class MeshConfig(Struct, frozen=True):
     ] = None
     tls_key_file: Annotated[Path | None, Meta(description="That certificate's key.")] = None
     ca_cert_file: Annotated[Path | None, Meta(description="That certificate's root CAs.")] = None
+    leader_elect: Annotated[
+        bool, Meta(description="Write to the cluster only while holding the Lease kube-system/sextant-mesh.")
+    ] = False

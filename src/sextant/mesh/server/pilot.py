@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from sextant import __version__
 from sextant.apimachinery.status import StatusError
+from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Component, Host
@@ -190,7 +191,12 @@ class Pilot:
                 trusts_everywhere=not self._config.bridge_address,
             )
             control.observers.append(reconciler.changed)
-            host.spawn(reconciler.run(), name="reconciler")
+            if self._config.leader_elect:
+                candidacy = Candidacy(client, "sextant-mesh", reconciler.run, rejoins=True)
+                self._stack.push_async_callback(candidacy.stop)
+                await candidacy.start(host)
+            else:
+                host.spawn(reconciler.run(), name="reconciler")
         control.is_synced = True
         logger.info("all objects are read; serving proxies")
 
