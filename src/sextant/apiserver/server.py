@@ -13,7 +13,6 @@ from typing import Any
 from sextant.apiserver import health
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.apiserver.admission.chain import AdmissionChain
-from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.handlers.dispatch import Dispatcher
 from sextant.apiserver.handlers.options import HandlerDependencies
@@ -143,7 +142,7 @@ class ApiServer:
         if self.config.shared_store:
             fence = Fence(self.engine, "services", self.clock)
             ranges = Fence(self.engine, "pod-ranges", self.clock)
-            hooks["", "nodes"] = PodRangeReservation(ObjectLister(self.registry), ranges)
+            hooks["", "nodes"] = PodRangeReservation(self.registry, ranges)
         hooks["", "services"] = ServiceAllocation(self.config.service_ranges, self.registry, self.rng, fence)
 
     def _add_paths(self) -> None:

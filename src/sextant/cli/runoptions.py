@@ -43,3 +43,15 @@ address_option = click.option(
     callback=socket_path,
     help="The runtime's socket.  [default: run/cri.sock in the data directory]",
 )
+
+
+def checked_store(context: click.Context, option: click.Parameter, url: str | None) -> str | None:
+    del context
+    from sextant.store.factory import cluster_at
+
+    try:
+        if url:
+            cluster_at(url)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param=option) from None
+    return url

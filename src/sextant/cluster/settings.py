@@ -49,6 +49,8 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     joined: str = ""
     """The API server's URL, if this machine joined another cluster as a node."""
     pod_cidr: str = POD_CIDR
+    store: str = ""
+    """The ``etcd://`` URL of the store, or "" for the embedded one."""
 
     @property
     def gateway(self) -> str:

@@ -132,6 +132,7 @@ def _mesh(layout: Layout) -> list[str]:
         f"--directory={layout.root / 'mesh'}",
         f"--kubeconfig={_kubeconfig('mesh', layout)}",
         f"--bridge-address={GATEWAY}",
+        *_election(layout),
         *(["--config", str(file)] if file.exists() else []),
     ]
 
@@ -148,6 +149,16 @@ def _inference(layout: Layout) -> list[str]:
 
 def _in_cluster(name: str, layout: Layout) -> list[str]:
     return [*_registered(name)(layout), f"--kubeconfig={_kubeconfig(name, layout)}"]
+
+
+def _elected(name: str, layout: Layout) -> list[str]:
+    return [*_in_cluster(name, layout), *_election(layout)]
+
+
+def _election(layout: Layout) -> list[str]:
+    """On a shared store, other machines may run the same system."""
+    settings = load_settings(layout)
+    return ["--leader-elect"] if settings and settings.store else []
 
 
 SYSTEMS = (
@@ -202,7 +213,7 @@ SYSTEMS = (
         "admission policies in WebAssembly",
         ("Kubewarden",),
         after=(CONTROL_PLANE,),
-        arguments=partial(_in_cluster, "policies"),
+        arguments=partial(_elected, "policies"),
         is_optional=True,
         extra="wasm",
         confinement=Confinement(pulls_artifacts=True, named_by_objects="modules"),
@@ -225,7 +236,7 @@ SYSTEMS = (
         "runs tasks and pipelines, and signs their provenance",
         ("Tekton Pipelines", "Tekton Chains"),
         after=(CONTROL_PLANE,),
-        arguments=partial(_in_cluster, "pipelines"),
+        arguments=partial(_elected, "pipelines"),
         is_optional=True,
         confinement=Confinement(uses_registry_hosts=True),
         api_rules=roles.PIPELINES,

@@ -8,7 +8,7 @@ from functools import partial
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.admission.listers import ObjectLister
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.objects.verbs import WriteHooks
 from sextant.apiserver.persistence.fencing import Fence, Reservation
 from sextant.foundation.jsonio import JSONObject
@@ -20,8 +20,8 @@ _TUNNEL_ADDRESS = "sextant.dev/tunnel-address"
 class PodRangeReservation(WriteHooks):
     """Rejects a write that gives a joined node the pod CIDR of another node."""
 
-    def __init__(self, nodes: ObjectLister, fence: Fence) -> None:
-        self._nodes = nodes
+    def __init__(self, registry: ResourceRegistry, fence: Fence) -> None:
+        self._registry = registry
         self._fence = fence
         self._writing: dict[str, JSONObject] = {}
 
@@ -38,7 +38,7 @@ class PodRangeReservation(WriteHooks):
             del self._writing[_range(new)]
 
     async def _check(self, new: JSONObject) -> None:
-        for node in await self._nodes.list("", "nodes", fresh=True):
+        for node in (await self._registry.store_of("", "nodes").list())["items"]:
             if _range(node) == _range(new) and meta.name(node) != meta.name(new):
                 raise _conflict(new)
 

@@ -9,31 +9,25 @@ import click
 import msgspec
 
 from sextant.cli.durations import Duration
-from sextant.cli.runoptions import address_option, kubeconfig_option, log_format_option, log_level_option, socket_path
+from sextant.cli.runoptions import (
+    address_option,
+    checked_store,
+    kubeconfig_option,
+    log_format_option,
+    log_level_option,
+    socket_path,
+)
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished
-
-
-def _checked_store(context: click.Context, option: click.Parameter, url: str) -> str:
-    del context
-    from sextant.store.factory import cluster_at
-
-    try:
-        if url:
-            cluster_at(url)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param=option) from None
-    return url
-
 
 store_option = click.option(
     "--store",
     default="",
     metavar="etcd://HOST:PORT,...",
-    callback=_checked_store,
+    callback=checked_store,
     help=(
-        "An etcd cluster to keep the state in; with TLS: etcd://...?ca=FILE&cert=FILE&key=FILE.  [default: the "
-        "embedded store]"
+        "An etcd cluster to keep the state in; with TLS: etcd://...?ca=FILE&cert=FILE&key=FILE.  [default: that of "
+        "'sextant up', else the embedded store]"
     ),
 )
 
@@ -198,9 +192,11 @@ def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_leve
     """Run the scheduler against any API server."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import remote_endpoint
+    from sextant.scheduler.config.settings import SchedulerConfig
 
     endpoint = remote_endpoint(kubeconfig or Layout(data_dir.absolute()).kubeconfig)
-    return serve([lambda: {"scheduler": None}], {"apiserver": endpoint}, log_format=log_format, level=log_level)
+    config = SchedulerConfig(leader_elect=True)
+    return serve([lambda: {"scheduler": config}], {"apiserver": endpoint}, log_format=log_format, level=log_level)
 
 
 @run.command()

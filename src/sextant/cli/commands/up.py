@@ -7,6 +7,7 @@ import click
 import msgspec
 
 from sextant.cli.nodeaddress import checked_address
+from sextant.cli.runoptions import checked_store
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import (
@@ -70,6 +71,12 @@ _SYSTEM_LIST: dict[str, Any] = {"type": SystemNames(), "metavar": "NAME,...", "m
     help=("Also serve the API at this address, for other nodes to join; '' disables it. [default: the last one]"),
 )
 @click.option(
+    "--store",
+    metavar="etcd://HOST:PORT,...",
+    callback=checked_store,
+    help="An etcd cluster to keep the state in; '' is the embedded store.  [default: the last one, else embedded]",
+)
+@click.option(
     "--node/--no-node",
     "with_node",
     default=None,
@@ -91,6 +98,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
       sextant up --detach --without node    the API alone, without containers
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
     """
+    from sextant.cluster.store_choice import require_usable_store
     from sextant.cluster.supervision import preflight, startup
     from sextant.cluster.supervision.orphans import stop_leftovers
 
@@ -111,6 +119,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, **choices: 
     preflight.require_node_files(layout)
     preflight.require_confinement_file(layout)
     settings = settings_for(load_settings(layout) or ClusterSettings(), **choices)
+    require_usable_store(layout, settings.store)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)
     preflight.require_ports(settings, layout)
@@ -145,6 +154,7 @@ def settings_for(
     without: tuple[str, ...] | None,
     added: tuple[str, ...] | None = None,
     advertise_address: str | None = None,
+    store: str | None = None,
 ) -> ClusterSettings:
     """Return the previous ``up``'s settings, overridden by this one's flags."""
     from sextant.cluster.supervision.preflight import can_run_node
@@ -156,6 +166,7 @@ def settings_for(
         "node_name": node_name,
         "node_ip": node_ip,
         "advertise_address": advertise_address,
+        "store": store,
     }
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if only is not None:

@@ -24,7 +24,7 @@ import msgspec
 from sextant.cluster import live_backup
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import require_restore_finished, supervisor_pid
+from sextant.cluster.settings import load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.supervision import xattrs
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
@@ -33,6 +33,7 @@ from sextant.cluster.wiring.defaults import relocate_telemetry
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
 from sextant.runtime.system import mounts
+from sextant.store.migration_marker import migrated_to
 
 _SETTINGS = (
     "admission.yaml",
@@ -88,6 +89,8 @@ def save(layout: Layout, archive: Path) -> None:
     require_restore_finished(layout)
     if not layout.store.exists():
         raise BackupError(f"there is no cluster in {layout.root}")
+    if _is_on_etcd(layout):
+        click.echo("warning: the objects are in etcd, not in this backup: use 'sextant store snapshot save'", err=True)
     temporary = archive.with_name(f".{archive.name}.part")
     headers = {_ORIGIN: str(layout.root)}
     try:
@@ -112,6 +115,11 @@ def save(layout: Layout, archive: Path) -> None:
         temporary.unlink(missing_ok=True)
 
 
+def _is_on_etcd(layout: Layout) -> bool:
+    settings = load_settings(layout)
+    return bool((settings and settings.store) or migrated_to(layout.store))
+
+
 @contextmanager
 def _running_store(layout: Layout) -> Iterator[Path | None]:
     """Yield a copy of the store if the cluster runs, else None. Afterwards, warn of volumes that were written to."""
@@ -123,7 +131,7 @@ def _running_store(layout: Layout) -> Iterator[Path | None]:
             shutil.rmtree(stale)
         with tempfile.TemporaryDirectory(dir=layout.run, prefix="backup-") as scratch:
             began = Path(scratch).stat().st_ctime_ns
-            yield live_backup.fetch_store(layout, Path(scratch))
+            yield layout.store.resolve() if _is_on_etcd(layout) else live_backup.fetch_store(layout, Path(scratch))
     for volume in live_backup.written_since(layout.root / _VOLUMES, began):
         click.echo(f"warning: volume {volume} was written to meanwhile: its files may not fit together", err=True)
 

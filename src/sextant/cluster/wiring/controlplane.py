@@ -3,6 +3,7 @@
 In two stages: the API server is ready before the controllers and the scheduler (and what they import) are even loaded.
 """
 
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.live_backup import serve_snapshots
 from sextant.cluster.serve import Chore, Stage
 from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
+from sextant.cluster.store_choice import require_current_store
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.foundation.clock import SystemClock
@@ -38,11 +40,13 @@ from sextant.wire.urls import join_host_port
 
 def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
     """Return the start-up stages: store and API server, then controllers and scheduler. Creates missing keys."""
+    store = store or settings.store
+    require_current_store(layout, store)
     pki = ensure_identity(layout, settings, settings.certificate_names)
     return [
         lambda: api_configs(layout, settings, pki, store),
         lambda: (
-            worker_configs(pki.ca_bundle().decode(), pki)
+            worker_configs(pki.ca_bundle().decode(), pki, leader_elect=bool(store))
             | _scheduler(layout, is_shared=bool(store))
             | _bundled(layout, settings)
         ),
@@ -87,11 +91,24 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     listeners = [TCPListener(host, settings.port, tls) for host in settings.listen_hosts]
     advertise = (GATEWAY, settings.port) if settings.node else None
     encryption = layout.root / "encryption.yaml"
-    core = ApiServerConfig(listeners, encryption=read_encryption_config(encryption) if encryption.exists() else None)
+    core = ApiServerConfig(
+        listeners,
+        encryption=read_encryption_config(encryption) if encryption.exists() else None,
+        shared_store=bool(store),
+    )
+    edges = replace(_edges(layout, pki, advertise), endpoint=_endpoint(settings))
     return {
         "store": cluster_at(store) if store else StoreConfig(layout.store),
-        "apiserver": ServerConfig(core, _edges(layout, pki, advertise), _local_registry(layout, settings)),
+        "apiserver": ServerConfig(core, edges, _local_registry(layout, settings)),
     }
+
+
+def _endpoint(settings: ClusterSettings) -> tuple[str, int] | None:
+    """Return where other machines reach this server: the advertised address, else a specific one that it listens on."""
+    address = parse_address(settings.advertise_address or settings.host)
+    if address is None or address.is_loopback or address.is_unspecified:
+        return None
+    return str(address), settings.port
 
 
 def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
@@ -120,7 +137,7 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
     )
 
 
-def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, Any]:
+def worker_configs(root_ca: str, signer: ClusterPKI | None = None, *, leader_elect: bool = False) -> dict[str, Any]:
     """Return the controllers' and scheduler's configurations.
 
     ``signer`` signs CSRs; a remote API server has none here.
@@ -128,13 +145,14 @@ def worker_configs(root_ca: str, signer: ClusterPKI | None = None) -> dict[str, 
     from sextant.controllers.context import ControllersConfig
 
     files = (str(signer.ca_file), str(signer.ca_key_file)) if signer else ("", "")
-    return {"controllers": ControllersConfig(("*",), root_ca, *files), "scheduler": None, "resource-metrics": None}
+    controllers = ControllersConfig(("*",), root_ca, *files, leader_elect=leader_elect)
+    return {"controllers": controllers, "scheduler": None, "resource-metrics": None}
 
 
 def remote_controllers(path: Path) -> Stage:
     """Return the stage for controllers of a remote API server. They publish the kubeconfig's CA as the root CA."""
     config = remote_endpoint(path).config
-    return lambda: {"controllers": worker_configs((config.ca_data or b"").decode())["controllers"]}
+    return lambda: {"controllers": worker_configs((config.ca_data or b"").decode(), leader_elect=True)["controllers"]}
 
 
 def remote_endpoint(path: Path) -> RemoteEndpoint:

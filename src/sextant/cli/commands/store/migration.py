@@ -12,6 +12,7 @@ from sextant.foundation.errors import SextantError
 from sextant.store.disk.segmentlog import holds_store
 from sextant.store.factory import SCHEME
 from sextant.store.migration import MigrationResult, migrate
+from sextant.store.migration_marker import MARKER, mark_migrated
 
 
 @click.command("migrate", cls=Command)
@@ -32,6 +33,10 @@ def migrate_command(source: str, target: str) -> int:
             raise SextantError(f"{source} holds no store: want a store's directory, or etcd://HOST:PORT,...")
         async with engine_of(source) as old, engine_of(target) as new:
             done: MigrationResult = await migrate(old, new)
+        if not target.startswith(SCHEME):
+            (Path(target) / MARKER).unlink(missing_ok=True)
+        elif not source.startswith(SCHEME):
+            mark_migrated(Path(source), target)
         click.echo(f"{done.keys} keys and {done.leases} leases copied; SHA-256 of both sides: {done.digest}")
         return exit_codes.OK
 
