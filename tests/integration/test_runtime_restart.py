@@ -13,6 +13,7 @@ import pytest
 
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock
+from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.runtime.tasks.monitor_link import running_monitors
 from sextant.wire.http.messages import TransportError
 from tests.support.runtimes import Cri, CRICallError, busybox_archive, config_for, needs_containers, runtime
@@ -233,3 +234,14 @@ async def test_files_that_a_power_cut_left_empty_block_nothing(daemon: Daemon, t
         assert not list((root / "runc").iterdir())
         await cri.call("RemovePodSandbox", podSandboxId=sandbox)
         assert (await cri.finished(await cri.run(await cri.sandbox("p"), "c", ["true"])))["exitCode"] == 0
+
+
+async def test_the_last_loaded_image_of_a_repository_stays_pinned(daemon: Daemon, tmp_path: Path) -> None:
+    with daemon.up() as cri:
+        for name in ("test.local/app:1", "test.local/db:1", "test.local/app:2"):
+            write_archive(tmp_path / "one.tar", [write_layer({"name": FileEntry(name.encode())})], name=name, config={})
+            await cri.call("ImportImage", "Image", path=str(tmp_path / "one.tar"))
+    with daemon.up() as cri:
+        images = (await cri.call("ListImages", "Image"))["images"]
+    pinned = {image["repoTags"][0] for image in images if image.get("pinned")}
+    assert pinned == {"test.local/db:1", "test.local/app:2"}

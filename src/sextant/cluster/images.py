@@ -61,14 +61,14 @@ class NodeImageStore:
             await self.call("ImportImage", {"path": archive.name})
 
     async def prune(self, is_unwanted: Callable[[list[str]], bool]) -> list[str]:
-        """Remove the unpinned images that no container uses and whose tags are unwanted; return their names."""
+        """Remove the images, pinned or not, that no container uses and whose tags are unwanted; return their names."""
         containers = (await self.call("ListContainers", {}, RUNTIME)).get("containers") or ()
         used = {container.get(field) for container in containers for field in ("imageRef", "imageId")}
         removed: list[str] = []
         for image in (await self.call("ListImages", {})).get("images") or ():
             tags = image.get("repoTags") or []
             is_used = not used.isdisjoint([image["id"], *(image.get("repoDigests") or ())])
-            if not is_used and not image.get("pinned") and is_unwanted(tags):
+            if not is_used and is_unwanted(tags):
                 await self.call("RemoveImage", {"image": {"image": image["id"]}})
                 removed += tags or [image["id"]]
         return removed

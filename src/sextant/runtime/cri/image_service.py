@@ -102,6 +102,7 @@ class ImageService:
             for digest, _ in found:
                 await self._images.unpack(self._images.describe(digest))
             images = [self._images.add(digest, references) for digest, references in found]
+            self._images.pin_newest(images)
         return {"images": [image.to_cri() for image in images]}
 
 

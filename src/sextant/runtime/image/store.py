@@ -158,6 +158,18 @@ class ImageStore:
         self._records.put(image.id, image.to_record())
         return image
 
+    def pin_newest(self, loaded: Sequence[Image]) -> None:
+        """Pin images that came from an archive, in place of earlier ones of their repositories.
+
+        They cannot be pulled again, so a kubelet must not free them while their pods are evicted.
+        """
+        ids, repositories = {image.id for image in loaded}, set[str]().union(*map(_repositories, loaded))
+        for image in self.all():
+            is_pinned = image.id in ids or (image.pinned and not _repositories(image) <= repositories)
+            if is_pinned != image.pinned:
+                image.pinned = is_pinned
+                self._records.put(image.id, image.to_record())
+
     def _name(self, image: Image, reference: str) -> None:
         parsed = parse_reference(reference)
         names = image.digests if parsed.digest else image.tags
@@ -259,3 +271,7 @@ class ImageStore:
                 if path.exists():
                     self._snapshotter.abandon(path)
                 raise
+
+
+def _repositories(image: Image) -> set[str]:
+    return {parse_reference(name).repository for name in (*image.tags, *image.digests)}
