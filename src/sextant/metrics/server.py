@@ -255,7 +255,7 @@ class MetricsServer:
         while True:
             await host.clock.sleep(seconds)
             found = stamps(self.flags, self._loaded.config if self._loaded else None)
-            if found != known:
+            if found != known or not self.runtime.is_configured:  # a file that was missing may have appeared
                 await self._reload_quietly()
                 known = stamps(self.flags, self._loaded.config if self._loaded else None)
 

@@ -7,10 +7,11 @@ import pytest
 from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
-from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.foundation.registry import Registry
 from sextant.metrics.flags import FlagError, parse, usage
 from sextant.metrics.server import MetricsServer
+from tests.support.waits import until
 
 
 async def test_queries_answer_in_the_forms_of_the_api(client):
@@ -117,6 +118,20 @@ async def test_a_server_that_cannot_start_leaves_nothing_running(tmp_path):
         with pytest.raises(SextantError, match="job_name"):
             await server.start(host)
     assert len(asyncio.all_tasks()) == 1
+
+
+async def test_an_automatic_reload_that_failed_is_tried_again(tmp_path):
+    (file := tmp_path / "prometheus.yml").write_text("{}")
+    words = [f"--config.file={file}", f"--storage.tsdb.path={tmp_path}/data", "--web.listen-address=127.0.0.1:0"]
+    flags = parse([*words, "--config.auto-reload", "--config.auto-reload-interval=1s"])
+    server = MetricsServer(flags, Registry(BUILTIN_FACTORIES))
+    async with running({"metrics": server}):
+        await SystemClock().sleep(0.01)  # lets the server note the file's first state
+        file.write_text(f"global: {{query_log_file: {tmp_path}/later/queries}}")
+        await until(lambda: not server.runtime.is_configured)
+        (tmp_path / "later").mkdir()
+        await until(lambda: server.runtime.is_configured)
+    assert (tmp_path / "later/queries").exists()
 
 
 def test_flags_are_read_as_the_original_reads_them():
