@@ -458,6 +458,8 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.wire.http.seam": "sextant.wire.http.stream_handlers",
     "sextant.cli.kubectl.manifests": "sextant.cluster.manifests",
     "sextant.metrics.remote.otlp.values": "sextant.prometheus.otlptranslator.values",
+    "sextant.cli.wiring.defaults": "sextant.cluster.defaults.config_files",
+    "sextant.cli.wiring.scrapejobs": "sextant.cluster.defaults.scrape_jobs",
 }
 """Old module path to new path, or to several if the module was split or removed.
 

@@ -104,14 +104,14 @@ def _kubeconfig(name: str, layout: Layout) -> Path:
 
 
 def _telemetry(layout: Layout) -> list[str]:
-    from sextant.cluster.wiring.defaults import telemetry_configuration
+    from sextant.cluster.defaults.config_files import telemetry_configuration
 
     return ["run", "otelcol", "--config", str(telemetry_configuration(layout))]
 
 
 def _metrics(layout: Layout) -> list[str]:
-    from sextant.cluster.wiring.defaults import metrics_configuration
-    from sextant.cluster.wiring.scrapejobs import ADDRESS
+    from sextant.cluster.defaults.config_files import metrics_configuration
+    from sextant.cluster.defaults.scrape_jobs import ADDRESS
 
     blocks = layout.root / "metrics"
     return [

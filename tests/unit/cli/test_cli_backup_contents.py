@@ -9,9 +9,9 @@ import subprocess
 
 import pytest
 
+from sextant.cluster.defaults import config_files
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision import backups
-from sextant.cluster.wiring import defaults
 from sextant.runtime.system import mounts
 
 
@@ -43,10 +43,10 @@ def test_keys_settings_and_images_are_saved_and_forgotten(tmp_path, name):
 def test_a_cluster_restored_elsewhere_keeps_its_traces_there(tmp_path):
     old, new = Layout(tmp_path / "old").create(), Layout(tmp_path / "new")
     old.store.mkdir(exist_ok=True)
-    defaults.telemetry_configuration(old)
+    config_files.telemetry_configuration(old)
     backups.save(old, tmp_path / "backup.tgz")
     backups.restore(new, tmp_path / "backup.tgz")
-    assert f'directory: "{new.root}/telemetry"' in defaults.telemetry_configuration(new).read_text()
+    assert f'directory: "{new.root}/telemetry"' in config_files.telemetry_configuration(new).read_text()
 
 
 @pytest.mark.parametrize("name", ["store", "node/volumes"])

@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from sextant.cluster.confinement.configured import needs_of
+from sextant.cluster.defaults import config_files
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.wiring import defaults
 
 WRITE = """
 import pathlib, sys
@@ -28,21 +28,21 @@ def layout(tmp_path):
 
 
 def test_an_unedited_file_follows_the_settings_and_an_edited_one_stays(layout):
-    file = defaults.telemetry_configuration(layout)
+    file = config_files.telemetry_configuration(layout)
     assert "exporters: [otlp_http/metrics]" in file.read_text()
     save_settings(layout, ClusterSettings(node=False, without=("metrics",)))
-    text = defaults.telemetry_configuration(layout).read_text()
+    text = config_files.telemetry_configuration(layout).read_text()
     assert "exporters: [debug]" in text
     assert "k8s_attributes" not in text
 
     file.write_text(edited := text.replace("512", "64"))
     save_settings(layout, ClusterSettings(node=True))
-    assert defaults.telemetry_configuration(layout).read_text() == edited
+    assert config_files.telemetry_configuration(layout).read_text() == edited
 
 
 def test_the_default_collector_is_not_given_the_users_kubeconfig(layout, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", "/admin.conf")
-    file = defaults.telemetry_configuration(layout)
+    file = config_files.telemetry_configuration(layout)
     assert needs_of(file, layout.root).read == {layout.run / "credentials/telemetry/kubeconfig"}
     file.write_text("processors: {k8s_attributes: {auth_type: kubeConfig}}")
     assert list(map(str, needs_of(file, layout.root).read)) == ["/admin.conf"]
@@ -53,5 +53,5 @@ def test_the_defaults_of_the_last_release_are_replaced(layout, latest_release):
     environment = os.environ | {"PYTHONPATH": str(latest_release / "src")}
     subprocess.run([sys.executable, "-c", WRITE, layout.root], env=environment, check=True)
     assert "otlp_http/metrics" not in (layout.root / "telemetry.yaml").read_text()
-    assert "otlp_http/metrics" in defaults.telemetry_configuration(layout).read_text()
-    assert "promote_resource_attributes" in defaults.metrics_configuration(layout).read_text()
+    assert "otlp_http/metrics" in config_files.telemetry_configuration(layout).read_text()
+    assert "promote_resource_attributes" in config_files.metrics_configuration(layout).read_text()

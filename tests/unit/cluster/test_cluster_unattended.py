@@ -16,6 +16,7 @@ from sextant.apiserver.pki.cluster import ClockBehindError, ClusterPKI
 from sextant.cli.main import cli
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
+from sextant.cluster.defaults.config_files import ALERTS_FILE
 from sextant.cluster.layout import Layout
 from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.settings import ClusterSettings, save_settings
@@ -23,7 +24,6 @@ from sextant.cluster.supervision import backup_schedule, systemd
 from sextant.cluster.supervision.process_status import Phase, load_states
 from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.cluster.supervision.upkeep import rotate_log
-from sextant.cluster.wiring.defaults import ALERTS_FILE
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.cluster.wiring.validity import validity_problem
 from sextant.foundation.clock import SystemClock, VirtualClock

@@ -22,6 +22,7 @@ import click
 import msgspec
 
 from sextant.cluster import live_backup
+from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, require_restore_finished, supervisor_pid
@@ -29,7 +30,6 @@ from sextant.cluster.supervision import xattrs
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.systems import systems
-from sextant.cluster.wiring.defaults import relocate_telemetry
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
 from sextant.runtime.system import mounts

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import orjson
 
+from sextant.cluster.defaults.scrape_jobs import cluster_jobs
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.cluster.wiring.scrapejobs import cluster_jobs
 from sextant.foundation.files import write_atomic, write_if_changed
 
 ALERTS_FILE = Path(__file__).with_name("alerts.yaml")

@@ -1,0 +1,1 @@
+"""The default configuration of the metrics and telemetry systems: files, scrape jobs and alert rules."""
