@@ -2,6 +2,8 @@
 
 import json
 import logging
+import subprocess
+import sys
 import threading
 
 import pytest
@@ -208,3 +210,12 @@ async def test_a_large_load_report_is_counted(tmp_path):
                 await becomes(edges, [("web.shop", 3000, 1000)])
         finally:
             await channel.close()
+
+
+def test_threads_that_load_envoys_types_at_once_get_the_same_classes():
+    program = """
+from concurrent.futures import ThreadPoolExecutor
+from sextant.mesh.xds.types import message_class
+print(len(set(ThreadPoolExecutor(4).map(message_class, ["Cluster"] * 4))))
+"""
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout == "1\n"

@@ -3,6 +3,7 @@
 No generated code is needed, and programs may load any version of their own alongside.
 """
 
+import threading
 import zlib
 from functools import cache
 from importlib.resources import files
@@ -23,11 +24,18 @@ KINDS: Final = {
     "TypedExtensionConfig": "envoy.config.core.v3.TypedExtensionConfig",
     "VirtualHost": "envoy.config.route.v3.VirtualHost",
 }
+_LOADING: Final = threading.RLock()
+"""``cache`` lets two threads compute a value at once, and messages of two pools cannot hold one another."""
+
+
+def pool() -> DescriptorPool:
+    """Return the types; the first call loads them."""
+    with _LOADING:
+        return _load_pool()
 
 
 @cache
-def pool() -> DescriptorPool:
-    """Return the types; the first call loads them."""
+def _load_pool() -> DescriptorPool:
     found = DescriptorPool()
     data = zlib.decompress(files("sextant.mesh").joinpath("assets", "envoy.z").read_bytes())
     for file in FileDescriptorSet.FromString(data).file:
@@ -44,6 +52,7 @@ def message_class(kind: str) -> Any:
 
     """
     try:
-        return GetMessageClass(pool().FindMessageTypeByName(KINDS.get(kind, kind)))
+        with _LOADING:
+            return GetMessageClass(pool().FindMessageTypeByName(KINDS.get(kind, kind)))
     except KeyError:
         raise ValueError(f"Envoy has no message type {kind!r}") from None
