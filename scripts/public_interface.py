@@ -22,9 +22,9 @@ PAGE = Path(__file__).resolve().parents[1] / "docs" / "reference" / "public-inte
 
 def module_facts(name: str) -> Iterator[str]:
     module = import_module(name)
-    for member in getattr(module, "__all__", None) or vars(module):
+    for member in vars(module).get("__all__") or vars(module):
         value = getattr(module, member)
-        is_own = hasattr(module, "__all__") or getattr(value, "__module__", None) == module.__name__
+        is_own = "__all__" in vars(module) or getattr(value, "__module__", None) == module.__name__
         if not member.startswith("_") and (
             is_own
             or re.search(

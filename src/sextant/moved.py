@@ -954,13 +954,15 @@ def _add_old_names(module: ModuleType, renames: dict[str, str]) -> None:
 
     def find_alias(name: str) -> Any:
         if name in renames:
-            home, _, new = renames[name].rpartition(":")
-            return _lookup(import_module(home) if home else module, new)
+            return getattr(*_new_location(module, name))
+        if name == "__all__":  # for ``import *``
+            return [key for key in (*vars(module), *renames) if key.isidentifier() and not key.startswith("_")]
         if fallback is None:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         return fallback(name)
 
-    vars(module)["__getattr__"] = find_alias
+    vars(module).update(__getattr__=find_alias, _old_names=renames)
+    module.__class__ = _ModuleWithAliases
     for old, new in renames.items():
         path, _, keyword = old.removesuffix(")").partition("(")
         if keyword and isinstance(_lookup(module, path), type):
@@ -971,6 +973,29 @@ def _add_old_names(module: ModuleType, renames: dict[str, str]) -> None:
             setattr(owner, member, _with_old_keyword(vars(owner)[member], keyword, new))
         elif owner_path:
             setattr(owner, member, _MemberAlias(new))
+
+
+def _new_location(module: ModuleType, name: str) -> tuple[Any, str]:
+    """Return the object that holds a module's renamed attribute today, and the attribute's new name."""
+    home, _, path = vars(module)["_old_names"][name].rpartition(":")
+    owner_path, _, new = path.rpartition(".")
+    return _lookup(import_module(home) if home else module, owner_path), new
+
+
+class _ModuleWithAliases(ModuleType):
+    """Forwards assignments to an old name, so that ``mock.patch`` of it reaches the code that uses the new one."""
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name in self._old_names and name not in vars(self):
+            setattr(*_new_location(self, name), value)
+        else:
+            super().__setattr__(name, value)
+
+    def __delattr__(self, name: str) -> None:
+        if name in self._old_names and name not in vars(self):
+            delattr(*_new_location(self, name))
+        else:
+            super().__delattr__(name)
 
 
 def _lookup(root: Any, path: str) -> Any:
@@ -1000,6 +1025,9 @@ class _MemberAlias:
 
     def __set__(self, instance: object, value: Any) -> None:
         setattr(instance, self._name, value)
+
+    def __delete__(self, instance: object) -> None:
+        delattr(instance, self._name)
 
 
 class _AliasingLoader:
@@ -1049,21 +1077,28 @@ class MovedModules:
             return
 
         # An old package stays a separate object, because its submodules may have moved to different packages.
+        def is_submodule(key: str) -> bool:
+            value = vars(targets[0]).get(key)
+            return f"{name}.{key}" in MOVED or (isinstance(value, ModuleType) and value.__name__ == f"{paths}.{key}")
+
         def find_attribute(attribute: str) -> Any:
-            if f"{name}.{attribute}" in MOVED:
+            if is_submodule(attribute):
                 return import_module(f"{name}.{attribute}")
             for target in targets:
                 if hasattr(target, attribute):
                     return getattr(target, attribute)
             raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
 
+        renames: dict[str, str] = {}
         for target in reversed(targets):
             members = vars(target).items()
             vars(module).update(
-                {key: value for key, value in members if not key.startswith("__") and f"{name}.{key}" not in MOVED}
+                {key: value for key, value in members if not key.startswith("__") and not is_submodule(key)}
             )
+            old_names = filter(str.isidentifier, self._renames.get(target.__name__, ()))
+            renames |= {old: f"{target.__name__}:{old}" for old in old_names}
         vars(module)["__getattr__"] = find_attribute
-        _add_old_names(module, self._renames.get(name, {}))
+        _add_old_names(module, renames | self._renames.get(name, {}))
 
 
 def install() -> None:

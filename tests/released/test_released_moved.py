@@ -2,6 +2,7 @@
 
 import sys
 from importlib import import_module
+from unittest import mock
 
 import pytest
 
@@ -41,3 +42,27 @@ def test_old_names_members_and_keywords_work(tmp_path, monkeypatch):
     value.most += 1
     assert (type(value), value.max_size, value.more(4), sample.Path) == (sample.New, 3, 7, type(tmp_path).__base__)
     assert not hasattr(sample, "Other")
+    with mock.patch.object(value, "more", abs):
+        assert value.grow is abs
+    assert value.more(4) == 7
+
+
+def test_an_old_subpackage_keeps_its_old_submodules():
+    import_module("sextant.prometheus.discovery")
+    from sextant.scrape import discovery
+
+    assert discovery.elsewhere is import_module("sextant.prometheus.discovery.unsupported")
+
+
+def test_a_star_import_has_the_old_names():
+    names = {}
+    exec("from sextant.wire.http.h2.frames import *", names)
+    assert names["MOST_WINDOW"] == names["MAX_WINDOW"]
+
+
+def test_patching_an_old_name_patches_the_new_one():
+    from sextant.wire.http.h2 import frames
+
+    with mock.patch("sextant.wire.http.h2.frames.MOST_WINDOW", 1):
+        assert frames.MAX_WINDOW == 1
+    assert frames.MAX_WINDOW == frames.MOST_WINDOW == 2**31 - 1
