@@ -89,6 +89,7 @@ optional.of(3).optMap(x, x + 1).value() == 4 && optional.none().hasValue() == fa
 cel.bind(x, self.count * 2, x + x) == 12
 (self.count > 2 ? 'big' : 'small') == 'big'
 int('42') == 42 && double('1.5') == 1.5 && string(7) == '7' && uint(3) == 3u && string(1.0) == '1'
+string(1000000.0) == '1e+06' && string(0.00001) == '1e-05' && '%s'.format([1234567.0]) == '1.234567e+06'
 string(duration('1h')) == '3600s' && string(timestamp('2026-01-02T03:04:05Z')) == '2026-01-02T03:04:05Z'
 'abc'.charAt(1) == 'b' && 'tacocat'.indexOf('ac') == 1 && 'tacocat'.lastIndexOf('at') == 5
 'Hello'.lowerAscii() == 'hello' && 'a-b'.upperAscii() == 'A-B' && ' x '.trim() == 'x'

@@ -31,6 +31,9 @@ def test_selection(path, found):
 def test_the_document_is_no_element():
     assert remove_xml("<a/><b/>", "//*") == ""
     assert get_xml("<a/>", "//*") == get_xml("<a/>", "/") == "<a></a>"
+    for path in ("//b/ancestor::*", "//*[not(parent::*)]", "/descendant-or-self::*[1]"):
+        assert get_xml("<a><b/></a>", path) == "<a><b></b></a>"
+    assert get_xml("<a><b/></a>", "//*[count(ancestor :: *) = 1] | /self::*") == "<b></b>"
 
 
 @pytest.mark.parametrize("path", ["", "//b[", "//b[document('x')]", "count(", "(" * 40 + "a" + ")" * 40, "a\x00"])

@@ -26,7 +26,7 @@ from sextant.apimachinery.cel.values import (
     parse_timestamp,
     type_name,
 )
-from sextant.foundation.go.floats import format_sample
+from sextant.foundation.go.floats import format_general
 from sextant.foundation.regex import PatternError, Regex
 
 STANDARD: Final = Library()
@@ -343,7 +343,7 @@ def to_string(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return format_sample(value)
+        return format_general(value)
     if isinstance(value, str | int | Timestamp | Duration):
         return str(value)
     own = getattr(value, "cel_text", None)

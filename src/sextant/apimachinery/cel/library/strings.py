@@ -5,7 +5,7 @@ from typing import Any, Final
 from sextant.apimachinery.cel.functions import Library
 from sextant.apimachinery.cel.library.standard import pattern_cost, regex, text_cost, to_string
 from sextant.apimachinery.cel.values import EvaluationError, UInt, type_name
-from sextant.foundation.go.floats import format_sample
+from sextant.foundation.go.floats import format_general
 
 STRINGS: Final = Library()
 define = STRINGS.define
@@ -194,5 +194,5 @@ def _shown(value: Any) -> str:
     if value is None:
         return "null"
     if isinstance(value, float):
-        return format_sample(value)
+        return format_general(value)
     return str(int(value)) if isinstance(value, UInt) else to_string(value)

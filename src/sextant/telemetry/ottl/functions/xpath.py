@@ -19,6 +19,7 @@ _TOKEN: Final = re.compile(
     r"""(?P<name>[^\W\d][\w.-]*(?::(?:[\w.-]+|\*))?|\*)(?P<call>\s*\()?|"[^"]*"|'[^']*'|//?|\S"""
 )
 _STEP: Final = re.compile(r"\s*(?:[^\W\d]|[*@.])")
+_UPWARD_AXIS: Final = re.compile(r"(?:parent|ancestor|self)\s*::\s*$")
 _FUNCTIONS: Final = re.compile(
     "text|comment|node|processing-instruction|last|position|count|name|local-name|string|concat|starts-with|ends-with|"
     "contains|substring|substring-before|substring-after|string-length|normalize-space|translate|boolean|not|true|"
@@ -95,6 +96,8 @@ def _anchor(path: str) -> tuple[str, set[str]]:
             if match["call"] and not _FUNCTIONS.fullmatch(name):
                 raise EvalError(f"invalid xpath: {path}: unknown function {name}()")
             prefixes.update(name.split(":")[:-1])
+            if name == "*" and _UPWARD_AXIS.search(path, 0, match.start()):
+                token = "*[parent::*]"  # noqa: S105 - the element that stands for the document is not one
         elif token[0] == "/" and not follows_operand:
             token = f"/*{token}" if token == "//" or _STEP.match(path, match.end()) else "/*"  # noqa: S105
         depth += (token[-1] in "([") - (token in {")", "]"})
