@@ -334,7 +334,7 @@ class _Apply(NamedTuple):
         return _updated(live, empty, {}, writer, self.api_version, self.schema, self.now)
 
     def _pruned(self, merged: JSONObject, managers: Managers, last: FieldSet, applied: FieldSet) -> JSONObject:
-        """Remove what this applier owned, does not apply any more, and nobody else owns.
+        """Prune the fields that this applier owned but no longer applies, unless another manager owns them.
 
         ``applied`` has the object's identity too, which nobody owns: it keeps ``metadata`` when its last label goes.
         """

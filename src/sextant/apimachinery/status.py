@@ -1,4 +1,4 @@
-"""Errors as ``v1 Status`` objects, with the codes, reasons and texts that Kubernetes clients know."""
+"""API errors as ``v1 Status`` objects, with Kubernetes' codes, reasons and messages."""
 
 from collections.abc import Sequence
 
@@ -112,12 +112,12 @@ def forbidden(group_resource: GroupResource, name: str, message: str) -> StatusE
 
 
 def gone_expired(message: str) -> StatusError:
-    """410: a resourceVersion or continue token older than what the server still knows."""
+    """Return the 410 error for a resourceVersion or continue token that has expired."""
     return failure(410, "Expired", message)
 
 
 def too_large_resource_version(requested: int, current: int, retry_after: int = 1) -> StatusError:
-    """504: the client asks for a state newer than the server's; it should retry."""
+    """Return the 504 error for a resourceVersion newer than the server's. The client should retry."""
     error = timeout(f"Too large resource version: {requested}, current: {current}", retry_after)
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     error.status["details"] = error.details | {"causes": [cause]}
@@ -134,7 +134,7 @@ def request_entity_too_large(message: str) -> StatusError:
 
 
 def unsupported_media_type(message: str = "", accepted: Sequence[str] = ()) -> StatusError:
-    """415; without a message, upstream's text that lists what is accepted."""
+    """Return a 415 error. The default message is upstream's, which lists the accepted media types."""
     listed = f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
     return failure(415, "UnsupportedMediaType", message or listed)
 

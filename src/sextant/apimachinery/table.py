@@ -30,7 +30,7 @@ class TableColumn:
 
 
 def table_row(cells: Sequence[Any], obj: JSONObject | None = None) -> JSONObject:
-    """One row; ``obj`` is the whole object or its PartialObjectMetadata, as ``includeObject`` asks."""
+    """Return a table row. ``obj`` is the whole object or its PartialObjectMetadata, according to ``includeObject``."""
     row: JSONObject = {"cells": list(cells)}
     if obj is not None:
         row["object"] = obj

@@ -29,7 +29,7 @@ class _Document:
 
 
 class Discovery:
-    """Answers /api, /apis and what lies directly below. Documents are kept until the registry changes."""
+    """Serves the discovery documents of /api, /apis and their groups. They are cached until the registry changes."""
 
     def __init__(self, served: ServedResources, server_address: Callable[[], str]) -> None:
         self._served = served

@@ -177,7 +177,7 @@ def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
 
 
 def _has_reader_left() -> bool:
-    """Whether standard output is a pipe that nobody reads any more, as after ``| head``."""
+    """Whether standard output is a pipe whose reader has closed it, as after ``| head``."""
     output = select.poll()
     output.register(1, select.POLLERR)
     return bool(output.poll(0))

@@ -134,7 +134,7 @@ def _parameter(path: str) -> str:
 
 
 def _described(kind: Any) -> tuple[Any, str]:
-    """Return a field's type without annotations, and what ``msgspec.Meta`` says of it."""
+    """Return a field's type without annotations, and its ``msgspec.Meta`` information."""
     if get_origin(kind) is not Annotated:
         return kind, ""
     plain, *notes = get_args(kind)

@@ -7,7 +7,7 @@ MIN_WIDTH = 6
 
 
 class Columns:
-    """Formats rows as they come and never makes a column narrower than it was: what a watch prints stays aligned."""
+    """A streaming table formatter. Columns never shrink, so the output of a watch stays aligned."""
 
     def __init__(self) -> None:
         self._widths: list[int] = []

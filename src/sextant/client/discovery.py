@@ -68,7 +68,7 @@ class RESTMapper:
         raise UnknownResourceError(f'no matches for kind "{kind}" in version "{api_version}"')
 
     def find(self, text: str) -> APIResource:
-        """Find a resource by what a person types: plural, singular, kind or short name, with group and version or not.
+        """Find a resource by its plural, singular, kind or short name, optionally qualified by group and version.
 
         ``deploy``, ``Deployment``, ``deployments.apps`` and ``deployments.v1.apps`` are the same.
 

@@ -137,7 +137,7 @@ class Kubeconfig:
         }
 
     def client_config(self, context: str = "", *, cluster: str = "", user: str = "") -> ClientConfig:
-        """Resolve a context (the current one unless named) to what a client needs.
+        """Resolve a context, by default the current one, to a client configuration.
 
         Raises:
             KubeconfigError: something named is missing or unusable.

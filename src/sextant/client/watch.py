@@ -35,7 +35,7 @@ class Watch:
         return self
 
     async def __anext__(self) -> WatchEvent:
-        """Return the next event; one iteration may go on where another stopped."""
+        """Return the next event. A new iteration continues where the previous one stopped."""
         if not self._pending and not await self._read():
             raise StopAsyncIteration
         return self._pending.popleft()

@@ -1,4 +1,4 @@
-"""Status conditions. Pure."""
+"""Status conditions. No I/O."""
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.foundation.jsonio import JSONObject

@@ -143,7 +143,7 @@ class DisruptionController:
 
 
 def counted(budget: JSONObject, pods: Pods, expected: int, wanted: int, now: float) -> JSONObject:
-    """Return the budget's status. Pure."""
+    """Return the budget's status. No I/O."""
     old = budget.get("status") or {}
     disrupted = {
         name: at
@@ -170,7 +170,7 @@ def counted(budget: JSONObject, pods: Pods, expected: int, wanted: int, now: flo
 
 
 def failed(budget: JSONObject, message: str, now: float) -> JSONObject:
-    """Return the status while the pods cannot be counted: nothing may be evicted. Pure."""
+    """Return the status while the pods cannot be counted: nothing may be evicted. No I/O."""
     judged = _judged(budget, "False", "SyncFailed", message, now)
     return {**(budget.get("status") or {}), "disruptionsAllowed": 0, "conditions": judged}
 

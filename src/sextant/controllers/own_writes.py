@@ -1,4 +1,4 @@
-"""Reading one's own writes: a key waits until the cache shows what was last written for it."""
+"""Read-your-writes consistency for controllers: a key is delayed until the cache reflects its last write."""
 
 from sextant.client.cache.indexer import Indexer
 from sextant.foundation.jsonio import JSONObject

@@ -108,7 +108,7 @@ class PodGarbageCollector:
 
 
 def terminated_beyond(found: Pods, kept: int) -> Pods:
-    """Return the ended pods beyond ``kept``, evicted ones first, then the oldest. Pure."""
+    """Return the ended pods beyond ``kept``, evicted ones first, then the oldest. No I/O."""
     ended = [pod for pod in found if pods.is_finished(pod)]
     excess = len(ended) - kept
     if kept <= 0 or excess <= 0:

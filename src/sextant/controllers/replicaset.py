@@ -87,7 +87,7 @@ class ReplicaSetController:
 
 
 def next_status(replica_set: JSONObject, owned: Objects, failure: Exception | None, now: float) -> JSONObject:
-    """Count the pods for the status. Pure."""
+    """Count the pods for the status. No I/O."""
     spec = replica_set["spec"]
     template_labels = (spec["template"].get("metadata") or {}).get("labels") or {}
     min_ready = spec.get("minReadySeconds") or 0

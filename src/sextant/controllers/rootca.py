@@ -17,7 +17,7 @@ DESCRIPTION = (
 
 
 class RootCAPublisher:
-    """Writes the bundle where it is missing or was changed by somebody else."""
+    """Publishes the root CA bundle, and restores it where it is missing or was modified."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

@@ -53,7 +53,7 @@ class TTLAfterFinishedController:
 
 
 def seconds_left(job: JSONObject, now: float) -> float | None:
-    """Return how long a job may stay, None for no limit. Pure."""
+    """Return how long a job may stay, None for no limit. No I/O."""
     ttl = job["spec"].get("ttlSecondsAfterFinished")
     if ttl is None or job["metadata"].get("deletionTimestamp"):
         return None

@@ -35,7 +35,7 @@ _FORWARDING_SECONDS = 30.0
 
 @dataclass(frozen=True, slots=True)
 class DevOptions:
-    """What ``sextant dev`` was asked for."""
+    """The options of ``sextant dev``."""
 
     directory: Path
     name: str
@@ -50,7 +50,7 @@ class DevOptions:
 
 @dataclass(frozen=True, slots=True)
 class Project:
-    """What a folder holds at one moment: the sources to build, the main one first, and the objects of its manifests."""
+    """A snapshot of a project folder: the sources to build, the main one first, and the objects of its manifests."""
 
     sources: list[Source]
     manifest_places: list[Path]

@@ -36,7 +36,10 @@ async def call(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 class Mirror:
-    """A persistence.backend.Backend for one source. The source's functions are never called concurrently."""
+    """A storage backend for the API server that mirrors one extension source.
+
+    The source's functions are never called concurrently.
+    """
 
     def __init__(self, group: ApiGroup, source: Source[Any], clock: Clock) -> None:
         self._source = source

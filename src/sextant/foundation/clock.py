@@ -21,7 +21,7 @@ class Clock(Protocol):
         ...
 
     def monotonic(self) -> float:
-        """Seconds from an arbitrary start; never goes back."""
+        """Return monotonic time in seconds, from an arbitrary origin."""
         ...
 
     async def sleep(self, seconds: float) -> None:

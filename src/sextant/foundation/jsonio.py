@@ -18,7 +18,7 @@ _STRING = re.compile(rb'"(?:[^"\\]|\\.)*"', re.DOTALL)
 
 
 class JSONError(SextantError):
-    """The text is not JSON; says where."""
+    """The text is not valid JSON. The message gives the position."""
 
 
 def loads_strict(data: bytes) -> tuple[Any, list[str]]:

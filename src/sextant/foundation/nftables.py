@@ -23,7 +23,7 @@ logger = logging.getLogger("sextant.nftables")
 
 
 def is_in_kernel(table: str) -> bool:
-    """Return whether the kernel says that it has ``table``, a family and a name; False if it cannot be asked."""
+    """Whether the kernel has the nftables ``table``, a family and a name. False if the kernel cannot be queried."""
     family, _, name = table.partition(" ")
     attribute = struct.pack("=HH", len(name) + 5, _TABLE_NAME) + name.encode().ljust(len(name) // 4 * 4 + 4, b"\0")
     body = struct.pack("=BBH", _FAMILIES[family], 0, 0) + attribute

@@ -45,7 +45,7 @@ class RegistryError(SextantError):
 
 
 class Registry:
-    """Factories by kind and type; those given as ``"module:attribute"`` are imported when first asked for."""
+    """Component factories by kind and type. Those given as ``"module:attribute"`` are imported on first use."""
 
     def __init__(self, builtin: Mapping[tuple[str, str], str] | None = None) -> None:
         self._entries: dict[tuple[str, str], str | Factory[Any, Any]] = {}

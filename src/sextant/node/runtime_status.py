@@ -1,4 +1,4 @@
-"""A pod's runtime status: its sandboxes and containers as plain values. Pure."""
+"""A pod's runtime status: its sandboxes and containers as plain values. No I/O."""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace

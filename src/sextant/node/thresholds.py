@@ -1,4 +1,4 @@
-"""Eviction signals and thresholds, and the node conditions that follow from them. Pure."""
+"""Eviction signals and thresholds, and the node conditions that follow from them. No I/O."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

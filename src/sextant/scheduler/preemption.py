@@ -33,7 +33,10 @@ NOT_STARTED = "9999"
 
 @dataclass(frozen=True, slots=True)
 class DisruptionBudget:
-    """What a PodDisruptionBudget still allows; ``disrupted`` are pods that it has counted already."""
+    """The disruptions that a PodDisruptionBudget still allows.
+
+    ``disrupted`` are the pods that it has already counted.
+    """
 
     namespace: str
     selector: Selector

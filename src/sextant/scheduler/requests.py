@@ -45,7 +45,7 @@ def pod_requests(spec: JSONMapping, *, nonzero: bool, status: JSONMapping | None
 
 
 def _held(spec: JSONMapping, status: JSONMapping, defaults: Amounts, infeasible: bool) -> Amounts:
-    """The greater of what the node has allocated to the containers and what they run with."""
+    """Return the greater of the containers' allocated and actual resources."""
     statuses = {
         entry["name"]: entry for entry in (*status["containerStatuses"], *status.get("initContainerStatuses", ()))
     }

@@ -1,4 +1,4 @@
-"""Group commit: whatever waits is made durable together, in the order in which it was submitted.
+"""Group commit: all pending writes are made durable together, in submission order.
 
 A commit takes three steps: ``submit`` queues it, ``_write`` hands a batch to the disk, ``_acknowledge`` makes the batch
 visible and answers its writers.

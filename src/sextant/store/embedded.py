@@ -373,7 +373,7 @@ class EmbeddedEngine:
 
     @property
     def documents(self) -> Mapping[str, bytes]:
-        """What ``put_document`` has stored."""
+        """Return the documents stored by ``put_document``."""
         return self._documents
 
     async def put_document(self, name: str, body: bytes) -> None:

@@ -256,7 +256,7 @@ class StoreError(Exception):
 
 
 class CompactedError(StoreError):
-    """The revision asked for has been compacted away."""
+    """The requested revision has been compacted."""
 
     def __init__(self, compact_revision: int) -> None:
         super().__init__("etcdserver: mvcc: required revision has been compacted")
@@ -264,7 +264,7 @@ class CompactedError(StoreError):
 
 
 class FutureRevisionError(StoreError):
-    """The revision asked for does not exist yet."""
+    """The requested revision does not exist yet."""
 
     def __init__(self) -> None:
         super().__init__("etcdserver: mvcc: required revision is a future revision")

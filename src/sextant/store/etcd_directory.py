@@ -103,7 +103,7 @@ def _locked(database: Path) -> Iterator[None]:
 
 
 def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
-    """Return what the database holds, and what the log holds beyond it."""
+    """Return the contents of the database, and the later changes that are only in the log."""
     index, alarms = _settings(database)
     log = read_raft_log(member / "wal", member / "snap", index)
     if not log.is_alone:

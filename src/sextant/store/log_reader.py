@@ -55,7 +55,7 @@ class Summary(NamedTuple):
 
 
 def summarize(snapshot: Path) -> Summary:
-    """Verify a snapshot's file and say what is in it.
+    """Verify a snapshot file and summarize its contents.
 
     Raises:
         SnapshotError: it is damaged, or no snapshot.

@@ -305,7 +305,7 @@ class State:
 
 
 def _walk(keys: list[bytes], key: bytes, range_end: bytes) -> Iterator[bytes]:
-    """Yield those of the sorted ``keys`` that lie in a range, without a copy of all."""
+    """Yield the sorted ``keys`` that are in a range, without copying the list."""
     low, high = bounds(keys, key, range_end)
     for index in range(low, high):
         yield keys[index]

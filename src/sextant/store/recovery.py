@@ -10,7 +10,7 @@ from sextant.store.log import TOMBSTONE, Log, Row
 from sextant.store.mvcc import EMPTY_REVISION, MAX_SUB, SUB_BITS, Commit, HistoryLimits, State
 
 Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]]
-"""What a log holds: state, leases, meta values and documents."""
+"""The state recovered from a log: keys, leases, meta values and documents."""
 
 
 def boot(log: Log, limits: HistoryLimits) -> Booted:

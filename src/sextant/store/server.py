@@ -67,7 +67,7 @@ class StoreServer:
             raise
 
     def _host_guard(self) -> HostGuard | None:
-        """There is none where clients are told a name that is not local."""
+        """Return the Host header guard, or None if the server advertises a name that is not local."""
         if not all(is_local_host(urlsplit(url).netloc or "localhost") for url in self._advertised):
             return None
         origins = self._origins

@@ -22,7 +22,7 @@ class StoreStats:
         self.commit_seconds = Histogram(COMMIT_BOUNDS)
         """The time from submitting a batch to the disk until the loop learns that it is durable."""
         self.puts = self.ranges = self.deletes = self.transactions = 0
-        """Operations that were asked for, those inside transactions too."""
+        """The number of requested operations, including those inside transactions."""
         self.committed = 0
         """Acknowledged writes, including no-op writes that waited for pending ones."""
         self.slow = 0

@@ -154,7 +154,7 @@ class Evaluation:
 
     @property
     def revision(self) -> int:
-        """The store's revision after what was done so far."""
+        """The store's revision after the operations evaluated so far."""
         return self._base + 1 if self._events else self._base
 
     def txn(self, request: TxnRequest) -> TxnResponse:
@@ -296,7 +296,7 @@ def writes_of(request: TxnRequest) -> list[PutRequest | DeleteRangeRequest]:
 
 
 def ranges_before(request: TxnRequest, revision: int) -> list[RangeRequest]:
-    """Return every range that asks for an older state than that of ``revision``."""
+    """Return the range requests that read at a revision older than ``revision``."""
     found: list[RangeRequest] = []
     for operation in (*request.success, *request.failure):
         if isinstance(operation, TxnRequest):

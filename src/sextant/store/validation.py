@@ -113,7 +113,7 @@ def _check_writes(operations: Sequence[Operation]) -> _Writes:
 
 
 def request_size(operation: Operation) -> int:
-    """Return the bytes of keys and values in a request, about what it takes on the wire."""
+    """Return the size of a request's keys and values, which approximates its encoded size."""
     if isinstance(operation, PutRequest):
         return len(operation.key) + len(operation.value) + 16
     if isinstance(operation, TxnRequest):

@@ -109,7 +109,7 @@ class WatchRegistry:
                 watch.tick_progress()
 
     def close(self, error: WatchClosedError) -> None:
-        """End every watch once it has delivered what it holds; refuse new ones."""
+        """Close every watch after it has delivered its pending events, and reject new watches."""
         self._closed = error
         for group in list(self._groups.values()):
             for watch in list(group):

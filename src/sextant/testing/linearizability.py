@@ -253,7 +253,7 @@ def _ceilings(unknown: Sequence[Call], answered: Sequence[Call]) -> list[float]:
 
 
 def _evidence(answered: Sequence[Call]) -> dict[int, set[KeyValue]]:
-    """Return what the answers show of each revision."""
+    """Return the facts that the responses establish about each revision."""
     found: dict[int, set[KeyValue]] = {}
     for call in answered:
         is_bare = isinstance(call.request, RangeRequest) and call.request.keys_only

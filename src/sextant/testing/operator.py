@@ -58,7 +58,10 @@ class _History(logging.Handler):
 
 
 class RunningOperator:
-    """What ``cluster.start(operator)`` returns. The operator's delays pass only in ``advance`` and ``settle``."""
+    """The handle that ``cluster.start(operator)`` returns.
+
+    The operator's clock advances only in ``advance`` and ``settle``.
+    """
 
     def __init__(self, operator: Operator, client: RestClient, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
         self.name = operator.name

@@ -1,4 +1,4 @@
-"""The pytest plug-in: a ``cluster`` of its own for each test that asks.
+"""The pytest plug-in: the ``cluster`` fixture gives each test a separate cluster.
 
 Other tests load nothing of Sextant's servers.
 """

@@ -63,7 +63,7 @@ def covers(key: bytes, range_end: bytes, candidate: bytes) -> bool:
 
 
 def mutates(response: Response) -> bool:
-    """Whether the answer says that the transaction changed something, and so has a revision of its own."""
+    """Whether a transaction's response shows a write, which creates a new revision."""
     if isinstance(response, TxnResponse):
         return any(mutates(inner) for inner in response.responses)
     return isinstance(response, PutResponse) or (isinstance(response, DeleteRangeResponse) and response.deleted > 0)

@@ -61,7 +61,7 @@ class RecordingEngine:
 
     @classmethod
     async def over(cls, engine: Engine) -> Self:
-        """Record from now on; what the store holds already is the state from which the history starts."""
+        """Start recording a history whose initial state is the store's current contents."""
         everything = await engine.range(RangeRequest(EVERYTHING, EVERYTHING))
         status = await engine.status()
         return cls(engine, Model(everything.revision, everything.kvs), status.compact_revision)

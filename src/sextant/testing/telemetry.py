@@ -60,7 +60,7 @@ def settings_for(
     extensions: Mapping[str, Any] | None = None,
     pipeline: str = "traces",
 ) -> Settings:
-    """Return settings for one component; ``instruments`` show afterwards what it counted."""
+    """Return the settings for one component under test. ``instruments`` collects its self-metrics."""
     return Settings(
         ComponentID.parse(id_),
         logging.getLogger(f"sextant.telemetry.{id_}"),

@@ -1,4 +1,4 @@
-"""Telemetry as plain dicts: to write what goes into a component, and to compare what comes out.
+"""Telemetry as plain dicts, for writing a component's input and comparing its output in tests.
 
 ::
 

@@ -111,7 +111,7 @@ class ClientLimits:
     connections: int = 256
     """Connections open at once; further requests wait for one."""
     h2_connections: int = 8
-    """HTTP/2 connections open at once; another one is made when the streams of the others are used up."""
+    """The maximum number of HTTP/2 connections. Another is opened when the others have no free streams."""
     idle_connections: int = 32
     idle_seconds: float = 90.0
     connect_seconds: float = 30.0

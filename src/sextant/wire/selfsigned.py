@@ -19,7 +19,7 @@ VALID = timedelta(days=365)
 def make_certificate(
     certificate: Path, key: Path, hosts: Iterable[str], now: float, *, owner: str = "etcd", valid: timedelta = VALID
 ) -> None:
-    """Write a key and a certificate for ``hosts``; files that are there already stay."""
+    """Write a key and a self-signed certificate for ``hosts``. Existing files are kept."""
     if certificate.is_file() and key.is_file():
         return
     certificate.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

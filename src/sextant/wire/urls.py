@@ -1,4 +1,4 @@
-"""URLs built from parts, each escaped so that it cannot become another part. Pure."""
+"""URLs built from parts, each escaped so that it cannot become another part. No I/O."""
 
 from collections.abc import Iterable
 from typing import Final

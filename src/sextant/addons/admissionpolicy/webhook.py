@@ -30,11 +30,17 @@ class _Review(msgspec.Struct):
 
 
 _VALID = timedelta(days=7300)
-"""Half of it lies in the past: a clock that is set back must not make admission fail."""
+"""The certificate's validity period.
+
+Half of it is backdated, so that a clock that is set back does not break admission.
+"""
 
 
 class Webhook:
-    """A component. Once started, ``url`` and ``ca_bundle`` are what a webhook configuration needs."""
+    """The admission webhook server.
+
+    Once it is started, ``url`` and ``ca_bundle`` are the values for a webhook configuration.
+    """
 
     url: str
     ca_bundle: str

@@ -41,7 +41,7 @@ class Repository:
         return places_in(self._directory) if self._directory else {}
 
     async def sync(self) -> None:
-        """Load what is new or changed and withdraw what is gone."""
+        """Load new and changed models, and unload the removed ones."""
         places = self.places()
         for name in self._tried.keys() - places.keys():
             await self.unload(name)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class PodSummary(NamedTuple):
-    """What `kubectl get pods` says about a pod."""
+    """The columns of a pod in ``kubectl get pods``."""
 
     ready: int
     total: int

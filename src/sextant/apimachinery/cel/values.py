@@ -66,7 +66,7 @@ NONE: Final = Optional()
 
 @dataclass(frozen=True, slots=True)
 class TypeValue:
-    """What ``type(x)`` returns."""
+    """A CEL type as a value: the result of ``type(x)``."""
 
     name: str
 

@@ -98,7 +98,7 @@ def _delete_primitives(original: JSONObject, key: str, values: Any) -> None:
 
 
 def _merge_ordered_lists(original: JSONObject, patch: JSONObject, schema: Schema | None) -> None:
-    """Merge every list that comes with its wanted order, and put its elements in that order."""
+    """Merge each list that has a ``$setElementOrder`` directive, and put its elements in that order."""
     for directive in [key for key in patch if key.startswith(_ORDER)]:
         key, order = directive.removeprefix(_ORDER), patch.pop(directive)
         rules = _list_of(_child(schema, key))
@@ -154,7 +154,10 @@ def _key_of(item: JSONObject, key: str) -> Any:
 def _take_special(
     original: list[JSONObject], patch: list[JSONObject], key: str
 ) -> tuple[list[JSONObject], list[JSONObject], bool]:
-    """Carry out the elements that are directives; return what is left of both lists, and whether to replace."""
+    """Apply the ``$patch`` directives among a list's elements.
+
+    Return the rest of both lists, and whether to replace the list.
+    """
     kept, changes, replaced = original, [], False
     for item in patch:
         match item.get(_PATCH):

@@ -1,4 +1,4 @@
-"""Patches for client-side apply: what changed between the last applied, the wanted and the current object."""
+"""Three-way merge patches for client-side apply, computed from the last applied, the desired and the live object."""
 
 from typing import Any
 

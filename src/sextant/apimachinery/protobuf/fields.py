@@ -69,7 +69,7 @@ def fields_of(message: str) -> list[Field]:
 
 
 def is_plain_list(message: str) -> bool:
-    """Whether JSON knows the message as the list that is its only field: a Go slice type."""
+    """Whether the message wraps a Go slice type, which JSON represents as a bare list."""
     return any("w" in spec[3] for spec in _table()[message].values())
 
 

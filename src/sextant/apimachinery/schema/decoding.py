@@ -200,7 +200,7 @@ def _is_empty(item: Any, child: SchemaNode) -> bool:
 
 
 def _settle(problems: Problems, value: JSONObject, key: str, problem: DecodeError | Rewrite, *, in_place: bool) -> None:
-    """Record a leaf's problem, or write the canonical text it asks for."""
+    """Record a leaf's validation error, or replace the leaf with its canonical text."""
     if not isinstance(problem, Rewrite):
         problems.append((f".{key}", problem))
     elif in_place:

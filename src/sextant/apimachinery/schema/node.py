@@ -40,7 +40,7 @@ def _references(resolve: Resolve) -> References:
 
 
 class Schema(SchemaNode):
-    """A schema node. Properties answer what patches and server-side apply ask; methods walk whole documents.
+    """A schema node. Its properties serve patching and server-side apply; its methods walk whole documents.
 
     Walkers take the document's root; ``prune``, ``default`` and ``decode`` change it in place.
     """

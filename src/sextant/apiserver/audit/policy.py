@@ -1,4 +1,4 @@
-"""An audit Policy: the first rule that matches a request says how much of it is recorded."""
+"""The audit Policy: the first rule that matches a request sets its audit level."""
 
 from pathlib import Path
 from typing import Annotated, Literal

@@ -1,4 +1,4 @@
-"""RBAC policy rules as values: what one rule allows, and whether one set of rules covers another."""
+"""RBAC policy rules: matching a request against a rule, and checking that one set of rules covers another."""
 
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -154,7 +154,7 @@ def _check_version(version: JSONObject, path: Path, checked: list[JSONObject]) -
 
 
 def _check_defaults(schema: JSONObject, path: Path) -> Iterator[FieldError]:
-    """A default must itself be valid, and must not hold fields the schema does not know."""
+    """Check that each default is valid and has no fields that the schema would prune."""
     for node, place in _schema_nodes(schema, path):
         default = node.get("default")
         if default is None:

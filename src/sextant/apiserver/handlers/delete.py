@@ -45,7 +45,7 @@ async def delete(ctx: RequestContext, registered: RegisteredResource, environmen
 async def delete_collection(
     ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies
 ) -> Response:
-    """Delete what the selectors match, one by one; objects that vanish meanwhile are no error."""
+    """Delete the objects that the selectors match, one by one. Objects that are deleted concurrently are ignored."""
     accepted = form_of(ctx, registered)
     options = await delete_options(ctx, registered, environment)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))

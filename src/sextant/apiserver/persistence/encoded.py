@@ -118,7 +118,7 @@ class StoredObject:
         return self._labels
 
     def fields(self, api_version: str, extract: FieldExtractor) -> Mapping[str, str]:
-        """The values that field selectors of this kind and version may ask for."""
+        """Return the object's selectable fields, for field selectors of this kind and version."""
         found = self._fields.get(api_version)
         if found is None:
             found = self._fields[api_version] = extract(orjson.loads(self.json(api_version)))

@@ -159,7 +159,7 @@ def renewal_time(leaf: x509.Certificate) -> float:
 
 
 def clock_problem(authority: x509.Certificate, now: float) -> str:
-    """Return a complaint if ``now`` lies before the authority was made, as on a board without a battery; else ""."""
+    """Return an error message if ``now`` precedes the CA's creation, as on a board without a clock battery; else ""."""
     if now >= (begin := authority.not_valid_before_utc).timestamp():
         return ""
     return (

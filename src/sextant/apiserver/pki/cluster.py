@@ -51,7 +51,7 @@ _log = logging.getLogger("sextant.apiserver.pki")
 
 
 class ClockBehindError(SextantError):
-    """The clock says a time before the cluster was made. No certificate is touched."""
+    """The system clock is earlier than the cluster's creation. No certificate is changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class ClusterPKI:
         self._clock = clock
         self._authority: KeyPair | None = None
         self.next_renewal = math.inf
-        """When the first of the certificates that were asked for is due, as a Unix time."""
+        """The Unix time at which the first of the requested certificates is due for renewal."""
 
     @property
     def ca_file(self) -> Path:
@@ -162,7 +162,7 @@ class ClusterPKI:
         return key
 
     def rotate_authority(self, *, keeps_former: bool = True) -> None:
-        """Replace the authority's key; leaves are issued again as they are asked for.
+        """Rotate the CA's key. Leaf certificates are reissued when they are next requested.
 
         With ``keeps_former``, certificates of the former authority stay trusted until the next rotation.
         """

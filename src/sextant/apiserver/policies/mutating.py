@@ -52,7 +52,7 @@ class MutatingPolicies(BasePlugin):
         reinvocation.end(request)
 
     async def _apply(self, invocation: PolicyInvocation, request: AdmissionRequest) -> bool:
-        """Change the object as a policy says; return whether that made a difference."""
+        """Apply a policy's mutations to the object, and return whether it changed."""
         if invocation.problem:
             raise EvaluationError(invocation.problem)
         assert request.new is not None

@@ -76,7 +76,7 @@ class KubeletClients:
 
 
 def endpoint(node: JSONObject) -> str:
-    """Where a node's kubelet listens, "" when the node does not say."""
+    """Return the address of a node's kubelet, or "" if the Node reports none."""
     status = node.get("status") or {}
     addresses = {item.get("type"): item.get("address") for item in reversed(status.get("addresses") or [])}
     # A node beside this server says where its kubelet is for it: its own address is for pods.

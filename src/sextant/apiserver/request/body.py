@@ -44,7 +44,7 @@ async def read_body(ctx: RequestContext, limit: int = MAX_BODY_BYTES) -> bytes:
 
 
 def content_type(ctx: RequestContext) -> str:
-    """The body's media type without parameters, "application/json" where the client does not say."""
+    """Return the body's media type without parameters. The default is "application/json"."""
     return ctx.request.headers.get("content-type").partition(";")[0].strip().lower() or JSON_TYPES[0]
 
 

@@ -103,7 +103,7 @@ def form_of(ctx: RequestContext, registered: RegisteredResource) -> ResponseForm
 
 
 def object_reply(ctx: RequestContext, obj: JSONObject, code: int = 200) -> Response:
-    """Reply with a document in the form the client wants."""
+    """Reply with a document in the negotiated format."""
     accepted = negotiate(ctx.request.headers.get("accept"))
     return document_reply(ctx, obj, accepted, code)
 

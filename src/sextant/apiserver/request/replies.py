@@ -34,7 +34,7 @@ def cached_reply(request: Request, body: bytes, media_type: str, etag: str) -> R
 
 
 def accepted(header: str) -> list[MediaRange]:
-    """Return the clauses of an Accept header, the most wanted first; an absent header accepts everything."""
+    """Return the clauses of an Accept header in order of preference. An absent header accepts everything."""
     clauses = parse_accept(header)
     return [clause for clause in clauses if clause.quality > 0] if clauses else [MediaRange("*/*")]
 

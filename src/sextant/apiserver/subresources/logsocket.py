@@ -9,7 +9,7 @@ _PIECE_BYTES = 32 * 1024
 
 
 def as_websocket(request: Request, reply: Response) -> WebSocketResponse:
-    """The reply's body, sent in messages of the first subprotocol that both sides know."""
+    """Stream the reply's body over a WebSocket, using the first subprotocol that both sides support."""
     protocol = next(
         (
             websocket_protocol

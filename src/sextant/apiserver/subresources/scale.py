@@ -58,7 +58,7 @@ class ScalePaths:
 
 
 class ScaleHandlers:
-    """Handlers of every scale subresource. ``custom_paths`` knows those of custom resources."""
+    """Handlers of the scale subresources. ``custom_paths`` supplies the field paths of custom resources."""
 
     def __init__(self, environment: HandlerDependencies, custom_paths: Callable[[Resource], JSONObject | None]) -> None:
         self._environment = environment

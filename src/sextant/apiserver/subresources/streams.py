@@ -208,7 +208,7 @@ def _require_running(pod: JSONObject, verb: str) -> None:
 
 
 def choose_container(pod: JSONObject, wanted: str) -> str:
-    """The container asked for, or the only one.
+    """Return the requested container, or the pod's only container.
 
     Raises:
         StatusError: 400, there is none of that name, or a name is needed.
@@ -262,7 +262,7 @@ def _first_port(pod: JSONObject) -> str:
 
 
 def _service_port(service: JSONObject, wanted: str) -> str:
-    """The name of the service port asked for by name or number; the only one when none is asked for."""
+    """Resolve a service port, given by name or number, to its name. The default is the service's only port."""
     ports = (service.get("spec") or {}).get("ports") or []
     for port in ports:
         if wanted in {port.get("name", ""), str(port.get("port"))} or (not wanted and len(ports) == 1):

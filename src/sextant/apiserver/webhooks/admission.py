@@ -1,4 +1,4 @@
-"""The admission plug-ins that ask webhooks: MutatingAdmissionWebhook and ValidatingAdmissionWebhook."""
+"""The webhook admission plug-ins: MutatingAdmissionWebhook and ValidatingAdmissionWebhook."""
 
 import asyncio
 import logging

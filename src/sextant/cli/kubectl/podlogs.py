@@ -63,7 +63,7 @@ async def print_logs(session: Session, words: tuple[str, ...], request: LogReque
 
 
 async def _sources(session: Session, words: tuple[str, ...], request: LogRequest) -> list[tuple[JSONObject, str]]:
-    """The pods with the containers whose logs are wanted."""
+    """Return the pods and containers whose logs are requested."""
     if request.selector:
         pods = await pods_of(session, request.selector)
         if not pods:

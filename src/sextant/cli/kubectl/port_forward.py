@@ -29,7 +29,7 @@ MAX_ANSWER_BYTES = 256 << 20
 
 
 class ForwardError(SextantError):
-    """The ports cannot be forwarded as asked."""
+    """The requested ports cannot be forwarded."""
 
 
 @dataclass(frozen=True, slots=True)

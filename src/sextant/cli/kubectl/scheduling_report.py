@@ -90,7 +90,7 @@ async def whatif_apply(session: Session, files: Sequence[str], config: Path | No
 
 
 def _tell(moves: Sequence[Move], nothing: str) -> int:
-    """Print where each pod would go; the exit code says whether all of them would find a place."""
+    """Print each pod's simulated placement. The exit code reports whether all pods are schedulable."""
     if not moves:
         click.echo(nothing)
         return exit_codes.OK

@@ -14,7 +14,7 @@ NEED_TYPE = "Required resource not specified: name a type, such as pods, or TYPE
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One resource type and the names asked for; no name means all of them."""
+    """A resource type and the requested object names. No names means all objects."""
 
     resource: APIResource
     names: tuple[str, ...] = ()

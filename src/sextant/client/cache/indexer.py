@@ -76,7 +76,7 @@ class Indexer:
                 index.setdefault(value, {})[key] = None
 
     def put(self, obj: JSONObject) -> JSONObject | None:
-        """Store ``obj`` and return what it replaces."""
+        """Store ``obj`` and return the object that it replaces, if any."""
         key = key_of(obj)
         old = self._objects.get(key)
         self._objects[key] = obj

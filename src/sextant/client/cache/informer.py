@@ -111,7 +111,7 @@ class Registration:
 
 
 class SharedInformer:
-    """A cache of one resource type that tells its handlers of every change.
+    """A cache of one resource type that notifies its event handlers of every change.
 
     ``run`` works until cancelled. Reads of ``store`` are valid at any time and complete once ``has_synced``.
     """
@@ -147,7 +147,10 @@ class SharedInformer:
 
     @property
     def has_synced(self) -> bool:
-        """Whether the initial list is in the store. Handlers may not have seen it: ask their registrations."""
+        """Whether the initial list is in the store.
+
+        Each handler's registration reports whether that handler has seen it.
+        """
         return self._synced.is_set()
 
     async def wait_synced(self) -> None:

@@ -42,7 +42,7 @@ class Reconciler:
 
 @dataclass(slots=True)
 class ReconciledKind:
-    """What the reconcilers of one kind share: the cache, their own writes, and a lock for each object."""
+    """State shared by the reconcilers of one kind: the cache, their own writes, and a lock for each object."""
 
     informer: SharedInformer
     own_writes: OwnWrites = field(default_factory=OwnWrites)

@@ -92,7 +92,7 @@ def _schema(kind: inspect.Type) -> JSONObject:
 
 
 def _described(extra: JSONObject) -> JSONObject:
-    """Take what a schema may hold from ``Meta(description=…, extra_json_schema=…)``."""
+    """Extract the schema keywords from ``Meta(description=…, extra_json_schema=…)``."""
     return {key: value for key, value in extra.items() if key not in {"title", "examples"}}
 
 

@@ -97,7 +97,7 @@ def expand(pattern: Path) -> list[Path]:
 
 
 def fixed_part(pattern: Path) -> Path:
-    """Return the directory below which all matches of a glob pattern lie; a plain path itself."""
+    """Return the directory that contains all matches of a glob pattern. A plain path is returned unchanged."""
     return next(path for path in (pattern, *pattern.parents) if not _WILDCARD.search(str(path)) or path.exists())
 
 

@@ -165,5 +165,5 @@ def _is_unedited(text: str, root: Path) -> bool:
 
 
 def _digest(text: str, root: Path) -> str:
-    """Return a digest that does not depend on where the data directory lies."""
+    """Return a digest that is independent of the data directory's location."""
     return hashlib.sha256(text.replace(_quoted(root)[:-1], '"DATA').encode()).hexdigest()[:16]

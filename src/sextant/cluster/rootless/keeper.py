@@ -48,7 +48,7 @@ def succeeded(pid: int) -> bool:
 
 
 def take_lock(lock: int) -> None:
-    """Wait out those who only ask who holds the lock; exit if somebody keeps it."""
+    """Acquire the lock, waiting for processes that only probe it. Exit if another process holds it."""
     for _ in range(LOCK_SECONDS * 100):
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

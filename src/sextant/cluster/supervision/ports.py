@@ -43,7 +43,7 @@ def _first_unprivileged() -> int:
 
 
 def _holder(port: int) -> str:
-    """``process 123 (name)`` of the listener, empty where /proc does not tell."""
+    """Describe the process that listens on a port as ``process 123 (name)``, or return "" if /proc does not show it."""
     inodes = {inode for table in ("tcp", "tcp6") for inode in _listeners(Path("/proc/net") / table, port)}
     wanted = {f"socket:[{inode}]" for inode in inodes}
     for process in Path("/proc").glob("[0-9]*"):

@@ -29,7 +29,10 @@ def free_space(directory: Path) -> tuple[int, int]:
 
 
 def _may_use_reserved(directory: Path) -> bool:
-    """Found by trying, since statvfs counts blocks as free that the file system gives to nobody."""
+    """Whether the file system's reserved blocks are usable.
+
+    This is tested, because statvfs also counts unusable blocks as free.
+    """
     try:
         descriptor = os.open(directory, os.O_TMPFILE | os.O_WRONLY, 0o600)
     except OSError:

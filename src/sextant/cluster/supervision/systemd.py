@@ -64,7 +64,7 @@ def _command(*words: str) -> str:
 
 
 def _quoted(word: str) -> str:
-    """Quote as systemd.syntax(7) says, and double the sign of specifiers."""
+    """Quote a word as in systemd.syntax(7), and escape the specifier character ``%``."""
     if not word.isprintable():
         raise SextantError(f"{word!r} cannot stand in a systemd unit: choose a path without control characters")
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")

@@ -68,7 +68,7 @@ class _Watch:
         self._advanced_at = self._clock.monotonic()
 
     def note_wait(self, reason: str) -> None:
-        """Show what is waited for, and give up when the start has stalled."""
+        """Show the reason for waiting, and fail if startup has stalled."""
         if newly_ready := self._ready() - self._were_ready:
             self._were_ready |= newly_ready
             self._advanced_at = self._clock.monotonic()

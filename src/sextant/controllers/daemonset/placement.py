@@ -28,7 +28,7 @@ def daemon_tolerations(spec: JSONObject) -> list[JSONObject]:
 
 
 def placement(daemon_set: JSONObject, node: JSONObject) -> tuple[bool, bool]:
-    """Return whether a pod should be started on a node, and whether one that runs there may go on."""
+    """Return whether a daemon pod should be started on a node, and whether an existing one may keep running."""
     spec = daemon_set["spec"]["template"]["spec"]
     if spec.get("nodeName") not in {None, "", node["metadata"]["name"]} or not fits_node(spec, node):
         return False, False

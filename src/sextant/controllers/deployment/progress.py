@@ -1,4 +1,4 @@
-"""The status of a deployment: counts, Available, Progressing, and when to look again. Pure."""
+"""The status of a deployment: counts, Available, Progressing, and when to look again. No I/O."""
 
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.controllers import conditions

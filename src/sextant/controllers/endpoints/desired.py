@@ -1,4 +1,4 @@
-"""The endpoints a service should have. Pure."""
+"""The endpoints a service should have. No I/O."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

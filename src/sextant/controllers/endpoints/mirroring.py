@@ -75,7 +75,7 @@ class EndpointSliceMirroringController:
         return None
 
     async def _settle(self, key: str, present: JSONObject, wanted: JSONObject | None) -> None:
-        """Delete a slice that is not wanted any more, or write what has changed."""
+        """Reconcile an EndpointSlice: delete it if it is no longer needed, else write its changes."""
         metadata = present["metadata"]
         if wanted is None:
             try:

@@ -17,7 +17,7 @@ _KEPT = ("name", "namespace", "uid", "resourceVersion", "ownerReferences", "fina
 
 
 def wanted_resources(resources: Iterable[APIResource]) -> set[ResourceType]:
-    """Return what the collector must observe."""
+    """Return the resources that the garbage collector must monitor."""
     return {
         resource.type
         for resource in resources

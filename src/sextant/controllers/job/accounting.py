@@ -1,4 +1,4 @@
-"""Counting ended pods exactly once. Pure."""
+"""Counting ended pods exactly once. No I/O."""
 
 from dataclasses import dataclass, field
 

@@ -1,4 +1,4 @@
-"""The completion indexes of Indexed jobs: ``0-2,5`` and back. Pure."""
+"""The completion indexes of Indexed jobs: ``0-2,5`` and back. No I/O."""
 
 from collections.abc import Iterable
 

@@ -29,7 +29,7 @@ class DeletionReport:
         self.estimate_seconds = max(self.estimate_seconds, other.estimate_seconds)
 
     def saw(self, resource: str, items: list[JSONObject]) -> None:
-        """Count what is left of one resource."""
+        """Count the remaining objects of one resource."""
         if not items:
             return
         self.remaining[resource] += len(items)

@@ -97,7 +97,7 @@ def no_execute_taints(node: JSONObject) -> list[JSONObject]:
 
 
 def eviction_time(pod: JSONObject, taints: list[JSONObject], since: Callable[[JSONObject], float]) -> float:
-    """Return the Unix time at which the pod must go: 0 for at once, ``FOREVER`` for never. Pure.
+    """Return the Unix time at which the pod must go: 0 for at once, ``FOREVER`` for never. No I/O.
 
     Of several tolerations of a taint the shortest counts, of several taints the earliest end.
     """

@@ -45,7 +45,7 @@ class EphemeralVolumes:
 
 
 def claims_for(pod: JSONObject) -> Iterable[JSONObject]:
-    """Return the claims that the pod's ``ephemeral`` volumes want. Pure."""
+    """Return the PersistentVolumeClaims for the pod's ``ephemeral`` volumes."""
     for volume in pod["spec"].get("volumes") or ():
         if template := (volume.get("ephemeral") or {}).get("volumeClaimTemplate"):
             metadata = {

@@ -56,7 +56,7 @@ class DockerIgnore:
         return any(prefix.startswith(name) or name.startswith(prefix) for prefix in prefixes)
 
     def _name(self, path: Path) -> str:
-        """Return the path from the context's root, empty for the root itself and for what is outside."""
+        """Return the path relative to the build context, or "" for the context itself and for paths outside it."""
         absolute = Path(os.path.abspath(path))  # noqa: PTH100 - as above
         return "/".join(absolute.relative_to(self._context).parts) if absolute.is_relative_to(self._context) else ""
 

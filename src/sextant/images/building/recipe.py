@@ -25,7 +25,7 @@ class Copy(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class FromHost(msgspec.Struct, forbid_unknown_fields=True):
-    """What to copy from the host: programs, and the interpreter with the distributions listed in ``python``."""
+    """Files to copy from the host: programs, and the interpreter with the distributions listed in ``python``."""
 
     programs: tuple[str, ...] = ()
     python: tuple[str, ...] | None = None

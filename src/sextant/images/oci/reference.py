@@ -32,7 +32,7 @@ class Reference:
 
     @property
     def target(self) -> str:
-        """What to ask a registry for: the digest if there is one, else the tag."""
+        """The reference to request from a registry: the digest if there is one, else the tag."""
         return self.digest or self.tag
 
     def __str__(self) -> str:

@@ -54,7 +54,10 @@ class AuditLog:
             os.ftruncate(self._descriptor, self._size)
 
     def append(self, action: str, details: dict[str, str], *, durable: bool = True) -> None:
-        """Add a record. One that need not be ``durable`` is only counted if the disk refuses it: pulls must go on."""
+        """Append a record.
+
+        If the write of a non-``durable`` record fails, it is only counted, so that pulls continue.
+        """
         with self._lock:
             try:
                 if 0 < self._max_bytes <= self._size:

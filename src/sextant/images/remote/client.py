@@ -86,7 +86,7 @@ class Registry:
         return digest, data, stream.headers.get("content-type")
 
     async def blob(self, reference: Reference, blob: Descriptor, content: ContentStore) -> None:
-        """Fetch a blob into the content store, unless it is there."""
+        """Fetch a blob into the content store, unless it is already present."""
         if content.has(blob.digest, blob.size):
             return
         for attempt in range(_ATTEMPTS):

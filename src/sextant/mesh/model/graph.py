@@ -73,7 +73,7 @@ class Graph:
         return node.value
 
     def collect(self) -> None:
-        """Forget the values that nobody has asked for since the last call."""
+        """Evict the cached values that have not been used since the last call."""
         wanted, self._reading = self._reading, {}
         unused = [node for node in self._nodes.values() if not node.readers and node not in wanted]
         while unused:

@@ -24,7 +24,7 @@ NETWORKING: Final = "networking.istio.io"
 SECURITY: Final = "security.istio.io"
 GATEWAY_API: Final = "gateway.networking.k8s.io"
 KUBERNETES_GATEWAY: Final = "KubernetesGateway"
-"""The Gateway API's ``Gateway``, as Istio calls it to tell it from its own."""
+"""Istio's name for the Gateway API's ``Gateway``, which distinguishes it from Istio's own kind."""
 KEY_SET: Final = "JSONWebKeySet"
 """The pseudo-kind of a fetched JWKS, which is named by its URI."""
 ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")

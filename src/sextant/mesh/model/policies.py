@@ -60,7 +60,7 @@ def sidecar_spec(world: World, workload: Workload) -> JSONMapping:
 
 
 def allows_any(world: World, workload: Workload) -> bool:
-    """Whether a workload may reach destinations that the mesh does not know."""
+    """Whether the outbound traffic policy lets a workload reach destinations outside the service registry."""
     if (own := sidecar_spec(world, workload).get("outboundTrafficPolicy")) is not None:
         # REGISTRY_ONLY is the zero value, which Go's clients leave out
         return bool(own.get("mode") == "ALLOW_ANY")

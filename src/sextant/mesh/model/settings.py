@@ -114,7 +114,7 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, list[str]]:
-    """Return ``base`` with what a MeshConfig says, and the names of the fields that have no effect.
+    """Merge a MeshConfig over ``base``. Return the result and the names of the fields that have no effect.
 
     Raises:
         SettingsError: it is not YAML, or a field has the wrong type.

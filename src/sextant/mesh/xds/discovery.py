@@ -1,4 +1,4 @@
-"""The discovery server: what is served, who is connected, and the gRPC services that bring both together.
+"""The xDS discovery server: the served resources, the connected clients and the gRPC services.
 
 A few lines make a control plane::
 
@@ -232,7 +232,7 @@ class Discovery:
             self._host.spawn(client.work_off_backlog(self._decoding), name="large requests")
 
     def move(self, client: "Client", group: str) -> None:
-        """Make a client a member of ``group``; it gets the difference to what it has."""
+        """Move a client to ``group``, and push the difference from its current resources."""
         if group not in self.groups:
             client.end(GrpcError(Status.UNAVAILABLE, "the configuration is not ready yet"))
         elif client.is_open:

@@ -79,7 +79,7 @@ def _build(name: str, document: Any) -> Any:
 
 
 def _arguments(name: str, document: Any) -> Any:
-    """Return what the constructor of the message ``name`` takes."""
+    """Convert a document to the constructor arguments of the protobuf message ``name``."""
     if not isinstance(document, dict):
         if isinstance(document, Message):
             return document

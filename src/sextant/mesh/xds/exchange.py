@@ -39,7 +39,7 @@ Refused = Callable[[str, Sequence[Resource], str], None]
 
 
 class SubscriptionError(SextantError):
-    """A client asks for more types or names than any proxy needs."""
+    """A client subscribes to more resource types or names than any proxy needs."""
 
 
 class Subscription:
@@ -129,7 +129,7 @@ class Exchange:
         return self._respond(now)
 
     def heartbeats(self) -> list[bytes]:
-        """Return responses that renew the time to live of what the client has."""
+        """Return heartbeat responses that renew the TTL of the client's resources."""
         responses = []
         for type_url, subscription in self.subscriptions.items():
             expiring = self._snapshot.get(type_url, EMPTY).expiring

@@ -59,7 +59,7 @@ class Plan:
 
     @cached_property
     def needs(self) -> Mapping[str, frozenset[str]]:
-        """The names that the client asks for next, by type."""
+        """The resource names that the client will subscribe to next, by type."""
         needs = [need for resource in self.resources for need in resource.needs]
         types = {need.type_url for need in needs}
         return {type_url: frozenset(need.name for need in needs if need.type_url == type_url) for type_url in types}
@@ -75,7 +75,7 @@ class Plan:
 
 
 class StatePlan(Plan):
-    """A response of the state-of-the-world protocol: all that the client wants of the type."""
+    """A state-of-the-world response: all resources of one type that the client subscribes to."""
 
     @cached_property
     def framed(self) -> bytes:
@@ -106,7 +106,7 @@ class Planner:
         *,
         may_remove: bool,
     ) -> Plan | None:
-        """Return what changes ``known`` into ``wanted``; None if nothing does.
+        """Return the delta response that changes ``known`` into ``wanted``, or None if they are equal.
 
         ``again`` are names to be sent in any case.
         """

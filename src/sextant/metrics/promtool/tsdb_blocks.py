@@ -158,7 +158,7 @@ class _Printer:
             self.write_span([head], start, duration, clock)
 
     def write_span(self, sources: Sequence[Source], start: int, duration: int, clock: Clock) -> None:
-        """Write what the sources have in a span of time, if there is anything."""
+        """Write the sources' samples in a time range, unless there are none."""
         make_dir(self._directory)
         path = self._directory / new_ulid(int(clock.now() * 1000))
         meta = write_prometheus_block(path, sources, start, start + duration)

@@ -263,7 +263,7 @@ def _is_second(content_type: str) -> bool:
 
 
 def _counts(samples: Iterable[Sample], exemplars: int) -> list[tuple[str, str]]:
-    """Return the headers by which remote write 2.0 tells what was written."""
+    """Return the remote write 2.0 response headers that count the written data."""
     written = {"samples": 0, "histograms": 0, "exemplars": exemplars}
     for sample in samples:
         written["histograms" if isinstance(sample.value, Histogram) else "samples"] += 1

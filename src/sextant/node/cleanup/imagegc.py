@@ -37,7 +37,7 @@ class ImageRecord:
 def to_remove(
     images: Iterable[JSONObject], seen: dict[str, ImageRecord], in_use: Collection[str], wanted_bytes: int, now: float
 ) -> list[JSONObject]:
-    """Select images to free ``wanted_bytes``, least recently used first. Pure."""
+    """Select images to free ``wanted_bytes``, least recently used first. No I/O."""
     candidates = [
         image
         for image in images

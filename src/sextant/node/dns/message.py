@@ -1,4 +1,4 @@
-"""DNS messages (RFC 1035, EDNS0 of RFC 6891): bytes to questions, records to bytes. Pure."""
+"""DNS messages (RFC 1035, EDNS0 of RFC 6891): bytes to questions, records to bytes. No I/O."""
 
 import struct
 from collections.abc import Sequence

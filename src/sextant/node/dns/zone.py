@@ -1,4 +1,4 @@
-"""The cluster's DNS zone, computed from Services and EndpointSlices. Pure.
+"""The cluster's DNS zone, computed from Services and EndpointSlices. No I/O.
 
 A zone is immutable; a change makes a new one. Look-ups are dictionary reads.
 """

@@ -1,4 +1,4 @@
-"""What each pod uses of a scarce resource. Measured only under pressure, since it walks directories."""
+"""Each pod's usage of a starved resource. It is measured only under pressure, because that walks directories."""
 
 import asyncio
 from collections.abc import Iterable

@@ -10,7 +10,7 @@ _NODE_CODES = frozenset({"INTERNAL", "UNKNOWN", "UNAVAILABLE", "DEADLINE_EXCEEDE
 
 
 def is_node_fault(error: BaseException | None) -> bool:
-    """Return whether the runtime or the machine failed, rather than refused what the pod asks for."""
+    """Whether an error is a failure of the runtime or the machine, rather than a rejection of the pod's spec."""
     if isinstance(error, CRIError):
         return error.code in _NODE_CODES
     return isinstance(error, OSError) and not isinstance(error, TransportError | TimeoutError)

@@ -86,7 +86,7 @@ async def _end(pod: JSONObject, means: _Means) -> None:
 
 
 def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:
-    """Reconstruct enough of each pod to terminate it, from the runtime's labels and annotations. Pure."""
+    """Reconstruct enough of each pod to terminate it, from the runtime's labels and annotations. No I/O."""
     pods = {uid: _skeleton(sandbox) for sandbox in sandboxes if (uid := (sandbox.get("labels") or {}).get(POD_UID))}
     for container in sorted(containers, key=_order):
         notes, pod = container.get("annotations") or {}, pods.get((container.get("labels") or {}).get(POD_UID) or "")

@@ -147,7 +147,7 @@ class PodWorker:
             self.wake()
 
     async def reclaim(self, *, only_memory: bool = False) -> None:
-        """Free what a finished pod holds, or the dead containers that a running one keeps for ``logs --previous``."""
+        """Free a finished pod's resources, or the dead containers that a running pod keeps for ``logs --previous``."""
         volumes = self.pod["spec"].get("volumes") or ()
         holds_memory = any((volume.get("emptyDir") or {}).get("medium") == "Memory" for volume in volumes)
         if self._syncing.locked() or self._ending.is_set() or self.released.is_set():

@@ -243,7 +243,7 @@ class NodeRegistration:
         self.node: JSONObject = {}
 
     async def register(self, labels: dict[str, str]) -> None:
-        """Create the Node, or take over the one that is there, and set its labels and annotations."""
+        """Create the Node or adopt the existing one, and set its labels and annotations."""
         wanted = node_object(self.facts, labels)
         try:
             self.node = await self._client.create(NODES, wanted)

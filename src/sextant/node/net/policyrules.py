@@ -1,4 +1,4 @@
-"""NetworkPolicies compiled to an nftables table. Pure.
+"""NetworkPolicies compiled to an nftables table. No I/O.
 
 A selected pod has a chain per direction that drops whatever no policy allows. Replies, and traffic between a pod and
 its own node, are always allowed. The rules see Service addresses after DNAT.

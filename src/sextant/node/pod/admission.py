@@ -1,4 +1,4 @@
-"""Kubelet admission: rechecks a pod, since the scheduler may have used stale data or been bypassed. Pure.
+"""Kubelet admission: rechecks a pod, since the scheduler may have used stale data or been bypassed. No I/O.
 
 Upstream counterpart: kubelet's ``lifecycle`` predicate admit handler.
 """

@@ -1,4 +1,4 @@
-"""Computing a container's API status from its spec, its runtime instances and its start errors. Pure.
+"""Computing a container's API status from its spec, its runtime instances and its start errors. No I/O.
 
 Upstream counterpart: kubelet's ``convertToAPIContainerStatuses``.
 """

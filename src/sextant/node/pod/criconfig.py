@@ -1,4 +1,4 @@
-"""From a pod's spec to CRI configurations. Pure.
+"""From a pod's spec to CRI configurations. No I/O.
 
 Upstream counterpart: kubelet's ``generatePodSandboxConfig`` and ``generateContainerConfig``.
 """

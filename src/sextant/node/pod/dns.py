@@ -1,4 +1,4 @@
-"""Computing a pod's resolv.conf. Pure. Upstream counterpart: kubelet's ``network/dns``."""
+"""Computing a pod's resolv.conf. No I/O. Upstream counterpart: kubelet's ``network/dns``."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

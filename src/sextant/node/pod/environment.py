@@ -1,4 +1,4 @@
-"""A container's environment: sources resolved, references expanded. Pure.
+"""A container's environment: sources resolved, references expanded. No I/O.
 
 Upstream counterpart: kubelet's ``makeEnvironmentVariables`` and third_party/forked/golang/expansion.
 """

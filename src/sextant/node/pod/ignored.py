@@ -1,4 +1,4 @@
-"""Pod fields that the API accepts and this node does not implement. Pure."""
+"""Pod fields that the API accepts and this node does not implement. No I/O."""
 
 from collections.abc import Iterator
 

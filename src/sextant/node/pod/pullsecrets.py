@@ -1,4 +1,4 @@
-"""Registry credentials out of pull secrets. Pure. Upstream counterpart: kubelet's ``credentialprovider``."""
+"""Registry credentials out of pull secrets. No I/O. Upstream counterpart: kubelet's ``credentialprovider``."""
 
 import base64
 import binascii

@@ -1,4 +1,4 @@
-"""In-place resize: comparing the resources of a pod and its containers. Pure."""
+"""In-place resize: comparing the resources of a pod and its containers. No I/O."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""Requests and limits of whole pods. Pure. Upstream counterpart: ``component-helpers/resource``."""
+"""Requests and limits of whole pods. No I/O. Upstream counterpart: ``component-helpers/resource``."""
 
 from collections.abc import Iterable, Mapping
 

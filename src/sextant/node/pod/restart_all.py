@@ -1,4 +1,4 @@
-"""The ``RestartAllContainers`` rule: restarts a pod within its sandbox, init containers first. Pure.
+"""The ``RestartAllContainers`` rule: restarts a pod within its sandbox, init containers first. No I/O.
 
 Each container instance records its round, the number of such restarts, so the plan survives an agent restart.
 """

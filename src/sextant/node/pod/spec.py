@@ -1,4 +1,4 @@
-"""Pod spec helpers: container order, sidecars and restart policies. Pure."""
+"""Pod spec helpers: container order, sidecars and restart policies. No I/O."""
 
 import hashlib
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Computing a pod's API status from its spec, runtime status and sync actions. Pure.
+"""Computing a pod's API status from its spec, runtime status and sync actions. No I/O.
 
 Promises: a terminal phase is set only when nothing is running, and never changes; a condition's transition time changes
 only with its status. Upstream counterpart: kubelet's ``generateAPIPodStatus``.

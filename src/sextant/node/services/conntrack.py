@@ -1,4 +1,4 @@
-"""Finding stale UDP conntrack entries, which would keep sending traffic to removed endpoints. Pure.
+"""Finding stale UDP conntrack entries, which would keep sending traffic to removed endpoints. No I/O.
 
 Upstream counterpart: kube-proxy's ``conntrack`` clean-up.
 """

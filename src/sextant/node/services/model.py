@@ -1,4 +1,4 @@
-"""Services joined with their ready endpoints: the input of both the proxy rules and DNS. Pure."""
+"""Services joined with their ready endpoints: the input of both the proxy rules and DNS. No I/O."""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The nftables rules for all Services. Pure.
+"""The nftables rules for all Services. No I/O.
 
 One map lookup sends a packet to its Service's chain, which picks a random endpoint chain that applies DNAT. Hairpin and
 NodePort traffic is masqueraded. Services without endpoints reject packets instead of timing out.

@@ -66,7 +66,7 @@ class StatsProvider:
         return (text + await asyncio.to_thread(self._headroom)).encode()
 
     def _headroom(self) -> str:
-        """Return the metrics that tell of a shortage or an expiry before it comes."""
+        """Return the metrics that give early warning of resource exhaustion or expiry."""
         config = self._config
         capacity = NodeCapacity(
             config.kubelet, config.data_dir, self._tree if self._tree and self._tree.version else None

@@ -22,7 +22,7 @@ _ENTRY = re.compile(
 
 
 def file_variables(container: JSONMapping, volumes: Mapping[str, Path]) -> dict[tuple[str, str, str], str]:
-    """The values that the container asks for, by volume, path and key.
+    """Return the values of the container's file-based environment variables, by volume, path and key.
 
     Raises:
         EnvironmentSourceError: a file is missing, malformed, or not in its volume.

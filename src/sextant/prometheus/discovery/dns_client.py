@@ -27,7 +27,7 @@ class ResolverSettings:
     port: int = 53
     search: tuple[str, ...] = ()
     dots: int = 1
-    """Names with as many dots are asked for as they are first."""
+    """The resolver's ``ndots``: a name with at least this many dots is first tried without the search domains."""
 
     @classmethod
     def read(cls, path: Path = SETTINGS_FILE) -> "ResolverSettings":

@@ -27,7 +27,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a server says."""
+    """A DNS server's response."""
 
     code: int
     is_truncated: bool

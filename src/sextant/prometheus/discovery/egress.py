@@ -1,4 +1,4 @@
-"""The egress policy for a target that was discovered from a namespaced object. Pure."""
+"""The egress policy for a target that was discovered from a namespaced object. No I/O."""
 
 from collections.abc import Iterable, Iterator, Mapping
 

@@ -7,7 +7,7 @@ SERVICE_NAME: Final = "service.name"
 SERVICE_NAMESPACE: Final = "service.namespace"
 SERVICE_INSTANCE: Final = "service.instance.id"
 IDENTIFYING: Final = frozenset((SERVICE_NAME, SERVICE_NAMESPACE, SERVICE_INSTANCE))
-"""What becomes the labels ``job`` and ``instance``."""
+"""The resource attributes that become the labels ``job`` and ``instance``."""
 
 
 def identifying_labels(resource: Mapping[str, str]) -> dict[str, str]:

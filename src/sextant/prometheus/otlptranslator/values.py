@@ -25,7 +25,7 @@ def texts(attributes: Iterable[Any]) -> Mapping[str, str]:
 
 
 def _plain(value: Any) -> Any:
-    """Return a value as JSON knows it."""
+    """Convert a value to JSON-compatible Python types."""
     match value.WhichOneof("value"):
         case "array_value":
             return [_plain(item) for item in value.array_value.values]

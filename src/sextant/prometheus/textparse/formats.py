@@ -44,7 +44,7 @@ DEFAULT_PROTOCOLS: Final = (
     Protocol.TEXT_0_0_4,
 )
 PROTOBUF_FIRST: Final = (Protocol.PROTOBUF, *DEFAULT_PROTOCOLS)
-"""The order when native histograms are wanted."""
+"""The order of scrape protocols when native histograms are enabled."""
 
 
 def accept_header(protocols: Sequence[Protocol], escaping: str) -> str:

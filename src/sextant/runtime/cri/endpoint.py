@@ -51,7 +51,7 @@ class Endpoint:
             raise GrpcError(Status.INTERNAL, f"{method}: {problem}") from problem
 
     async def _complete(self, work: Awaitable[JSONObject], name: str) -> JSONObject:
-        """Run to the end even if the client goes away."""
+        """Run ``work`` to completion even if the client disconnects."""
         assert self._host is not None, "run_in comes first"
         result: asyncio.Future[JSONObject] = asyncio.get_running_loop().create_future()
 

@@ -67,7 +67,7 @@ def descriptors() -> list[JSONObject]:
 
 
 def render(samples: Iterable[Sample], sandbox: Sandbox, container: Container | None) -> list[JSONObject]:
-    """CRI ``Metric`` messages; they have no timestamp, as they are read when asked for."""
+    """Return CRI ``Metric`` messages. They have no timestamp, because they are collected on demand."""
     labels = ["", sandbox.cgroup_parent, "", sandbox.id]
     if container is not None:
         image = container.config["image"].get("userSpecifiedImage") or container.image_id

@@ -48,7 +48,10 @@ async def load_default() -> None:
 
 
 def profile_name(context: JSONObject, *, is_supported: bool, loaded: Path = LOADED) -> str:
-    """The profile for a CRI security context, "" for none. One that is asked for and missing is an error."""
+    """Return the AppArmor profile for a CRI security context, or "" for none.
+
+    A requested profile that is missing is an error.
+    """
     asked = context.get("apparmor")
     if asked is None:
         older = str(context.get("apparmorProfile") or "")

@@ -272,7 +272,7 @@ def device_node(host: str, path: str) -> dict[str, Any]:
 
 
 def _host_devices() -> list[dict[str, Any]]:
-    """List the machine's devices, but not terminals and what the runtime makes itself."""
+    """List the host's devices, except terminals and the devices that the runtime creates itself."""
     skipped = {
         "/dev/console",
         "/dev/ptmx",

@@ -1,4 +1,4 @@
-"""The mounts of a container: the kernel's file systems, what the pod shares, and what the CRI client asks for."""
+"""A container's mounts: kernel file systems, mounts shared by the pod, and those that the CRI client requests."""
 
 import functools
 import os

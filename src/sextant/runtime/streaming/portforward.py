@@ -33,7 +33,7 @@ class SpdyForwarder:
         self._sending = asyncio.Lock()
 
     async def run(self, carrier: SpdyTransport) -> None:
-        """Serve until the client goes."""
+        """Serve until the client disconnects."""
         try:
             while data := await carrier.receive():
                 for event in self._spdy.receive(data):

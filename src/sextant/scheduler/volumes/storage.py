@@ -66,7 +66,7 @@ class Storage:
         """The assumed bindings, by pod UID and claim key."""
 
     def complete(self, pod: PodInfo) -> PodInfo:
-        """Return the pod with what its claims ask of its node."""
+        """Return the pod with the node constraints of its volume claims."""
         try:
             claims = [self._usable(pod, name) for name in dict.fromkeys(pod.claims)]
             volumes = [self._volume_of(claim) for claim in claims if is_bound(claim)]
@@ -183,7 +183,7 @@ def node_affinity_of(volume: JSONObject) -> JSONMapping | None:
 
 
 def suits(volume: JSONObject, claim: JSONObject) -> bool:
-    """Whether a volume gives what the claim asks for, and is not left from an earlier claim."""
+    """Whether a volume satisfies the claim and is not left over from an earlier claim."""
     has, wants = volume["spec"], claim["spec"]
     selector = wants.get("selector")
     may_be_chosen = (

@@ -1,4 +1,4 @@
-"""Key ranges that a user may read or write: the union of what the roles grant. Pure."""
+"""The key ranges that a user may read or write: the union of the permissions of the user's roles."""
 
 from collections.abc import Iterable
 from enum import Enum

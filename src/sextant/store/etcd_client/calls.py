@@ -132,7 +132,7 @@ class RetryingCaller:
         raise AssertionError("the second attempt returns or raises")
 
     async def _member(self) -> Endpoint:
-        """Return the member to ask."""
+        """Return the member to send the next request to."""
         self.check_open()
         if self._failover.is_searching:
             await self._failover.wait()

@@ -42,7 +42,7 @@ class LeaseLostError(StoreError):
 
 
 def store_error(error: GrpcError) -> StoreError:
-    """Return the store's error for what a server answered."""
+    """Convert a server's error response to the store's exception."""
     if error.message == _COMPACTED:
         return CompactedError(0)
     if error.message == _FUTURE:

@@ -95,7 +95,7 @@ class Keys:
         return _typed(PutResponse, convert.reply_of("response_put", reply))
 
     async def create(self, key: bytes, value: bytes, *, lease: Lease | int = 0) -> bool:
-        """Set a key unless it is there; return whether it was set."""
+        """Set a key only if it does not exist, and return whether it was set."""
         put = PutRequest(key, value, id_of(lease))
         return (await self.txn(TxnRequest((absent(key),), (put,)))).succeeded
 

@@ -132,7 +132,7 @@ def _member(kind: type[E], number: int) -> E:
 
 
 def request_fields(request: Operation) -> Fields:
-    """Return the fields of the message that asks for ``request``."""
+    """Convert ``request`` to the fields of its protobuf message."""
     if isinstance(request, TxnRequest):
         return {
             "compare": [_compare_fields(compare) for compare in request.compare],

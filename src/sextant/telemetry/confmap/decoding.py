@@ -47,7 +47,7 @@ class InvalidError(SextantError):
 
 
 def decode(raw: Mapping[str, Any] | None, struct: type[S]) -> S:
-    """Read a configuration; what is not given has its default.
+    """Decode a component's configuration. Omitted fields get their defaults.
 
     Raises:
         DecodingError: unknown keys, or values of the wrong type.

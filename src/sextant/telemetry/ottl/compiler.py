@@ -52,7 +52,7 @@ _SYNONYMS: Final = {
 
 
 class Compiler:
-    """Compiles the trees of one context. ``is_strict`` asks every path to start with the name of a context."""
+    """Compiles OTTL syntax trees for one context. With ``is_strict``, every path must start with a context name."""
 
     def __init__(
         self, context: ContextPaths, functions: Functions, environment: Environment, *, is_strict: bool = False

@@ -60,7 +60,7 @@ def parse_value(text: str) -> Node:
 
 
 def is_condition(node: Node) -> bool:
-    """Whether ``node`` may stand where the grammar wants true or false."""
+    """Whether ``node`` is valid as a boolean expression."""
     return isinstance(node, Comparison | Logic | Call) or (isinstance(node, Literal) and isinstance(node.value, bool))
 
 

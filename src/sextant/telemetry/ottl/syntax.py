@@ -1,4 +1,4 @@
-"""The tree of a statement. Every node knows its offset in the text."""
+"""The syntax tree of an OTTL statement. Every node has its offset in the source text."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -125,7 +125,7 @@ def _string(text: str, start: int) -> Token:
 
 
 def _escape(text: str, position: int) -> tuple[str, int]:
-    """Return what the escape at ``position`` stands for and its length; ("", 0) where it is none of Go's."""
+    """Decode the escape sequence at ``position``. Return its value and length, or ("", 0) if Go has no such escape."""
     letter = text[position + 1 : position + 2]
     if letter in _ESCAPES:
         return _ESCAPES[letter], 2

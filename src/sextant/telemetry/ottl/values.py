@@ -240,7 +240,7 @@ _TYPE_NAMES: Final = {
 
 
 def type_name(value: Value) -> str:
-    """Return Go's name of the type of ``value``, as its errors say it."""
+    """Return the Go type name of ``value``, for error messages."""
     if isinstance(value, Identifier):
         return f"pcommon.{value.kind}"
     return _TYPE_NAMES.get(type(value), type(value).__name__)

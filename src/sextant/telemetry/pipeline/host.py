@@ -70,7 +70,7 @@ class ComponentHost:
             self.report(Status.READY)
 
     async def stop(self, component: Component, errors: list[Exception]) -> None:
-        """Stop the component within ``STOP_SECONDS``; what goes wrong is added to ``errors``."""
+        """Stop the component within ``STOP_SECONDS``, and append any failure to ``errors``."""
         self.report(Status.STOPPING)
         try:
             async with asyncio.timeout(STOP_SECONDS):

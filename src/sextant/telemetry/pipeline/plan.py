@@ -16,7 +16,7 @@ NodeKind = Literal["receiver", "processor", "exporter", "connector"]
 
 
 class PlanError(SextantError):
-    """Pipelines cannot be connected as the configuration says."""
+    """The configured pipelines cannot be connected."""
 
 
 class PipelineName(Protocol):
@@ -81,7 +81,7 @@ def make_plan(
     pipelines: Mapping[P, PipelineComponents],
     connectors: Mapping[str, Callable[[Signal, Signal], bool]],
 ) -> Plan:
-    """Connect the pipelines; ``connectors`` tell which pairs of signals each of them can connect.
+    """Build the pipeline graph. ``connectors`` gives the pairs of signals that each connector supports.
 
     Raises:
         PlanError: a connector is used at one end only, or pipelines feed each other in a circle.

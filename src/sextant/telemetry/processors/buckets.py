@@ -65,7 +65,7 @@ def merged(one: Buckets, other: Buckets) -> Buckets:
 
 
 def steps_to_fit(limit: int, parts: Sequence[Buckets]) -> int:
-    """Return by how much the scale has to be smaller for all the parts to lie within ``limit`` buckets."""
+    """Return by how much the scale must be reduced for all the parts to fit in ``limit`` buckets."""
     filled = [part for part in (given.trimmed() for given in parts) if part.counts]
     if not filled:
         return 0

@@ -9,7 +9,7 @@ _INT64: Final = range(-(2**63), 2**63)
 
 
 def sanitize_value(value: Any, depth: int = 1) -> Any:
-    """Replace halves of surrogate pairs; what is too large or nested too deep becomes text."""
+    """Replace lone surrogates, and convert values that are too large or too deeply nested to strings."""
     match value:
         case str() if not value.isascii():
             return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")

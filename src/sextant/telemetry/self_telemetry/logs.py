@@ -23,7 +23,7 @@ _SEVERITIES: Final = {"WARNING": "WARN", "CRITICAL": "FATAL"}
 
 
 async def log_outputs(config: LogsConfig, about: Mapping[str, str], settings: Settings, host: Host) -> AsyncExitStack:
-    """Write the log where ``config`` says, until what is returned is closed."""
+    """Send the Collector's own logs to the outputs in ``config``, until the returned object is closed."""
     async with AsyncExitStack() as stack:
         handlers: list[logging.Handler] = []
         for path in set(config.output_paths) - {"stderr"}:

@@ -93,7 +93,7 @@ def decode_record(record: bytes, signal: Signal) -> Payload | None:
 
 
 def scan(data: bytes) -> Iterator[RecordLocation | Damage]:
-    """Yield the records of a segment in order, and what lies between them if something was damaged."""
+    """Yield a segment's records in order, and a ``Damage`` for each corrupt range between them."""
     end = HEAD_BYTES
     for record in intact_records(data, end, MARK, partial(_record_at, data), lambda found: found.offset + found.length):
         if record.offset > end:

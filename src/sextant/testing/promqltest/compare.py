@@ -55,7 +55,7 @@ def _is_same_side(expected: Mapping[int, float], found: Mapping[int, float]) -> 
 
 
 def difference(evaluation: Evaluation, result: Result) -> str | None:
-    """Return what is wrong with a result, or None."""
+    """Describe how a result differs from the expected one, or return None if it matches."""
     if result.type is ValueType.STRING:
         expected = evaluation.text or ""
         return None if result.text == expected else f"expected string {expected!r} but got {result.text!r}"

@@ -32,7 +32,7 @@ class _Classic:
 
 
 def native_forms(series: list[Series], step: int) -> list[Sample]:
-    """Return the samples of histograms with custom buckets that say the same as the classic ones among ``series``.
+    """Convert the classic histograms among ``series`` to samples of native histograms with custom buckets.
 
     Raises:
         ValueError: the counts of one contradict each other.

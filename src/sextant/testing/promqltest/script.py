@@ -80,7 +80,7 @@ class Text:
 
 @dataclass(slots=True)
 class Evaluation:
-    """A query with what is expected of it. ``step`` 0 is an instant."""
+    """A query and its expected result. A ``step`` of 0 means an instant query."""
 
     line: int
     query: str

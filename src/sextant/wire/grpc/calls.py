@@ -418,7 +418,7 @@ class StreamCall(ServerCall):
             self._stream.send_headers(self._head_block())
 
     def finish(self) -> None:
-        """End the call with OK, after what was sent."""
+        """End the call with status OK, after the messages already sent."""
         if self._is_done:
             return
         self.send_head()

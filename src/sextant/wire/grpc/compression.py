@@ -90,7 +90,7 @@ class _Snappy:
 
 
 def _is_larger(data: bytes, limit: int) -> bool:
-    """Whether a zstd frame that does not say its size has more than ``limit`` bytes."""
+    """Whether a zstd frame without a declared content size decompresses to more than ``limit`` bytes."""
     try:
         with zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW).stream_reader(data) as reader:
             return len(reader.read(limit + 1)) > limit
@@ -111,5 +111,5 @@ def is_known(encoding: bytes) -> bool:
 
 
 def chosen(wanted: bytes, accepted: bytes) -> bytes:
-    """Return ``wanted`` if the peer's list has it, else nothing."""
+    """Return the encoding ``wanted`` if the peer accepts it, else no encoding."""
     return wanted if wanted and wanted in [name.strip() for name in accepted.split(b",")] else b""

@@ -251,7 +251,7 @@ def decode_binary(value: bytes) -> bytes | None:
 
 
 def error_of(fields: list[Field]) -> GrpcError | None:
-    """Return the error that trailers tell, None for OK."""
+    """Return the gRPC error in the trailers, or None if the status is OK."""
     values = dict(fields)
     status = values.get(b"grpc-status")
     if status is None:

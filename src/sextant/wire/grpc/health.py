@@ -73,7 +73,7 @@ class _Watch:
             self._health.add(self._service, self)
 
     def on_half_close(self) -> None:
-        """The watch goes on until it is cancelled."""
+        """Ignore the half-close: the watch continues until it is cancelled."""
 
     def on_end(self, error: GrpcError | None) -> None:
         del error

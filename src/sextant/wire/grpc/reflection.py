@@ -1,4 +1,4 @@
-"""grpc.reflection, v1 and v1alpha: what a server serves, for tools like grpcurl.
+"""gRPC server reflection, v1 and v1alpha, for tools like grpcurl.
 
 The descriptors are encoded FileDescriptorProtos; only the names in them are read.
 """
@@ -30,7 +30,7 @@ class Descriptors:
             self._add(data)
 
     def file(self, name: str) -> list[bytes] | None:
-        """Return the file of that name and what it imports, directly or not."""
+        """Return the named file descriptor and its transitive imports."""
         if name not in self._files:
             return None
         names = [name]

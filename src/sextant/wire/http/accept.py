@@ -206,7 +206,7 @@ class SocketFile:
         self._inode = self._path.stat().st_ino
 
     def remove(self) -> None:
-        """Remove the file, unless somebody else has put another there."""
+        """Remove the socket file, unless another process has replaced it."""
         if self._path.exists() and self._path.stat().st_ino == self._inode:
             self._path.unlink()
 

@@ -14,7 +14,7 @@ _FIELD_LINE: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+:[\t\x20-\x7e\x80
 
 
 class ProtocolError(Exception):
-    """The peer broke HTTP. ``status`` is what a server answers before it closes the connection."""
+    """The peer violated the HTTP protocol. A server responds with ``status`` and then closes the connection."""
 
     def __init__(self, message: str, status: int = 400) -> None:
         super().__init__(message)
@@ -35,7 +35,10 @@ class Body(Protocol):
     """Decodes one message's body from the input."""
 
     def decode(self, data: bytes, position: int) -> tuple[Piece, int]:
-        """Return the next piece from ``position`` and where it ended; None asks for more input."""
+        """Decode the next piece at ``position``.
+
+        Return it and its end position; the piece is None if more input is needed.
+        """
         ...
 
     def at_eof(self) -> bool:

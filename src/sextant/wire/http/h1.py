@@ -281,7 +281,7 @@ class RequestParser(_Parser):
         self._kept: CachedHead | None = None
 
     def next_event(self) -> RequestHead | bytes | End | None:
-        """Return the next event; None asks for more input.
+        """Return the next event, or None if more input is needed.
 
         Raises:
             ProtocolError: answer its status and close the connection.
@@ -372,7 +372,7 @@ class ResponseParser(_Parser):
         self._interim = 0
 
     def next_event(self) -> ResponseHead | bytes | End | None:
-        """Return the next event; None asks for more input.
+        """Return the next event, or None if more input is needed.
 
         Raises:
             ProtocolError: the reply is malformed, cut short, or was not asked for.

@@ -31,7 +31,7 @@ _NAME_INDEX: Final = {name: index for index, (name, _) in reversed(list(enumerat
 
 
 class HpackError(Exception):
-    """The block does not follow RFC 7541: the connection cannot go on (COMPRESSION_ERROR)."""
+    """A header block violates RFC 7541. This is a connection error (COMPRESSION_ERROR)."""
 
 
 class HeaderListTooLargeError(Exception):

@@ -1,4 +1,4 @@
-"""What RFC 7541 fixes: the static table (appendix A) and the Huffman code (appendix B).
+"""The HPACK tables of RFC 7541: the static table (appendix A) and the Huffman code (appendix B).
 
 Data, and the tables made of it.
 """

@@ -122,7 +122,7 @@ class WriteBuffer:
             await asyncio.shield(self._waiter)
 
     def is_stalled(self, now: float, seconds: float) -> bool:
-        """Whether bytes have waited for ``seconds`` and the peer took next to none; asked from time to time."""
+        """Whether output has been pending for ``seconds`` while the peer read almost nothing. Called periodically."""
         flushed = self._handed - (0 if self.is_lost else self._transport.get_write_buffer_size())
         if flushed - self._flushed >= STALL_BYTES or not self.pending:
             self._flushed = flushed

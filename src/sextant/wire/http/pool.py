@@ -52,7 +52,7 @@ class Origin:
 
     @property
     def authority(self) -> str:
-        """What the Host field says."""
+        """The value of the Host header."""
         if self.path:
             return "localhost"
         host = f"[{self.host}]" if ":" in self.host else self.host
@@ -93,7 +93,7 @@ async def dial_permitted(
 
 
 def check_server_uri(transport: asyncio.BaseTransport, tls: ClientTLS | None) -> None:
-    """End a connection to a server whose certificate lacks the URI that ``tls`` asks for."""
+    """Close the connection if the server's certificate lacks the URI SAN that ``tls`` requires."""
     if tls is None or (expected := tls.server_uri) is None:
         return
     identity = peer_of(transport).identity
@@ -121,7 +121,7 @@ class Pool:
         self._is_closed = False
 
     async def take(self, *, fresh: bool) -> tuple[ClientConnection, bool]:
-        """Lend a connection and say whether it was used before; wait while too many are lent.
+        """Acquire a connection, and return whether it is a reused one. Waits while the pool is at its limit.
 
         Raises:
             TransportError: no connection can be made.

@@ -60,7 +60,7 @@ class RawConnection(asyncio.Protocol):
             raise ConnectionResetError("the peer has closed the connection")
 
     async def close(self) -> None:
-        """Close after what was written; returns when it has been handed on."""
+        """Flush the written data and close the connection."""
         if not self._outbound.is_lost:
             await self._outbound.drain()
             self._transport.close()

@@ -1,4 +1,4 @@
-"""SPDY/3.1 framing, the server's side, as far as Kubernetes clients use it: bytes in, events and bytes out. Pure.
+"""SPDY/3.1 framing, the server's side, as far as Kubernetes clients use it: bytes in, events and bytes out. No I/O.
 
 kubectl forwards ports through it, tunnelled in a WebSocket, and older kubectls run exec and attach on it. There is no
 flow control in these clients' library, so none here; sizes are bounded instead. Source: SPDY protocol draft 3.1;

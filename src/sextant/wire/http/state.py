@@ -63,7 +63,7 @@ class Closable(Protocol):
     """A connection as its server sees it."""
 
     def drain(self) -> None:
-        """Finish what is in flight, accept nothing new."""
+        """Drain the server: finish the requests in flight and accept no new ones."""
         ...
 
     def abort(self) -> None: ...

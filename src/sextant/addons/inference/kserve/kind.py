@@ -52,7 +52,7 @@ class Status(Struct, rename="camel", omit_defaults=True):
     url: str = ""
     latest_ready: Revision | None = None
     latest_rolled_out: Revision | None = None
-    """The last one that had all the traffic; it gets what a canary does not."""
+    """The last revision that had all the traffic. It gets the traffic that a canary does not."""
     latest_percent: int | None = None
 
 

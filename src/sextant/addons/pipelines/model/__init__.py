@@ -1,1 +1,1 @@
-"""What tasks and pipelines share: their kinds, variables, parameters, conditions and validation. No I/O."""
+"""The model shared by tasks and pipelines: kinds, variables, parameters, conditions and validation. No I/O."""

@@ -1,4 +1,4 @@
-"""What TaskRuns and PipelineRuns share: the ``Succeeded`` condition, timestamps and owned objects."""
+"""Helpers shared by TaskRuns and PipelineRuns: the ``Succeeded`` condition, timestamps and owned objects."""
 
 import hashlib
 import math
@@ -91,7 +91,7 @@ def by_name(items: list[JSONObject] | None) -> dict[str, JSONObject]:
 
 
 def child_name(name: str) -> str:
-    """Shorten a name to what a label can hold, keeping different names apart."""
+    """Shorten a name to the maximum length of a label value, keeping distinct names distinct."""
     return name if len(name) <= 63 else name[:47] + hashlib.sha256(name.encode()).hexdigest()[:16]
 
 

@@ -22,7 +22,7 @@ CHECK_COST: Final = 350_000
 
 
 class Verdict(NamedTuple):
-    """What an authorizer said."""
+    """An authorizer's decision."""
 
     is_allowed: bool
     reason: str = ""

@@ -31,7 +31,10 @@ _FENCES = 64
 
 
 class _PendingCharge(NamedTuple):
-    """What an in-flight write adds. It counts until the object's stored usage differs from ``before``."""
+    """The quota usage that an in-flight write adds.
+
+    It counts until the object's stored usage differs from ``before``.
+    """
 
     expiry: float
     delta: ResourceList

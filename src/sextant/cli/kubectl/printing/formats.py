@@ -23,7 +23,10 @@ WITH_ARGUMENT = ("custom-columns", "custom-columns-file", "jsonpath", "jsonpath-
 
 
 def printer_for(output: str, *, headers: bool = True) -> Printer | None:
-    """The printer of an ``-o`` value, or None where it asks for a table; an unknown one is an error that lists all."""
+    """Return the printer for an ``-o`` value, or None for a table.
+
+    An unknown value is an error that lists the valid ones.
+    """
     if output in TABLES:
         return None
     if output in _PRINTERS:

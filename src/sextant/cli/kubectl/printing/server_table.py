@@ -15,7 +15,7 @@ ACCEPT_TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 
 @dataclass(frozen=True, slots=True)
 class TableOptions:
-    """What to show besides the server's columns."""
+    """Options for the columns that kubectl adds to a server-side table."""
 
     wide: bool = False
     headers: bool = True

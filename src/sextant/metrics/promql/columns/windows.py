@@ -37,7 +37,7 @@ class ColumnWindows:
         return len(self.block.labels), len(self.moments)
 
     def has(self, count: int) -> Bools:
-        """Return which windows have at least so many samples."""
+        """Return a mask of the windows that have at least ``count`` samples."""
         return np.broadcast_to(self.counts >= count, self.shape)
 
     def at(self, source: NDArray[Any], positions: Ints) -> NDArray[Any]:

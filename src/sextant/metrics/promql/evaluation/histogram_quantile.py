@@ -103,7 +103,7 @@ class HistogramFunctions:
                 floats.present[rows] &= ~both
 
     def quantile(self, parts: SplitHistograms, q: Floats, label: tuple[str, str] | None = None) -> Frame:
-        """Return a quantile of every histogram, with one more label if asked for."""
+        """Return a quantile of every histogram, optionally with an additional label."""
         frames = [self._classic_quantile(classic, q) for classic in parts.classic]
         if parts.native is not None:
             frames.append(self._native_quantile(parts.native, q))

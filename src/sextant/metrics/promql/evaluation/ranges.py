@@ -69,7 +69,7 @@ def check_extension(name: str, extension: str) -> None:
 
 
 def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Frame:
-    """Return what the function gives for each window that has samples."""
+    """Evaluate the range function on each window that has samples."""
     slow = list(samples.mixed)
     frames: list[Frame] = []
     for block in samples.blocks:

@@ -9,7 +9,7 @@ from sextant.prometheus.model.histogram import Histogram
 
 
 def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogram:
-    """Return the histogram with only what lies below (or above) ``limit``; count and sum are estimated anew."""
+    """Trim the histogram to the observations below (or above) ``limit``, and re-estimate its count and sum."""
     is_linear = is_custom(histogram)
     kept: dict[str, dict[int, float]] = {"positive": {}, "negative": {}}
     count = total = 0.0

@@ -94,7 +94,7 @@ class Samples:
 
 
 def read(groups: Iterable[SeriesGroup], *, keeps_stale: bool, uses_start_times: bool = False) -> Samples:
-    """Arrange the series from a storage into blocks, dropping stale markers unless ``keeps_stale``."""
+    """Load the series that a storage returned into sample matrices, dropping stale markers unless ``keeps_stale``."""
     blocks: list[Block] = []
     loose = _Loose()
     mixed: list[MixedSeries] = []

@@ -75,7 +75,7 @@ class BufferPiece:
 
 
 def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histogram]) -> Iterator[Piece]:
-    """Put series with equal times together; ``members`` are places in ``wanted``, which ascends."""
+    """Group the series that have identical timestamps. ``members`` are indexes into the sorted ``wanted``."""
     if not len(run.refs):
         return
     firsts = np.flatnonzero(np.append(True, run.refs[1:] != run.refs[:-1]))

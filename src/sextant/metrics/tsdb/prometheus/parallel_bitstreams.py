@@ -83,7 +83,7 @@ class ParallelBitWriter:
         self._parts: list[tuple[Places, Numbers, NDArray[np.int64]]] = []
 
     def put(self, who: Places, values: Numbers, bits: NDArray[np.int64] | int) -> None:
-        """Add the lowest ``bits`` bits of each value, at most 64."""
+        """Append the lowest ``bits`` bits (at most 64) of each value to the bit stream whose index is in ``who``."""
         self._parts.append((who, values.astype(np.uint64), np.broadcast_to(np.asarray(bits, np.int64), len(who))))
 
     def pack(self) -> tuple[bytes, Places]:

@@ -217,7 +217,7 @@ def _seconds(span: Any) -> float:
 
 
 def _first(names: Sequence[str], *owners: Any) -> str:
-    """Return the first attribute that is there, as a text."""
+    """Return the first of the attributes that is present, as a string."""
     for name in names:
         for owner in owners:
             value = Map(owner).find(name)

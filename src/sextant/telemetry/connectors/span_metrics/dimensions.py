@@ -21,7 +21,7 @@ class Dimension(Config, frozen=True):
 
 
 def glob(text: str) -> Regex:
-    """Return a pattern for names: ``*`` stands for what is between dots, ``**`` for anything.
+    """Compile a glob for names: ``*`` matches within one dot-separated part, ``**`` matches anything.
 
     Raises:
         ValueError: brackets do not match.

@@ -67,7 +67,7 @@ class Store:
                 return
 
     def expire(self, before: int) -> None:
-        """Delete what was received before a time, and what exceeds the limit."""
+        """Delete the data received before ``before``, and data beyond the size limit."""
 
         def delete(connection: sqlite3.Connection) -> None:
             for table in _TABLES:

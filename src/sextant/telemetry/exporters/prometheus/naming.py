@@ -42,7 +42,7 @@ class ResourceLabels(Config, frozen=True):
         return not (self.enabled or self.exclude_service_attributes or self.included or self.excluded)
 
     def chosen(self, attributes: Mapping[str, str]) -> dict[str, str]:
-        """Return the attributes that are wanted."""
+        """Return the selected attributes."""
         if not (self.enabled or self.included or self.excluded):
             return {}
         return {

@@ -118,7 +118,7 @@ class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
 
     @property
     def strategy(self) -> Strategy:
-        """How names are made."""
+        """The translation strategy for metric and label names."""
         if self.translation_strategy:
             return self.translation_strategy
         return "UnderscoreEscapingWithSuffixes" if self.add_metric_suffixes else "UnderscoreEscapingWithoutSuffixes"

@@ -101,7 +101,7 @@ class Translator:
     def _add_target(
         self, found: dict[Labels, Series], attributes: Mapping[str, str], names: Mapping[str, str], time: int
     ) -> None:
-        """Add ``target_info``, unless it would say nothing."""
+        """Add the ``target_info`` series, unless it would carry no information."""
         others = {key: value for key, value in attributes.items() if key not in IDENTIFYING}
         if not self._config.target_info.enabled or not time or not others or not names:
             return

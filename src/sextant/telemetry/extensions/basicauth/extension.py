@@ -83,7 +83,7 @@ class BasicAuthClient:
         self._password = WatchedFile(config.password_file, str(config.password))
 
     async def start(self, host: Host) -> None:
-        """Read the files once, so that a missing one is told at the start."""
+        """Read the files once, so that a missing file is reported at startup."""
         del host
         self._name.read()
         self._password.read()

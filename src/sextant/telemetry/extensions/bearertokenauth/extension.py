@@ -39,7 +39,7 @@ class BearerToken:
         self._file = WatchedFile(config.filename, "\n".join(map(str, config.tokens or [config.token])))
 
     async def start(self, host: Host) -> None:
-        """Read the file once, so that a missing one is told at the start."""
+        """Read the file once, so that a missing file is reported at startup."""
         del host
         self._file.read()
 

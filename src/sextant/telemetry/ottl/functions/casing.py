@@ -1,4 +1,4 @@
-"""Changes of case. Snake case and camel case know ASCII letters only, as upstream's library."""
+"""OTTL case conversions. As upstream, snake case and camel case handle only ASCII letters."""
 
 from typing import Final
 

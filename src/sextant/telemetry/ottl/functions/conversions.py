@@ -73,7 +73,7 @@ def parse_int(target: str, base: int) -> int:
 
 
 def _integer(text: str, base: int) -> int | None:
-    """Read digits as Go does: underscores only where the base is told by a prefix, and 0 alone for octal ones."""
+    """Parse an integer as Go does: underscores are allowed only with a base prefix, and a leading 0 means octal."""
     digits = text.lstrip("+-")
     if not digits or not digits.isascii() or len(text) - len(digits) > 1 or (base and "_" in text):
         return None

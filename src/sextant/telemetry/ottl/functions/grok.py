@@ -19,7 +19,10 @@ _TYPES: Final = {"int": int, "long": int, "float": float, "double": float, "bool
 
 @dataclass(frozen=True, slots=True)
 class Grok:
-    """A compiled pattern; its groups have numbers, as names may contain what a regular expression does not allow."""
+    """A compiled Grok pattern.
+
+    Its groups are numbered, because Grok names may be invalid as regular expression group names.
+    """
 
     regex: Regex
     names: dict[str, tuple[str, str]]

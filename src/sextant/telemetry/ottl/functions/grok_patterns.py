@@ -1,4 +1,4 @@
-"""The patterns that Grok knows by name."""
+"""Grok's predefined patterns."""
 
 from typing import Final
 

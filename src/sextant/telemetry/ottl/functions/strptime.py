@@ -228,7 +228,7 @@ def _assembled(parts: _Parts, zone: tzinfo) -> Time:
 
 
 def _zone_of_name(name: str, seconds: int, zone: tzinfo) -> tzinfo:
-    """Return ``zone`` where it knows the abbreviation; others mean no offset, as in Go."""
+    """Return ``zone`` if it defines the abbreviation. As in Go, an unknown abbreviation has offset zero."""
     naive = Time(seconds * SECOND).local.replace(tzinfo=zone)
     return zone if naive.tzname() == name else timezone(timedelta(0), name)
 

@@ -106,7 +106,7 @@ def compile_actions(actions: Sequence[Action]) -> Change:
 
 
 def from_client(key: str, client: Client) -> str | None:
-    """Return what is known of the sender: ``metadata.NAME``, ``auth.NAME`` or ``client.address``."""
+    """Look up client information: ``metadata.NAME``, ``auth.NAME`` or ``client.address``."""
     if key == "client.address":
         return client.host
     if key.startswith("auth."):

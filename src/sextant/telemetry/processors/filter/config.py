@@ -65,7 +65,7 @@ class SpanFilters(Config, frozen=True):
 
 
 class MetricProperties(Config, frozen=True):
-    """Metrics by name or by the attributes of their resource; ``expr`` asks the data points for labels."""
+    """Matches metrics by name or by resource attributes. ``expr`` expressions match on the data points' labels."""
 
     match_type: Literal["strict", "regexp", "expr"] = "strict"
     regexp: RegexpOptions | None = None

@@ -145,7 +145,10 @@ class Exclude(Config, frozen=True):
 
 
 class K8sAttributesConfig(ClusterAccess, frozen=True):
-    """With ``passthrough`` only the pod's address is added, and no cluster is asked."""
+    """Configuration of ``k8s_attributes``.
+
+    With ``passthrough``, only the pod's IP is added and the API server is not contacted.
+    """
 
     passthrough: bool = False
     extract: Extract = Extract()

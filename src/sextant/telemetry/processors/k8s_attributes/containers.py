@@ -10,7 +10,7 @@ _IMAGE: Final = Regex(r"(?P<name>(?:[^/\s]+/)*[^:@/\s]+)(?::(?P<tag>[^@\s]+))?(?
 
 
 def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str]) -> None:
-    """Add what is known of the container that a resource names, or of the only one."""
+    """Add the attributes of the container that a resource names, or of the pod's only container."""
     specs = {
         container["name"]: container
         for key in ("initContainers", "containers")
@@ -43,7 +43,7 @@ def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str
 
 
 def _described(pod: Mapping[str, Any], spec: Mapping[str, Any]) -> dict[str, Value]:
-    """Return what the pod's specification says of a container."""
+    """Return a container's attributes from the pod spec."""
     metadata = pod["metadata"]
     found: dict[str, Value] = {
         "k8s.container.name": spec["name"],
@@ -62,7 +62,7 @@ def _described(pod: Mapping[str, Any], spec: Mapping[str, Any]) -> dict[str, Val
 
 
 def image_parts(image: str) -> tuple[str, str, str]:
-    """Return name, tag and digest of an image, "" for what it does not say."""
+    """Split an image reference into name, tag and digest. Missing parts are ""."""
     parts = _IMAGE.named_groups(image)
     return ("", "", "") if parts is None else (parts["name"] or "", parts["tag"] or "", parts["digest"] or "")
 

@@ -205,7 +205,7 @@ class ClusterView:
         return chosen | read_fields(self._pod_rules.annotations, pod, "annotations")
 
     def owners(self, pod: Object) -> dict[str, str]:
-        """Return the names and uids of what a pod belongs to."""
+        """Return the names and UIDs of a pod's owners."""
         found: dict[str, str] = {}
         for kind, name in _OWNERS.items():
             reference = owner(pod, kind)

@@ -4,7 +4,10 @@ from sextant.telemetry.component import Config, Duration
 
 
 class MemoryLimiterConfig(Config, frozen=True):
-    """Limits in MiB, or in percent of what the machine or the control group has; those in MiB win."""
+    """Configuration of ``memory_limiter``.
+
+    Limits in MiB take precedence over percentages of the machine's or cgroup's memory.
+    """
 
     check_interval: Duration = Duration(0)
     min_gc_interval_when_soft_limited: Duration = Duration(10)

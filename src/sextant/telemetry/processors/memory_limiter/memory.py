@@ -11,13 +11,13 @@ _STATM: Final = Path("/proc/self/statm")
 
 
 def used_bytes() -> int:
-    """Return the memory the process occupies, without what it shares with files."""
+    """Return the process's resident memory, excluding file-backed pages."""
     _, resident, shared, *_ = _STATM.read_bytes().split()
     return (int(resident) - int(shared)) * _PAGE
 
 
 def total_bytes(groups: Path = Path("/proc/self/cgroup"), root: Path = Path("/sys/fs/cgroup")) -> int:
-    """Return what the machine has, or less if a control group of this process has a lower limit."""
+    """Return the machine's total memory, or this process's cgroup limit if that is lower."""
     machine = os.sysconf("SC_PHYS_PAGES") * _PAGE
     return min([machine, *_group_limits(groups, root)])
 

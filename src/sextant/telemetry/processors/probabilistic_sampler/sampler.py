@@ -123,7 +123,7 @@ class Sampler(Processor):
         return self._threshold
 
     def _record_priority(self, record: Any) -> int | None:
-        """Return the threshold of the percentage that a log record asks for."""
+        """Return the sampling threshold for a log record's sampling priority."""
         if not self._config.sampling_priority:
             return None
         number = _number(Map(record.attributes).get(self._config.sampling_priority))

@@ -74,7 +74,7 @@ def without_memcached_values(text: str) -> str:
 
 
 def without_json_values(text: str) -> str:
-    """Replace everything but keys by ``?``; what is no JSON stays as it is."""
+    """Replace all JSON values by ``?`` and keep the keys. Invalid JSON is returned unchanged."""
     try:
         return json.dumps(_without_values(json.loads(text)), separators=(",", ":"), ensure_ascii=False)
     except (ValueError, RecursionError):

@@ -22,7 +22,7 @@ _DATABASE_KINDS: Final = (1, 2, 3)
 
 
 class Masker:
-    """Masks what the configuration blocks, and cleans paths and statements."""
+    """Masks blocked values, and sanitizes URL paths and database statements."""
 
     def __init__(self, config: RedactionConfig, signal: Signal) -> None:
         self._needs_system = signal is not Signal.LOGS

@@ -91,7 +91,7 @@ class Redaction(Processor):
         self._summary.write(Map(record.attributes), found, body_kinds)
 
     def _inner(self, value: Any, path: str, found: RedactedKeys, depth: int) -> None:
-        """Go through a body; what lies too deep to be looked at is masked."""
+        """Redact a log body recursively. Values beyond the depth limit are masked."""
         content = get_value(value)
         if isinstance(content, Map) and depth < _DEEPEST:
             gone: set[str] = set()

@@ -48,7 +48,7 @@ _DEFAULT: Final = {
 
 
 class Switch(Config, frozen=True):
-    """Whether an attribute is wanted."""
+    """Whether a resource attribute is enabled."""
 
     enabled: bool = True
 
@@ -100,7 +100,7 @@ class Tagged(Remote, frozen=True):
 
 
 class EC2(Tagged, frozen=True):
-    """``tags`` are read from the metadata server, whatever ``tags_from_imds`` says."""
+    """Settings of the EC2 detector. ``tags`` are read from the metadata server, regardless of ``tags_from_imds``."""
 
     max_attempts: int = 3
     max_backoff: Duration = Duration(20)

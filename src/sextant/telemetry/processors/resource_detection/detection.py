@@ -162,7 +162,7 @@ class DetectionFailedError(SextantError):
 
 
 def _origin(endpoint: str) -> str:
-    """Return the address as the client wants it; Docker also writes ``tcp://``."""
+    """Convert an endpoint to an HTTP client's origin. Docker's ``tcp://`` scheme is accepted."""
     parts = urlsplit(endpoint)
     if parts.scheme == "unix":
         return endpoint

@@ -113,7 +113,7 @@ def _attribute(key: str, meets: Callable[[Any], bool], *, is_inverted: bool, of_
 
 
 def status_code(config: StatusCode) -> Policy:
-    """Return a policy that wants one span with one of the codes.
+    """Return a policy that samples a trace if any span has one of the status codes.
 
     Raises:
         ValueError: there is no code, or an unknown one.
@@ -146,7 +146,7 @@ def trace_state(config: TraceState) -> Policy:
 
 
 def ottl_condition(config: OttlCondition, environment: Environment, logger: logging.Logger) -> Policy:
-    """Return a policy that wants one span or span event to meet a condition.
+    """Return a policy that samples a trace if any span or span event meets an OTTL condition.
 
     Raises:
         ValueError: there is no condition, or one is wrong.

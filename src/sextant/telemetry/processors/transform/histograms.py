@@ -86,7 +86,7 @@ def _of_histogram(point: Any, target: int) -> float | None:
 
 
 def _limits(bounds: Sequence[float], index: int, least: float | None, maximum: float | None) -> tuple[float, float]:
-    """Return between which values a bucket's observations lie; the outermost ones end at minimum and maximum."""
+    """Return a bucket's lower and upper bound. The outermost buckets end at the minimum and the maximum."""
     if index == 0:
         if least is not None and least < bounds[0]:
             return least, bounds[0]

@@ -67,7 +67,7 @@ def parse_cef(target: str) -> dict[str, Value]:
 
 
 def _extensions(text: str) -> dict[str, Value]:
-    """Read pairs whose values go on until the word before the next equals sign."""
+    """Parse key=value pairs in which a value extends up to the next key."""
     places = [place for place, char in enumerate(text) if char == "=" and (not place or text[place - 1] != "\\")]
     starts = [text.rfind(" ", 0, place) + 1 for place in places]
     ends = [*(start - 1 for start in starts[1:]), len(text)]

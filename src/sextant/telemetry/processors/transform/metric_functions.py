@@ -1,4 +1,4 @@
-"""Functions that turn one metric into another, or add one that is made from it."""
+"""OTTL functions that convert a metric or derive a new one from it."""
 
 from collections.abc import Callable
 from typing import Any, Final

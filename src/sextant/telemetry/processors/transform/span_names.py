@@ -1,4 +1,4 @@
-"""The function that names spans after their attributes, as OpenTelemetry's conventions say."""
+"""The OTTL function that names spans from their attributes, following the semantic conventions."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The processor: each group of statements goes through the whole payload before the next one does."""
+"""The transform processor. Each statement group processes the whole payload before the next group starts."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -135,7 +135,7 @@ class Mount:
 
 
 class FilesystemScraper:
-    """Reads the list of mounts and asks each file system."""
+    """Scrapes the usage of each mounted file system."""
 
     def __init__(self, config: FilesystemConfig, files: HostFiles) -> None:
         self._files = files

@@ -25,12 +25,12 @@ _STATES: Final = {
 }  # fmt: skip
 _NANOSECONDS: Final = 1_000_000_000
 _LONGEST_NAME: Final = 15
-"""The kernel cuts names to so many bytes."""
+"""The length in bytes at which the kernel truncates process names."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stat:
-    """What /proc/<pid>/stat says; ``fields`` begin with the state, the third one in the manual."""
+    """The contents of /proc/<pid>/stat. ``fields`` start with the state, the third field in proc(5)."""
 
     name: str
     fields: list[str]

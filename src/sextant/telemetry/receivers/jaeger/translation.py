@@ -80,7 +80,10 @@ def _write_link(reference: Reference, link: Any) -> None:
 
 
 def _write_status(tags: Tags, span: Any) -> None:
-    """Find the status: what ``error`` says comes first, then ``otel.status_code``, then the status of HTTP."""
+    """Set the span status from the tags.
+
+    ``error`` takes precedence, then ``otel.status_code``, then the HTTP status.
+    """
     has_code = "otel.status_code" in tags
     code = str(tags.pop("otel.status_code", "")).upper()
     if tags.get("error") is True:

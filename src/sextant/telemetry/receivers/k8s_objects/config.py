@@ -81,5 +81,5 @@ class K8sObjectsConfig(ClusterAccess, frozen=True):
                 )
 
     def interval_of(self, one: ObjectConfig) -> Duration:
-        """Return how often objects are asked for."""
+        """Return the pull interval for a kind of object."""
         return one.interval or self.interval or _HOUR

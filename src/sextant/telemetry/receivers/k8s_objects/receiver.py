@@ -73,7 +73,7 @@ class K8sObjects:
             await client.close()
 
     async def _resource(self, client: RestClient, one: ObjectConfig) -> ResourceType | None:
-        """Return the resource that is meant, of the wanted group if there is such a one."""
+        """Resolve a configured name to an API resource, preferring the configured group."""
         mapper = await Discovery(client).mapper()
         named = [found.type for found in mapper.preferred() if found.type.plural == one.name]
         if named:

@@ -38,7 +38,7 @@ class ResumableWatch:
         self.version = version
 
     async def run(self, clock: Clock, logger: logging.Logger, *, has_initial_state: bool) -> None:
-        """Follow until cancelled. With ``has_initial_state`` the objects that are there come first, as additions."""
+        """Watch until cancelled. With ``has_initial_state``, existing objects are first reported as added."""
         pauses = Backoff(_LEAST_PAUSE, _LONGEST_PAUSE)
         while True:
             try:

@@ -59,7 +59,7 @@ class MetricAccumulator:
         return bool(self._config.extra_metadata_labels) or self._builder.is_enabled(*names)
 
     def metrics(self, summary: Stats, facts: PodMetadata, now: int, claimed: Callable[[str, str], str]) -> MetricsData:
-        """Return everything that is wanted."""
+        """Return the enabled metrics of a kubelet stats summary."""
         self._now = now
         message, groups = MetricsData(), self._config.metric_groups
         if "node" in groups:

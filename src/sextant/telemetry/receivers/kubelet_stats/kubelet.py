@@ -1,4 +1,4 @@
-"""A kubelet's API, asked directly or through the API server."""
+"""A client for a kubelet's API, either direct or through the API server's proxy."""
 
 import socket
 from collections.abc import Callable

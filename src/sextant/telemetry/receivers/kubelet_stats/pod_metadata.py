@@ -92,5 +92,5 @@ def _amount(text: Any) -> float:
 
 
 def volume_type(volume: Mapping[str, Any]) -> str:
-    """Return which kind of volume it is, "" for those that are not told apart."""
+    """Return a volume's type, or "" for types that are not distinguished."""
     return next((kind for kind in (*VOLUMES, CLAIM) if volume.get(kind) is not None), "")

@@ -39,7 +39,7 @@ class HTTPProtocol(HTTPServerConfig, frozen=True):
 
 
 class Protocols(Config, frozen=True):
-    """Each is served if its key is there."""
+    """The OTLP receiver's protocols. A protocol is enabled if its key is present."""
 
     grpc: Section[GRPCProtocol] = None
     http: Section[HTTPProtocol] = None

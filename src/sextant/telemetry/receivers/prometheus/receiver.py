@@ -67,7 +67,7 @@ class PrometheusReceiver:
         self._tasks.spawn(writer.deliver(), name="scraped metrics")
 
     async def consume(self, conversion: Conversion, batch: Batch) -> None:
-        """Pass on one batch; what the pipeline refuses is lost, as the next scrape brings newer values."""
+        """Send one batch to the pipeline. Refused data is not retried, because the next scrape brings newer values."""
         payload = Payload.of(Signal.METRICS, conversion.metrics(batch))
         count = payload.item_count
         if not count:

@@ -23,7 +23,7 @@ class TargetTLS(Config, frozen=True):
 
 
 class SimpleConfig(Config, frozen=True):
-    """The target, and how it is asked."""
+    """Configuration of ``prometheus_simple``: the target and how to scrape it."""
 
     endpoint: str = "localhost:9090"
     collection_interval: Duration = Duration(10)

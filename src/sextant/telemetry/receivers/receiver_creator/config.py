@@ -26,7 +26,7 @@ class Template(Config, frozen=True):
 
 
 class Discovery(Config, frozen=True):
-    """Whether pods may ask for receivers by annotations."""
+    """Settings of annotation-based discovery, by which pods request receivers."""
 
     enabled: bool = False
     ignore_receivers: list[str] = msgspec.field(default_factory=list)

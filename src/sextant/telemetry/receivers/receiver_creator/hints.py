@@ -15,7 +15,7 @@ _RESERVED: Final = frozenset(("auth", "delete_after_read", "proxy_url", "tls", "
 
 
 def hinted(endpoint: Endpoint, discovery: Discovery, signals: Collection[str]) -> tuple[str, dict[str, Any]] | None:
-    """Return the type and configuration of the receiver that is asked for, if one is.
+    """Return the type and configuration of the receiver that an endpoint's annotations request, if any.
 
     Raises:
         ValueError, ConfmapError: the annotations cannot be used.

@@ -30,7 +30,7 @@ class _Recorded:
         self._values.setdefault(key, []).append(value)
 
     def take(self, start: int, now: int) -> Metric | None:
-        """Return the metric with what was added since the last time; None if that is nothing."""
+        """Return the metric with the data points added since the last call, or None if there are none."""
         if not self._values:
             return None
         measure = self._measure
@@ -86,7 +86,7 @@ class MetricsBuilder:
         self._excluded = {name: _matchers(one.metrics_exclude) for name, one in given.items() if one.metrics_exclude}
 
     def is_enabled(self, *names: str) -> bool:
-        """Whether any of these metrics is made."""
+        """Whether any of these metrics is enabled."""
         return any(name in self._metrics for name in names)
 
     def add(self, name: str, value: float, **attributes: str) -> None:

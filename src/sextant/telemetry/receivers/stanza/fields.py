@@ -59,7 +59,7 @@ class Field:
         return value
 
     def set(self, entry: Entry, value: Any) -> None:
-        """Put a value there; a map is merged into one that is there already.
+        """Set the field's value. A map is merged into an existing map.
 
         Raises:
             ValueError: all attributes, or all of the resource, can only become a map.

@@ -18,7 +18,7 @@ _WRITTEN_BY_OTHERS: Final = ("body", "attributes", "resource", "severity_text", 
 
 
 def log_records(entries: Iterable[Entry]) -> LogsData:
-    """Return a message with the entries; equal resources and scopes are there once."""
+    """Convert entries to an OTLP logs message, grouped by resource and scope."""
     given = list(entries)
     try:
         return _message(given)

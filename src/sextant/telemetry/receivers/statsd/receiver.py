@@ -60,7 +60,7 @@ class StatsD:
             await self.flush()
 
     async def flush(self) -> None:
-        """Pass on what was measured since the last time."""
+        """Send the metrics aggregated since the last flush to the pipeline."""
         for address, message in self._aggregator.take(self._now()):
             payload = Payload.of(Signal.METRICS, message, Client(address))
             count = payload.item_count

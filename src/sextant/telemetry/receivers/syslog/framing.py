@@ -38,14 +38,14 @@ class Framing:
             raise ValueError(f"a message has more than {self._limit} bytes")
 
     def end(self) -> bytes:
-        """Return what is left when the sender has finished."""
+        """Return the remaining buffered data at the end of the stream."""
         return self._rest
 
     def _split(self) -> Iterator[tuple[int, int, int]]:
         return ((piece.begin, piece.end, piece.next) for piece in self._splitter.split(self._rest))
 
     def _counted(self) -> Iterator[tuple[int, int, int]]:
-        """Yield messages together with the lengths before them, as the parser wants them."""
+        """Yield octet-counted messages including their length prefix, which the parser expects."""
         begin = 0
         while begin < len(self._rest):
             found = _LENGTH.match(self._rest, begin)

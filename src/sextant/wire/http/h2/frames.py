@@ -67,7 +67,7 @@ _CODE_NAMES: Final = {code.value: code.name for code in ErrorCode}
 
 
 def code_name(code: int) -> str:
-    """Return the name of an error code, also of one nobody knows."""
+    """Return the name of an HTTP/2 error code. Unknown codes are accepted."""
     return _CODE_NAMES.get(code) or f"error {code}"
 
 

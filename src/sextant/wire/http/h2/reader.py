@@ -35,7 +35,7 @@ class FrameReader:
     """Splits input into frames, checks the preface, and joins HEADERS with their CONTINUATION frames."""
 
     readers: ClassVar[tuple[Callable[[Any, int, int, bytes], None], ...]]
-    """What reads each type of frame, by its number."""
+    """The frame handlers, indexed by frame type."""
 
     __slots__ = (
         "_block",
@@ -175,7 +175,7 @@ class FrameReader:
 
 
 def unpadded(payload: bytes) -> bytes:
-    """Return what is left of a frame's payload without its padding."""
+    """Return a frame's payload without its padding."""
     if not payload:
         raise wrong_size("padded frame without a pad length")
     padding = payload[0]

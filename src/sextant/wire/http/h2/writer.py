@@ -11,7 +11,7 @@ from sextant.wire.http.hpack import Encoder
 LOW_WATER: Final = 64 * 1024
 """With no more than this queued, a stream counts as drained."""
 QUANTUM: Final = 2 * FRAME_BYTES
-"""Sent of one body before the next one gets its turn."""
+"""The round-robin quantum: the most bytes that one stream sends before the next stream is served."""
 ROOM_BYTES: Final = 64 * 1024
 """The output buffered for the transport beyond which body data is queued per stream."""
 
@@ -168,7 +168,7 @@ class Sender:
         self._out, self._out_bytes, self._ring = [], 0, None
 
     def _cut(self, stream: SendQueue, chunks: list[Chunk]) -> int:
-        """Move what one turn allows from a stream's queue to ``chunks`` and return its size."""
+        """Move up to one quantum of data from a stream's queue to ``chunks``, and return its size."""
         queue = stream.queue
         if not queue:
             return 0

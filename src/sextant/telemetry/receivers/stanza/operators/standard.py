@@ -49,7 +49,7 @@ class JsonParser(ParserOperator):
 
 
 class RegexParserConfig(ParserConfig, frozen=True):
-    """A pattern with named groups."""
+    """Configuration of ``regex_parser``. The pattern must have named groups."""
 
     regex: str = ""
     cache: dict[str, int] | None = None

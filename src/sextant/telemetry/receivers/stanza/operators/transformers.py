@@ -137,7 +137,7 @@ class Sanitize(FieldOperator):
 
 
 class FromToConfig(OperatorConfig, frozen=True):
-    """Where a value is, and where it goes."""
+    """Configuration of an operator with a source and a destination field."""
 
     from_: RootableField = msgspec.field(default=_CLOSED, name="from")
     to: RootableField = _CLOSED
