@@ -10,7 +10,7 @@ from sextant.client.reviews import ReviewClient
 
 
 class DelegatedReviews:
-    """A TokenAuthenticator and Authorizer that asks the cluster and caches each result for ten seconds."""
+    """A TokenAuthenticator and Authorizer that delegates to the API server. Results are cached for ten seconds."""
 
     def __init__(self, client: RestClient) -> None:
         self._reviews = ReviewClient(client)

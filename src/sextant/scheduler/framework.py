@@ -49,7 +49,7 @@ class Change:
 
 
 class Scope(Enum):
-    """What a plug-in's result depends on, which decides how long it can be cached for pods of one template."""
+    """The inputs of a plug-in's result. They decide how long it can be cached for pods of one template."""
 
     NONE = auto()
     """All nodes pass, or score alike: the plug-in is skipped."""

@@ -30,7 +30,7 @@ class Memory:
         ctypes.memmove(self._place(address, len(data)), data, len(data))
 
     def offer(self, data: bytes, address: int, room: int) -> int:
-        """Write ``data`` if it fits, and return its size either way: the guest asks again with more room."""
+        """Write ``data`` if it fits, and return its size either way. The guest can then retry with a larger buffer."""
         if len(data) <= room:
             self.write(address, data)
         return len(data)

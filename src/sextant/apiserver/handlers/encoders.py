@@ -92,7 +92,7 @@ class TableEncoder(_JsonErrors):
 
 
 class ProtobufEncoder:
-    """Whole objects, or with ``partial`` their metadata, as length-delimited messages."""
+    """Encodes watch events as length-delimited protobuf. With ``partial``, objects are reduced to their metadata."""
 
     def __init__(self, registered: RegisteredResource, *, partial: bool) -> None:
         self._api_version = registered.api_version

@@ -70,7 +70,10 @@ class Definition:
     scale: tuple[str, str] | None = None
     categories: tuple[str, ...] = ()
     is_foreign: bool = False
-    """Whether the kind is built in or somebody else's, so that its definition and status are not the operator's."""
+    """Whether the kind is built in or another controller's.
+
+    The operator then manages neither its CRD nor its status.
+    """
 
     def manifest(self) -> JSONObject:
         """Return the CustomResourceDefinition."""

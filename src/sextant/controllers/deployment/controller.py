@@ -145,7 +145,7 @@ class DeploymentController:
         )
 
     async def _sync_revision(self, rollout: _Rollout, *, create: bool) -> None:
-        """Bring the newest set, its revision and the deployment's revision in line; create the set if wanted."""
+        """Synchronize the revisions of the Deployment and its newest ReplicaSet. ``create`` creates that if missing."""
         revision = revisions.next_revision(rollout.old)
         if rollout.new is None:
             if not create:

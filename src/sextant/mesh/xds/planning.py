@@ -118,7 +118,10 @@ class Planner:
     def state(
         self, type_url: str, interest: Interest, known: Versions, wanted: Collection, again: frozenset[str]
     ) -> Plan | None:
-        """Return all that a client wants of a type; None if it has that, or if there is nothing that it could use."""
+        """Return the state-of-the-world response for a type.
+
+        None if the client is up to date or could use none of it.
+        """
         key = (type_url, interest, id(known), id(wanted), again)
         if key not in self._plans:
             self._remember(key, self._state(type_url, interest, known, wanted, again), known, wanted)

@@ -66,7 +66,10 @@ class Endpoints:
         return list(self._members)
 
     def current(self) -> Endpoint:
-        """Return the member to ask: the first that has not failed lately, else the one whose failure is the oldest."""
+        """Return the member to use.
+
+        That is the first that has not failed recently, else the one whose failure is the oldest.
+        """
         now = self._clock.monotonic()
         for member in self._members:
             if member.avoided_until <= now:

@@ -175,7 +175,10 @@ _SIZE: Final = at_least(0, "invalid limit for truncate_all function, {} cannot b
 def build_truncate_all(
     _: Environment, target: Expression, limit: Expression, utf8_safe: Expression, truncation_marker: Expression
 ) -> Getter:
-    """Cut long strings at a whole character; an OTLP string cannot hold a part of one, whatever ``utf8_safe`` says."""
+    """Truncate long strings at a character boundary.
+
+    ``utf8_safe`` is ignored, since OTLP strings must be valid UTF-8.
+    """
 
     def run(context: Context) -> None:
         maximum, marker = limit.get(context), truncation_marker.get(context)

@@ -29,7 +29,7 @@ class MetricDefinition:
 
 @dataclass(frozen=True, slots=True)
 class Catalog:
-    """Metrics by name, and the attributes of resources with whether they are there by default."""
+    """A scraper's metadata: its metrics by name, and its resource attributes with their default enablement."""
 
     scope: str
     measures: Mapping[str, MetricDefinition]
