@@ -467,6 +467,23 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 """
 
 RENAMED: dict[str, str] = {
+    "sextant.mesh.model.policies:MESH_GATEWAY": "sextant.mesh.model.sidecar_scope:MESH_GATEWAY",
+    "sextant.mesh.model.policies:MAX_EXPANDED_BYTES": "sextant.mesh.model.sidecar_scope:MAX_EXPANDED_BYTES",
+    "sextant.mesh.model.policies:sidecar_spec": "sextant.mesh.model.sidecar_scope:sidecar_spec",
+    "sextant.mesh.model.policies:allows_any": "sextant.mesh.model.sidecar_scope:allows_any",
+    "sextant.mesh.model.policies:scope_of": "sextant.mesh.model.sidecar_scope:scope_of",
+    "sextant.mesh.model.policies:imports": "sextant.mesh.model.sidecar_scope:imports",
+    "sextant.mesh.model.policies:services_for": "sextant.mesh.model.sidecar_scope:services_for",
+    "sextant.mesh.model.policies:visible_services": "sextant.mesh.model.sidecar_scope:visible_services",
+    "sextant.mesh.model.policies:gateway_names": "sextant.mesh.model.sidecar_scope:gateway_names",
+    "sextant.mesh.model.policies:hosts_of": "sextant.mesh.model.sidecar_scope:hosts_of",
+    "sextant.mesh.model.policies:virtual_services": "sextant.mesh.model.sidecar_scope:virtual_services",
+    "sextant.mesh.model.policies:virtual_services_for": "sextant.mesh.model.sidecar_scope:virtual_services_for",
+    "sextant.mesh.model.policies:expanded_bytes": "sextant.mesh.model.sidecar_scope:expanded_bytes",
+    "sextant.mesh.model.policies:delegate_of": "sextant.mesh.model.sidecar_scope:delegate_of",
+    "sextant.mesh.model.policies:destination_rule": "sextant.mesh.model.sidecar_scope:destination_rule",
+    "sextant.mesh.model.policies:subsets_of": "sextant.mesh.model.sidecar_scope:subsets_of",
+    "sextant.mesh.model.policies:traffic_policy": "sextant.mesh.model.sidecar_scope:traffic_policy",
     "sextant.apimachinery.cel.library.standard:shortest": "sextant.foundation.go.floats:format_sample",
     "sextant.apimachinery.field:quote": "sextant.foundation.go.quoting:quote",
     "sextant.foundation.crc32c:checksums": "sextant.metrics.tsdb.prometheus.decoding:checksums",

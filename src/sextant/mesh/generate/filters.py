@@ -20,8 +20,8 @@ from sextant.mesh.generate.schema.route import RouteConfiguration
 from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress import topology
-from sextant.mesh.model.policies import destination_rule, services_for, traffic_policy
 from sextant.mesh.model.services import Protocol
+from sextant.mesh.model.sidecar_scope import destination_rule, services_for, traffic_policy
 from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World
 

@@ -24,8 +24,8 @@ from sextant.mesh.generate.schema.listener import FilterChain, Listener
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.policies import imports, sidecar_spec, virtual_services_for, visible_services
 from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
+from sextant.mesh.model.sidecar_scope import imports, sidecar_spec, virtual_services_for, visible_services
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource

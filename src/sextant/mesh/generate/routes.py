@@ -32,7 +32,8 @@ from sextant.mesh.generate.schema.route import (
     VirtualHost,
 )
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.policies import (
+from sextant.mesh.model.services import canonical_host, cluster_name
+from sextant.mesh.model.sidecar_scope import (
     MESH_GATEWAY,
     delegate_of,
     destination_rule,
@@ -40,7 +41,6 @@ from sextant.mesh.model.policies import (
     services_for,
     traffic_policy,
 )
-from sextant.mesh.model.services import canonical_host, cluster_name
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 

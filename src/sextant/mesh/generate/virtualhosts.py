@@ -13,7 +13,8 @@ from sextant.mesh.generate.schema.route import Route
 from sextant.mesh.generate.schema.route import VirtualHost as EnvoyVirtualHost
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers
-from sextant.mesh.model.policies import (
+from sextant.mesh.model.services import Port, Service, aliases_of, canonical_host, cluster_name
+from sextant.mesh.model.sidecar_scope import (
     MESH_GATEWAY,
     allows_any,
     hosts_of,
@@ -24,7 +25,6 @@ from sextant.mesh.model.policies import (
     virtual_services_for,
     visible_services,
 )
-from sextant.mesh.model.services import Port, Service, aliases_of, canonical_host, cluster_name
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, message, resource

@@ -19,9 +19,16 @@ from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, split_scoped
 from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS, KUBERNETES_GATEWAY
-from sextant.mesh.model.policies import MESH_GATEWAY, delegate_of, destination_rule, gateway_names, hosts_of, subsets_of
 from sextant.mesh.model.services import Protocol, canonical_host, declared_by, istio_port, services_in, services_named
 from sextant.mesh.model.settings import CIPHER_SUITE, PROVIDER_TYPES
+from sextant.mesh.model.sidecar_scope import (
+    MESH_GATEWAY,
+    delegate_of,
+    destination_rule,
+    gateway_names,
+    hosts_of,
+    subsets_of,
+)
 from sextant.mesh.model.workloads import Workload, pod_workload
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.schemas import fields_of, unknown_fields

@@ -22,8 +22,8 @@ from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, RouteContex
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
-from sextant.mesh.model.policies import MAX_EXPANDED_BYTES, MESH_GATEWAY, expanded_bytes
 from sextant.mesh.model.services import PROTOCOLS
+from sextant.mesh.model.sidecar_scope import MAX_EXPANDED_BYTES, MESH_GATEWAY, expanded_bytes
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.validation.fail_closed import stand_in
