@@ -128,7 +128,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.node.podspec": "sextant.node.pod.spec",
     "sextant.node.podworker": "sextant.node.lifecycle.worker",
     "sextant.node.portforward": ("sextant.runtime.streaming.portforward", "sextant.cri.spdy_transports"),
-    "sextant.node.probes": "sextant.node.lifecycle.probes",
+    "sextant.node.probes": "sextant.node.lifecycle.prober",
     "sextant.node.pullsecrets": "sextant.node.pod.pullsecrets",
     "sextant.node.registration": "sextant.node.machine.registration",
     "sextant.node.requesterror": "sextant.node.kubeletapi.requesterror",
@@ -460,6 +460,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.metrics.remote.otlp.values": "sextant.prometheus.otlptranslator.values",
     "sextant.cli.wiring.defaults": "sextant.cluster.defaults.config_files",
     "sextant.cli.wiring.scrapejobs": "sextant.cluster.defaults.scrape_jobs",
+    "sextant.node.lifecycle.probes": "sextant.node.lifecycle.prober",
 }
 """Old module path to new path, or to several if the module was split or removed.
 
@@ -923,7 +924,7 @@ RENAMED: dict[str, str] = {
     "sextant.node.pod.containerstatus:View": "StatusInputs",
     "sextant.node.runtime_status:Observed": "RuntimePodStatus",
     "sextant.node.cleanup.imagegc:Seen": "ImageRecord",
-    "sextant.node.lifecycle.probes:Verdict": "ProbeResult",
+    "sextant.node.lifecycle.prober:Verdict": "ProbeResult",
     "sextant.node.net.policyrules:Member": "PolicyPod",
     "sextant.node.usage.summary:NodeMeasures": "StatsProvider",
     "sextant.node.kubeletapi.channels:Dialect": "Subprotocol",

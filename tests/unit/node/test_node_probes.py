@@ -11,7 +11,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.lifecycle.handlers import UnsupportedHandlerError, attempt, port_number
 from sextant.node.lifecycle.hooks import run_hook
-from sextant.node.lifecycle.probes import ProbeResult, attentive_timeout
+from sextant.node.lifecycle.prober import ProbeResult, attentive_timeout
 from sextant.wire.grpc import GrpcServer, Health, Services, Serving
 from sextant.wire.http.server import TCPListener
 

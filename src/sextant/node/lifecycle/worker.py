@@ -24,7 +24,7 @@ from sextant.node.lifecycle.faults import FaultStreak
 from sextant.node.lifecycle.hooks import PostStartHooks
 from sextant.node.lifecycle.images import ImagePending
 from sextant.node.lifecycle.metrics import PodTimer
-from sextant.node.lifecycle.probes import ProbeManager
+from sextant.node.lifecycle.prober import ProbeManager
 from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.termination import PodTerminator, finished_before
