@@ -1,4 +1,4 @@
-"""The order in which pods are evicted, the message they get, and which new pods a node under pressure admits. No I/O."""
+"""The order in which pods are evicted, the message they get, and which new pods a node under pressure admits."""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field

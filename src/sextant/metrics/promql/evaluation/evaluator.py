@@ -369,7 +369,7 @@ class Evaluator:
         return value, grid
 
     def samples(self, expr: MatrixSelector) -> tuple[Frame, Ints]:
-        """Return the samples of a range vector at the only step, with their times."""
+        """Evaluate a range vector in an instant query, and return its samples with their timestamps."""
         batches, windows = self._range(expr, "")
         return samples_in(batches, windows, self._notes)
 

@@ -90,7 +90,7 @@ class Names:
         self.target_info = f"{self.label(namespace)}_target_info" if namespace else "target_info"
 
     def metric(self, metric: Any) -> str:
-        """Return the name of a metric.
+        """Translate an OTLP metric's name to its Prometheus name.
 
         Raises:
             TranslationError: nothing valid is left of it.

@@ -71,7 +71,7 @@ class TextEncoder:
         yield self._line(f"{name}_count", pairs, histogram.sample_count, metric)
 
     def _line(self, name: str, pairs: Pairs, value: float, metric: Any, exemplar: Any = None) -> str:
-        """Return a sample; integers are written without a point."""
+        """Format one sample line of the exposition format. Integers have no decimal point."""
         shown = self._label_name(name)
         is_quoted = not _PLAIN_NAME.fullmatch(shown)
         inner = [f'"{_escaped(shown)}"'] if is_quoted else []

@@ -62,7 +62,7 @@ class Field:
         """Set the field's value. A map is merged into an existing map.
 
         Raises:
-            ValueError: all attributes, or all of the resource, can only become a map.
+            ValueError: the field is the root of the attributes or the resource, and the value is not a map.
 
         """
         if isinstance(value, dict):
