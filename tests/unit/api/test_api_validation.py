@@ -76,7 +76,9 @@ CLAIMING = {
     }
 }
 INGRESS = {"spec": {"defaultBackend": {"service": {"name": "s", "port": {"number": 80}}}}}
-AUTOSCALER = {"spec": {"scaleTargetRef": {"kind": "Deployment", "name": "d"}, "maxReplicas": 2}}
+AUTOSCALER = {
+    "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}, "maxReplicas": 2}
+}
 ROLE_REF = {"roleRef": {"kind": "Role", "name": "r"}}
 HOOK = {
     "name": "a.b.c",
@@ -506,7 +508,7 @@ def test_other_kinds(api_version, kind, body, expected):
 @pytest.mark.parametrize(
     ("kind", "api_version", "name", "part"),
     [
-        ("Service", "v1", "1x", "DNS-1035 label"),
+        ("Service", "v1", "a.b", "must not contain dots"),
         ("Namespace", "v1", "a.b", "must not contain dots"),
         ("ConfigMap", "v1", "A", "RFC 1123 subdomain"),
         ("Role", "rbac.authorization.k8s.io/v1", "a/b", "may not contain '/'"),

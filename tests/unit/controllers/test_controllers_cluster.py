@@ -357,6 +357,11 @@ async def test_a_suspended_job_runs_nothing_until_resumed_and_goes_after_its_tim
     assert await world.items(r.PODS, namespace) == []
     await world.client.patch(r.JOBS, "job", {"spec": {"suspend": False}}, namespace)
 
+    async def announced():
+        return {"Suspended", "Resumed"} <= {event["reason"] for event in await world.items(r.EVENTS, namespace)}
+
+    await world.until(announced)
+
     async def gone():
         return await world.get(r.JOBS, "job", namespace) is None and not await world.items(r.PODS, namespace)
 

@@ -23,6 +23,8 @@ def fill_pod(obj: JSONObject) -> None:
     obj.setdefault("status", {})
     spec.setdefault("enableServiceLinks", True)
     fill_pod_spec(spec)
+    if (spec["terminationGracePeriodSeconds"] or 0) < 0:
+        spec["terminationGracePeriodSeconds"] = 1
     if spec.get("hostNetwork"):
         for container in _containers(spec, ("containers", "initContainers")):
             for port in container.get("ports") or []:

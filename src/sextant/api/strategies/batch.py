@@ -9,6 +9,7 @@ from sextant.api.strategies import checks
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
 from sextant.api.strategies.jobpolicies import check_policies
 from sextant.api.strategies.podspec import check_template
+from sextant.api.strategies.podwarnings import template_warnings
 from sextant.api.strategies.workloads import MISMATCH
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector
@@ -54,6 +55,8 @@ class JobStrategy(Strategy):
         for key, value in ((_OLD_NAME, name), (_NAME, name), (_OLD_UID, uid), (_UID, uid)):
             labels.setdefault(key, value)
         spec.setdefault("selector", {}).setdefault("matchLabels", {}).setdefault(_UID, uid)
+        if not obj["metadata"].get("labels"):
+            obj["metadata"]["labels"] = dict(labels)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}
@@ -74,8 +77,18 @@ class JobStrategy(Strategy):
         started = (old.get("status") or {}).get("startTime")
         return errors + _check_template_update(after, before, is_waiting=bool(before.get("suspend")) and not started)
 
+    def warnings(self, obj: JSONObject) -> list[str]:
+        return _job_warnings(obj, "spec.template.spec")
+
+    def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:
+        return self.warnings(new) if new.get("spec") != old.get("spec") else []
+
     def selectable(self, obj: JSONObject) -> dict[str, str]:
         return {"status.successful": str((obj.get("status") or {}).get("succeeded") or 0)}
+
+
+def _job_warnings(job: JSONObject, path: str) -> list[str]:
+    return template_warnings(((job.get("spec") or {}).get("template") or {}).get("spec") or {}, path)
 
 
 def _matches(selector: JSONObject, labels: dict[str, str]) -> bool:
@@ -153,6 +166,9 @@ class CronJobStrategy(Strategy):
         if (new.get("spec") or {}).get("schedule") != (old.get("spec") or {}).get("schedule"):
             return errors
         return [error for error in errors if not _of_schedule(error)]
+
+    def warnings(self, obj: JSONObject) -> list[str]:
+        return _job_warnings((obj.get("spec") or {}).get("jobTemplate") or {}, "spec.jobTemplate.spec.template.spec")
 
 
 def _of_schedule(error: FieldError) -> bool:

@@ -46,6 +46,10 @@ def not_negative(obj: JSONObject, names: Iterable[str], path: Path) -> list[Fiel
     ]
 
 
+def in_range(value: int, low: int, high: int, path: Path) -> list[FieldError]:
+    return [] if low <= value <= high else [field.invalid(path, value, f"must be between {low} and {high}, inclusive")]
+
+
 def subdomain(value: Any, path: Path, *, required: bool = True) -> list[FieldError]:
     if not value:
         return [field.required(path, "")] if required else []

@@ -5,9 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from sextant.api.strategies import checks
+from sextant.api.strategies.claims import VOLUME_MODES, check_access_modes, check_claim_spec
+from sextant.api.strategies.events import EventStrategy  # noqa: F401 - released here
 from sextant.api.strategies.generic import SPEC, Strategy, unchanged
 from sextant.api.strategies.resources import check_amount, resource_name
 from sextant.api.strategies.scheduling import check_node_selector
+from sextant.api.strategies.storage import check_csi_source
 from sextant.api.strategies.volumes import check_volume_source
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
@@ -19,9 +22,7 @@ if TYPE_CHECKING:
 
 _FINALIZER = "kubernetes"
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-_ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 _RECLAIM = ("Delete", "Recycle", "Retain")
-_VOLUME_MODES = ("Block", "Filesystem")
 # Fields of a persistent volume's spec that are not its source.
 _VOLUME_FIELDS = frozenset(
     {
@@ -136,7 +137,7 @@ class PersistentVolumeStrategy(Strategy):
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}
-        errors = _check_access_modes(spec, "")
+        errors = check_access_modes(spec, "")
         if not spec.get("capacity"):
             errors.append(field.required(SPEC.child("capacity"), ""))
         elif "storage" not in spec["capacity"]:
@@ -144,7 +145,7 @@ class PersistentVolumeStrategy(Strategy):
         errors += checks.one_of(
             spec.get("persistentVolumeReclaimPolicy"), _RECLAIM, SPEC.child("persistentVolumeReclaimPolicy")
         )
-        errors += checks.one_of(spec.get("volumeMode"), _VOLUME_MODES, SPEC.child("volumeMode"), required=False)
+        errors += checks.one_of(spec.get("volumeMode"), VOLUME_MODES, SPEC.child("volumeMode"), required=False)
         errors += checks.subdomain(spec.get("storageClassName"), SPEC.child("storageClassName"), required=False)
         sources = _sources(spec)
         if not sources:
@@ -152,6 +153,8 @@ class PersistentVolumeStrategy(Strategy):
         errors += [field.forbidden(SPEC.child(n), "may not specify more than 1 volume type") for n in list(sources)[1:]]
         for name in list(sources)[:1]:
             errors += check_volume_source(name, sources[name], SPEC.child(name)) if name not in _OWN_SOURCES else []
+        if "csi" in sources:
+            errors += check_csi_source(sources["csi"], SPEC.child("csi"))
         required = (spec.get("nodeAffinity") or {}).get("required")
         if required is not None:
             errors += check_node_selector(required, SPEC.child("nodeAffinity", "required"))
@@ -176,16 +179,6 @@ _OWN_SOURCES = frozenset({"azureFile", "csi", "local", "rbd", "cephfs", "flexVol
 
 def _sources(spec: JSONObject) -> dict[str, Any]:
     return {name: value for name, value in spec.items() if name not in _VOLUME_FIELDS and isinstance(value, dict)}
-
-
-def _check_access_modes(spec: JSONObject, text: str) -> list[FieldError]:
-    path, modes = SPEC.child("accessModes"), spec.get("accessModes") or []
-    if not modes:
-        return [field.required(path, text)]
-    errors = [field.not_supported(path, mode, _ACCESS_MODES) for mode in modes if mode not in _ACCESS_MODES]
-    if "ReadWriteOncePod" in modes and len(modes) > 1:
-        errors.append(field.forbidden(path, "may not use ReadWriteOncePod with other access modes"))
-    return errors
 
 
 class PersistentVolumeClaimStrategy(Strategy):
@@ -229,21 +222,6 @@ def _align_data_sources(spec: JSONObject) -> None:
         spec["dataSource"] = {key: value for key, value in reference.items() if key != "namespace"}
 
 
-def check_claim_spec(spec: JSONObject) -> list[FieldError]:
-    errors = checks.selector(spec.get("selector"), SPEC.child("selector"))
-    errors += _check_access_modes(spec, "at least 1 access mode is required")
-    requests = (spec.get("resources") or {}).get("requests") or {}
-    path = SPEC.child("resources").key("storage")
-    if "storage" not in requests:
-        errors.append(field.required(path, ""))
-    else:
-        amount = checks.quantity(requests["storage"])
-        if amount is not None and amount.milli_value() <= 0:
-            errors.append(field.invalid(path, str(amount), "must be greater than zero"))
-    errors += checks.subdomain(spec.get("storageClassName"), SPEC.child("storageClassName"), required=False)
-    return errors + checks.one_of(spec.get("volumeMode"), _VOLUME_MODES, SPEC.child("volumeMode"), required=False)
-
-
 def _fixed_claim(spec: JSONObject, old: JSONObject) -> JSONObject:
     """Return the immutable part of a claim's spec. The volume name and the class may be set while they are unset."""
     found = {k: v for k, v in spec.items() if k not in ("resources", "volumeAttributesClassName")}
@@ -271,11 +249,33 @@ class ResourceQuotaStrategy(Strategy):
             errors += check_amount(name, value, path)
         for i, scope in enumerate(spec.get("scopes") or []):
             errors += checks.one_of(scope, _SCOPES, SPEC.child("scopes").index(i))
-        return errors
+        errors += _check_scope_conflicts(spec.get("scopes") or [], SPEC.child("scopes"))
+        return errors + _check_scope_selector(spec.get("scopeSelector") or {})
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         after, before = new.get("spec") or {}, old.get("spec") or {}
-        return self.check(new) + unchanged(after, before, ("scopes", "scopeSelector"), SPEC)
+        return self.check(new) + unchanged(after, before, ("scopes",), SPEC)
+
+
+def _check_scope_conflicts(scopes: list[str], path: Path) -> list[FieldError]:
+    is_conflict = any(scope in scopes and f"Not{scope}" in scopes for scope in ("BestEffort", "Terminating"))
+    return [field.invalid(path, scopes, "conflicting scopes")] if is_conflict else []
+
+
+def _check_scope_selector(selector: JSONObject) -> list[FieldError]:
+    expressions, path = selector.get("matchExpressions") or [], SPEC.child("scopeSelector", "matchExpressions")
+    errors = _check_scope_conflicts([expression.get("scopeName") for expression in expressions], path)
+    for expression in expressions:
+        scope, operator, values = (expression.get(name) for name in ("scopeName", "operator", "values"))
+        if scope in _SCOPES and not scope.endswith("Class") and operator != "Exists":
+            errors.append(field.invalid(path.child("operator"), operator, f"must be 'Exists' when scope is {scope}"))
+        if operator in ("In", "NotIn") and not values:
+            text = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"
+            errors.append(field.required(path.child("values"), text))
+        elif operator in ("Exists", "DoesNotExist") and values:
+            text = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
+            errors.append(field.invalid(path.child("values"), values, text))
+    return errors
 
 
 class LimitRangeStrategy(Strategy):
@@ -316,35 +316,6 @@ def _check_order(item: JSONObject, path: Path) -> list[FieldError]:
     return errors
 
 
-class EventStrategy(Strategy):
-    """Strategy of Event, which must be in the namespace of its involved object."""
-
-    def check(self, obj: JSONObject) -> list[FieldError]:
-        target = obj.get("involvedObject") or obj.get("regarding") or {}
-        name = "involvedObject" if "involvedObject" in obj else "regarding"
-        where, own = target.get("namespace") or "", (obj.get("metadata") or {}).get("namespace") or ""
-        path = Path(name, "namespace")
-        if not where and own not in ("", "default", "kube-system"):
-            return [field.invalid(path, where, "does not match event.namespace")]
-        if where and where != own:
-            return [field.invalid(path, where, "does not match event.namespace")]
-        return []
-
-    def selectable(self, obj: JSONObject) -> dict[str, str]:
-        if obj.get("apiVersion") == "events.k8s.io/v1":
-            return _event_values(obj, "regarding", "reportingController")
-        values = _event_values(obj, "involvedObject", "reportingComponent")
-        source = (obj.get("source") or {}).get("component") or obj.get("reportingComponent") or ""
-        return {**values, "source": source}
-
-
-def _event_values(obj: JSONObject, target: str, reporter: str) -> dict[str, str]:
-    about = obj.get(target) or {}
-    parts = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
-    values = {f"{target}.{part}": about.get(part) or "" for part in parts}
-    return {**values, **{name: obj.get(name) or "" for name in ("reason", "type", reporter)}}
-
-
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("", "Namespace"): NamespaceStrategy,
     ("", "Node"): NodeStrategy,
@@ -352,6 +323,4 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("", "PersistentVolumeClaim"): PersistentVolumeClaimStrategy,
     ("", "ResourceQuota"): ResourceQuotaStrategy,
     ("", "LimitRange"): LimitRangeStrategy,
-    ("", "Event"): EventStrategy,
-    ("events.k8s.io", "Event"): EventStrategy,
 }

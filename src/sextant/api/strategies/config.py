@@ -94,6 +94,14 @@ class SecretStrategy(Strategy):
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
         return _check_frozen(new, old, ("data",)) + self.check(new)
 
+    def warnings(self, obj: JSONObject) -> list[str]:
+        """Warn of a TLS Secret whose certificate or key is not PEM."""
+        data = obj.get("data") or {}
+        for key, word in (("tls.crt", "certificate"), ("tls.key", "key")):
+            if obj.get("type") == "kubernetes.io/tls" and b"-----BEGIN " not in base64.b64decode(data.get(key) or ""):
+                return [f"tls: failed to find any PEM data in {word} input"]
+        return []
+
 
 def _merge_string_data(obj: JSONObject) -> None:
     """Merge ``stringData`` into ``data``, overriding equal keys. ``stringData`` is never stored."""

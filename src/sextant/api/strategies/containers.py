@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
 from sextant.api.strategies import checks
@@ -42,6 +43,11 @@ _ENV_FIELDS = (
     "status.podIP",
     "status.podIPs",
 )
+_RESOURCE_FIELDS = tuple(
+    f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "ephemeral-storage", "memory")
+)
+_HEADER_NAME = re.compile("[-A-Za-z0-9]+")
+_HEADER_TEXT = "a valid HTTP header must consist of alphanumeric characters or '-'"
 _ENV_SOURCE_TEXT = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"
 _ESCALATION_TEXT = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"
 
@@ -55,22 +61,31 @@ def check_containers(spec: JSONObject, volumes: set[str], path: Path) -> list[Fi
     errors += checks.duplicates((where.child("name"), entry["name"]) for entry, where in rows if entry.get("name"))
     for entry, where in checks.items(spec, "containers", path):
         errors += _check_container(entry, volumes, where)
-        errors += _check_running(entry, where)
+        errors += _check_running(entry, spec, where)
     for entry, where in checks.items(spec, "initContainers", path):
         errors += _check_container(entry, volumes, where)
-        errors += _check_init(entry, where)
+        errors += _check_init(entry, spec, where)
     return errors + _check_host_ports(spec, path)
 
 
 def check_ephemeral(spec: JSONObject, volumes: set[str], path: Path) -> list[FieldError]:
     errors: list[FieldError] = []
     names = {c.get("name") for name in ("containers", "initContainers") for c in spec.get(name) or []}
+    targets = frozenset(names)
     for entry, where in checks.items(spec, "ephemeralContainers", path):
         errors += _check_container(entry, volumes, where)
         name = entry.get("name")
         if name and name in names:
             errors.append(field.duplicate(where.child("name"), name))
         names.add(name)
+        if (target := entry.get("targetContainerName")) and target not in targets:
+            errors.append(field.not_found(where.child("targetContainerName"), target))
+        errors += [
+            field.forbidden(place.child(key), "cannot be set for an Ephemeral Container")
+            for mount, place in checks.items(entry, "volumeMounts", where)
+            for key in ("subPath", "subPathExpr")
+            if mount.get(key)
+        ]
         forbidden = ("ports", *_PROBES, "lifecycle")
         errors += [
             field.forbidden(where.child(name), "cannot be set for an Ephemeral Container")
@@ -100,17 +115,18 @@ def _check_container(container: JSONObject, volumes: set[str], path: Path) -> li
     return errors + _check_security(container.get("securityContext") or {}, path.child("securityContext"))
 
 
-def _check_running(container: JSONObject, path: Path) -> list[FieldError]:
-    errors = _check_lifecycle(container, path)
+def _check_running(container: JSONObject, spec: JSONObject, path: Path) -> list[FieldError]:
+    errors = _check_lifecycle(container, spec, path)
+    errors += _check_resize_policy(container, spec, path)
     for name in _PROBES:
         if container.get(name):
             errors += check_probe(container[name], name, path.child(name))
     return errors
 
 
-def _check_init(container: JSONObject, path: Path) -> list[FieldError]:
+def _check_init(container: JSONObject, spec: JSONObject, path: Path) -> list[FieldError]:
     if container.get("restartPolicy") == "Always":
-        return _check_running(container, path)
+        return _check_running(container, spec, path)
     text = "may not be set for init containers without restartPolicy=Always"
     return [field.forbidden(path.child(name), text) for name in ("lifecycle", *_PROBES) if container.get(name)]
 
@@ -188,7 +204,7 @@ def _check_env_source(entry: JSONObject, path: Path) -> list[FieldError]:
         elif name == "fieldRef":
             errors += check_field_reference(reference, _ENV_FIELDS, where)
         elif name == "resourceFieldRef":
-            errors += checks.present(reference, ["resource"], where)
+            errors += check_resource_reference(reference, where)
         elif name == "fileKeyRef":
             errors += checks.present(reference, ["key", "volumeName", "path"], where)
             errors += relative_path(reference.get("path") or "", where.child("path"))
@@ -196,7 +212,7 @@ def _check_env_source(entry: JSONObject, path: Path) -> list[FieldError]:
 
 
 def _check_key_reference(reference: JSONObject, path: Path) -> list[FieldError]:
-    errors = checks.present(reference, ["name"], path)
+    errors = checks.subdomain(reference.get("name"), path.child("name"))
     key = reference.get("key") or ""
     if not key:
         return [*errors, field.required(path.child("key"), "")]
@@ -213,6 +229,14 @@ def check_field_reference(reference: JSONObject, allowed: tuple[str, ...], path:
     return [] if found in allowed else [field.not_supported(path.child("fieldPath"), found, allowed)]
 
 
+def check_resource_reference(reference: JSONObject, path: Path) -> list[FieldError]:
+    """Check a downward API reference to a container's limit or request."""
+    resource = reference.get("resource") or ""
+    if resource.startswith(("limits.hugepages-", "requests.hugepages-")):
+        return []
+    return checks.one_of(resource, _RESOURCE_FIELDS, path.child("resource"))
+
+
 def _check_env_from(entry: JSONObject, path: Path) -> list[FieldError]:
     found = [name for name in ("configMapRef", "secretRef") if entry.get(name) is not None]
     if not found:
@@ -221,7 +245,10 @@ def _check_env_from(entry: JSONObject, path: Path) -> list[FieldError]:
     if len(found) > 1:
         errors.append(field.invalid(path, "", "may not have more than one field specified at a time"))
     for name in found:
-        errors += checks.present(entry[name], ["name"], path.child(name))
+        # As upstream, the name is checked as a prefix, which may end in a dash.
+        errors += checks.subdomain(re.sub("(?<=.)-$", "a", entry[name].get("name") or ""), path.child(name, "name"))
+    if prefix := entry.get("prefix"):
+        errors += invalid_each(path.child("prefix"), prefix, env_var_name(prefix))
     return errors
 
 
@@ -288,11 +315,30 @@ def relative_path(value: str, path: Path) -> list[FieldError]:
     return errors
 
 
-def _check_lifecycle(container: JSONObject, path: Path) -> list[FieldError]:
+def _check_resize_policy(container: JSONObject, spec: JSONObject, path: Path) -> list[FieldError]:
+    policies = checks.items(container, "resizePolicy", path)
+    if not policies:
+        return []
+    errors = checks.duplicates((where, policy.get("resourceName")) for policy, where in policies)
+    where = path.child("resizePolicy")
+    for policy, _ in policies:
+        errors += checks.one_of(policy.get("resourceName"), ("cpu", "memory"), where)
+        errors += checks.one_of(policy.get("restartPolicy"), ("NotRequired", "RestartContainer"), where)
+        if spec.get("restartPolicy") == "Never" and policy.get("restartPolicy") == "RestartContainer":
+            text = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"
+            errors.append(field.invalid(where, "RestartContainer", text))
+    return errors
+
+
+def _check_lifecycle(container: JSONObject, spec: JSONObject, path: Path) -> list[FieldError]:
     errors: list[FieldError] = []
     for name, handler in (container.get("lifecycle") or {}).items():
         if isinstance(handler, dict):
             errors += _check_handler(handler, _LIFECYCLE_HANDLERS, path.child("lifecycle", name))
+            seconds, grace = (handler.get("sleep") or {}).get("seconds"), spec.get("terminationGracePeriodSeconds")
+            if seconds is not None and grace is not None and not 0 <= seconds <= grace:
+                text = f"must be non-negative and less than terminationGracePeriodSeconds ({grace})"
+                errors.append(field.invalid(path.child("lifecycle", name, "sleep"), seconds, text))
     return errors
 
 
@@ -329,6 +375,9 @@ def _check_one_handler(kind: str, handler: JSONObject, path: Path) -> list[Field
         case "httpGet":
             errors = checks.present(handler, ["path"], path)
             errors += checks.port_or_name(handler.get("port"), path.child("port"))
+            for header in handler.get("httpHeaders") or ():
+                if not _HEADER_NAME.fullmatch(name := header.get("name") or ""):
+                    errors.append(field.invalid(path.child("httpHeaders"), name, _HEADER_TEXT))
             return errors + checks.one_of(handler.get("scheme"), ("HTTP", "HTTPS"), path.child("scheme"))
         case "tcpSocket":
             return checks.port_or_name(handler.get("port"), path.child("port"))

@@ -10,6 +10,7 @@ import copy
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from sextant.api.strategies.required import schema_violations
+from sextant.api.strategies.status import check_status
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import (
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from sextant.foundation.jsonio import JSONObject
 
 _IDENTITY = frozenset({"apiVersion", "kind", "metadata"})
+_STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 METADATA = Path("metadata")
 SPEC = Path("spec")
 
@@ -124,7 +126,8 @@ class Strategy:
         ]
 
     def validate_status_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        return validate_object_meta_update(new.get("metadata") or {}, old.get("metadata") or {}, METADATA)
+        errors = validate_object_meta_update(new.get("metadata") or {}, old.get("metadata") or {}, METADATA)
+        return errors + check_status(self.schema, new, old)
 
     def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds with rules override
         """Validate the kind's own rules: all but metadata, and the required fields and enums of its schema."""
@@ -148,6 +151,10 @@ class Strategy:
     def warnings(self, obj: JSONObject) -> list[str]:  # noqa: ARG002 - kinds that warn override
         return [self.stored_only] if self.stored_only else []
 
+    def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:  # noqa: ARG002 - kinds compare with old
+        """Return the warnings of an update of the main endpoint. By default, the same as on create."""
+        return self.warnings(new)
+
 
 class CustomResourceStrategy(Strategy):
     """Strategy of custom resources. All but metadata and status is desired state; /status cannot change metadata."""
@@ -170,6 +177,19 @@ class CustomResourceStrategy(Strategy):
         kept = {name: metadata[name] for name in ("managedFields", "resourceVersion") if name in metadata}
         before = {k: v for k, v in old.get("metadata", {}).items() if k not in ("managedFields", "resourceVersion")}
         new["metadata"] = {**before, **kept}
+
+    def warnings(self, obj: JSONObject) -> list[str]:
+        return self.warnings_on_update(obj, {})
+
+    def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:
+        """Warn of new finalizers whose names lack a domain."""
+        added, before = ({*((obj.get("metadata") or {}).get("finalizers") or ())} for obj in (new, old))
+        return [
+            f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name '
+            f"{'including a path (/) ' if '.' in name else ''}to avoid accidental conflicts with other finalizer writers"
+            for name in sorted(added - before - _STANDARD_FINALIZERS)
+            if "/" not in name
+        ]
 
     def _desired(self, obj: JSONObject) -> JSONObject:
         skipped = _IDENTITY | {"status"} if self.has_status else _IDENTITY

@@ -7,9 +7,13 @@ from typing import TYPE_CHECKING
 from sextant.api.strategies import checks
 from sextant.api.strategies.admission import AdmissionPolicyStrategy  # noqa: F401 - released here
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy
+from sextant.api.strategies.storage import (  # noqa: F401 - released here
+    AttributesClassStrategy,
+    CSIDriverStrategy,
+    StorageCapacityStrategy,
+)
 from sextant.api.strategies.trust import PodCertificateStrategy, TrustBundleStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
-from sextant.apimachinery.field import Path
 from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
@@ -31,26 +35,6 @@ class ResourceSliceStrategy(Strategy):
     generation_fields = ("spec",)
     selectable_paths = ("spec.nodeName", "spec.driver")
     immutable_spec_fields = ("driver", "nodeName")
-
-
-class StorageCapacityStrategy(Strategy):
-    immutable_fields = ("nodeTopology", "storageClassName")
-
-
-class CSIDriverStrategy(Strategy):
-    generation_fields = ("spec",)
-    immutable_spec_fields = ("attachRequired", "volumeLifecycleModes")
-
-
-class AttributesClassStrategy(Strategy):
-    """Strategy of VolumeAttributesClass, which is immutable like StorageClass."""
-
-    def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        return self.check(new) + [
-            field.forbidden(Path(name), f"updates to {name} are forbidden.")
-            for name in ("driverName", "parameters")
-            if (new.get(name) or None) != (old.get(name) or None)
-        ]
 
 
 class ServiceCIDRStrategy(Strategy):
@@ -113,14 +97,10 @@ class APIServiceStrategy(Strategy):
         return [] if name == "v1." else Strategy.name_check(name)
 
 
-_FLOW = "flowcontrol.apiserver.k8s.io"
-_STORAGE = "storage.k8s.io"
 _RESOURCE = "resource.k8s.io"
 _NETWORKING = "networking.k8s.io"
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("apiregistration.k8s.io", "APIService"): APIServiceStrategy,
-    (_FLOW, "FlowSchema"): SpecGenerationStrategy,
-    (_FLOW, "PriorityLevelConfiguration"): SpecGenerationStrategy,
     (_NETWORKING, "IPAddress"): IPAddressStrategy,
     (_NETWORKING, "ServiceCIDR"): ServiceCIDRStrategy,
     (_RESOURCE, "DeviceClass"): SpecGenerationStrategy,
@@ -128,9 +108,5 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     (_RESOURCE, "ResourceClaim"): ImmutableSpecStrategy,
     (_RESOURCE, "ResourceClaimTemplate"): ImmutableSpecStrategy,
     (_RESOURCE, "ResourceSlice"): ResourceSliceStrategy,
-    (_STORAGE, "CSIDriver"): CSIDriverStrategy,
-    (_STORAGE, "CSIStorageCapacity"): StorageCapacityStrategy,
-    (_STORAGE, "VolumeAttachment"): ImmutableSpecStrategy,
-    (_STORAGE, "VolumeAttributesClass"): AttributesClassStrategy,
     ("storagemigration.k8s.io", "StorageVersionMigration"): ImmutableSpecStrategy,
 }

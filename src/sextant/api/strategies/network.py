@@ -9,7 +9,7 @@ from sextant.api.strategies import checks
 from sextant.api.strategies.generic import SPEC, Strategy, unchanged
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
-from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, invalid_each
+from sextant.apimachinery.validation import dns1123_label, dns1123_subdomain, invalid_each, path_segment
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError
@@ -41,6 +41,7 @@ class IngressStrategy(Strategy):
         for entry, path in checks.items(spec, "tls", SPEC):
             for i, host in enumerate(entry.get("hosts") or []):
                 errors += _check_host(host, path.child("hosts").index(i))
+            errors += checks.subdomain(entry.get("secretName"), path.child("secretName"), required=False)
         return errors + checks.subdomain(spec.get("ingressClassName"), SPEC.child("ingressClassName"), required=False)
 
 
@@ -64,6 +65,10 @@ def _check_paths(http: JSONObject, path: Path) -> list[FieldError]:
             errors.append(field.not_supported(where.child("pathType"), kind, _PATH_TYPES))
         if not value.startswith("/") and (value or kind in ("Exact", "Prefix")):
             errors.append(field.invalid(where.child("path"), value, "must be an absolute path"))
+        if kind in ("Exact", "Prefix"):
+            problems = [f"must not contain '{part}'" for part in ("//", "/./", "/../", "%2f", "%2F") if part in value]
+            problems += [f"cannot end with '{suffix}'" for suffix in ("/..", "/.") if value.endswith(suffix)]
+            errors += invalid_each(where.child("path"), value, problems)
         errors += _check_backend(entry.get("backend") or {}, where.child("backend"))
     return errors
 
@@ -73,10 +78,11 @@ def _check_backend(backend: JSONObject, path: Path) -> list[FieldError]:
     if service is not None and resource is not None:
         return [field.invalid(path, "", "cannot set both resource and service backends")]
     if resource is not None:
-        return checks.present(resource, ["kind", "name"], path.child("resource"))
+        return _check_reference(resource, path.child("resource"))
     if service is None:
         return [field.required(path, "resource or service backend is required")]
     errors = checks.present(service, ["name"], path.child("service"))
+    errors += checks.label(service.get("name"), path.child("service", "name"))
     port, where = service.get("port") or {}, path.child("service", "port")
     if port.get("name") and port.get("number"):
         errors.append(field.invalid(path, "", "cannot set both port name & port number"))
@@ -87,6 +93,13 @@ def _check_backend(backend: JSONObject, path: Path) -> list[FieldError]:
     else:
         errors.append(field.required(path, "port name or number is required"))
     return errors
+
+
+def _check_reference(reference: JSONObject, path: Path) -> list[FieldError]:
+    errors = checks.present(reference, ["kind", "name"], path)
+    for name in ("kind", "name"):
+        errors += invalid_each(path.child(name), reference.get(name), path_segment(reference.get(name) or ""))
+    return errors + checks.subdomain(reference.get("apiGroup"), path.child("apiGroup"), required=False)
 
 
 class NetworkPolicyStrategy(Strategy):
@@ -198,6 +211,7 @@ def _check_endpoint(entry: JSONObject, kind: str, path: Path) -> list[FieldError
             errors.append(field.invalid(place, address, f"must be an {kind} address"))
         else:
             errors += checks.endpoint_ip(address, place)
+    errors += checks.subdomain(entry.get("nodeName"), path.child("nodeName"), required=False)
     return errors + checks.label(entry.get("hostname"), path.child("hostname"))
 
 
@@ -210,10 +224,13 @@ class EndpointsStrategy(Strategy):
             for name in ("addresses", "notReadyAddresses"):
                 for entry, where in checks.items(subset, name, path):
                     errors += checks.endpoint_ip(entry.get("ip") or "", where.child("ip"))
+                    errors += checks.label(entry.get("hostname"), where.child("hostname"))
+                    errors += checks.subdomain(entry.get("nodeName"), where.child("nodeName"), required=False)
             ports = checks.items(subset, "ports", path)
             for port, where in ports:
                 if not port.get("name") and len(ports) > 1:
                     errors.append(field.required(where.child("name"), ""))
+                errors += checks.label(port.get("name"), where.child("name"))
                 errors += checks.port(port.get("port"), where.child("port"))
                 errors += checks.one_of(port.get("protocol"), checks.PROTOCOLS, where.child("protocol"))
         return errors
@@ -224,7 +241,27 @@ class IngressClassStrategy(Strategy):
     immutable_spec_fields = ("controller",)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
-        return checks.present(obj.get("spec") or {}, ["controller"], SPEC)
+        spec = obj.get("spec") or {}
+        controller, path = spec.get("controller") or "", SPEC.child("controller")
+        domain, _, rest = controller.partition("/")
+        if not controller:
+            errors = [field.required(path, "")]
+        elif not domain or not rest:
+            errors = [field.invalid(path, controller, 'must be a domain-prefixed path (such as "acme.io/foo")')]
+        else:
+            errors = checks.subdomain(domain, path)
+        parameters = spec.get("parameters")
+        return errors if parameters is None else errors + _check_class_parameters(parameters, SPEC.child("parameters"))
+
+
+def _check_class_parameters(parameters: JSONObject, path: Path) -> list[FieldError]:
+    scope, namespace, where = parameters.get("scope"), parameters.get("namespace"), path.child("namespace")
+    errors = _check_reference(parameters, path) + checks.one_of(scope, ("Cluster", "Namespace"), path.child("scope"))
+    if scope == "Namespace" and not namespace:
+        errors.append(field.required(where, "`parameters.scope` is set to 'Namespace'"))
+    elif scope == "Cluster" and namespace is not None:
+        errors.append(field.forbidden(where, "`parameters.scope` is set to 'Cluster'"))
+    return errors + checks.label(namespace, where)
 
 
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 from sextant.api.strategies import checks
 from sextant.api.strategies.generic import SPEC, Strategy
 from sextant.api.strategies.podspec import check_pod_spec
+from sextant.api.strategies.podwarnings import template_warnings
+from sextant.api.strategies.scheduling import check_scheduling
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
 
@@ -16,6 +18,8 @@ if TYPE_CHECKING:
 
 _QOS_RESOURCES = ("cpu", "memory")
 _MIRROR = "kubernetes.io/config.mirror"
+_GATED_TEXT = "Scheduling is blocked due to non-empty scheduling gates"
+_REQUIRED_AFFINITY = ("affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution")
 _UPDATE_TEXT = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
@@ -57,6 +61,10 @@ class PodStrategy(Strategy):
     def prepare_create(self, obj: JSONObject) -> None:
         super().prepare_create(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj.get("spec") or {})}
+        if (obj.get("spec") or {}).get("schedulingGates"):
+            gated = {"type": "PodScheduled", "status": "False", "reason": "SchedulingGated", "message": _GATED_TEXT}
+            times = {"lastProbeTime": None, "lastTransitionTime": obj["metadata"].get("creationTimestamp")}
+            obj["status"]["conditions"] = [gated | times]
 
     def prepare_status_update(self, new: JSONObject, old: JSONObject) -> None:
         super().prepare_status_update(new, old)
@@ -121,6 +129,9 @@ class PodStrategy(Strategy):
         errors += _check_deadline(after, before)
         errors += _check_added_tolerations(after, before)
         errors += _check_gates(after, before)
+        errors += check_scheduling(after, SPEC)
+        if before.get("schedulingGates"):
+            errors += _check_narrowed_placement(after, before)
         changed = _changed_fields(after, before)
         if changed:
             errors.append(field.forbidden(SPEC, f"{_UPDATE_TEXT}\nchanged: {', '.join(changed)}"))
@@ -159,21 +170,9 @@ class PodStrategy(Strategy):
     def warnings(self, obj: JSONObject) -> list[str]:
         return template_warnings(obj.get("spec") or {}, "spec")
 
-
-def template_warnings(spec: JSONObject, path: str) -> list[str]:
-    found: list[str] = []
-    for key in ("initContainers", "containers"):
-        for i, container in enumerate(spec.get(key) or []):
-            seen: set[str] = set()
-            for j, env in enumerate(container.get("env") or []):
-                name = env.get("name", "")
-                if name in seen:
-                    found.append(
-                        f'{path}.{key}[{i}].env[{j}]: hides previous definition of "{name}", which may be dropped '
-                        f"when using apply"
-                    )
-                seen.add(name)
-    return found
+    def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:  # noqa: ARG002 - the base's
+        """Return no warnings: what they are about is immutable."""
+        return []
 
 
 def _check_resized(new: JSONObject, old: JSONObject, where: Path) -> list[FieldError]:
@@ -237,6 +236,33 @@ def _check_gates(after: JSONObject, before: JSONObject) -> list[FieldError]:
     ]
 
 
+def _check_narrowed_placement(after: JSONObject, before: JSONObject) -> list[FieldError]:
+    """Check that the node selector and the required node affinity of a gated pod only gain requirements."""
+    errors = []
+    selector = after.get("nodeSelector") or {}
+    if not (before.get("nodeSelector") or {}).items() <= selector.items():
+        text = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
+        errors.append(field.invalid(SPEC.child("nodeSelector"), selector, text))
+    terms, old_terms = _required_terms(after), _required_terms(before)
+    path = SPEC.child(*_REQUIRED_AFFINITY, "nodeSelectorTerms")
+    if old_terms and len(terms) != len(old_terms):
+        text = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
+        return [*errors, field.invalid(path, terms, text)]
+    for position, old_term in enumerate(old_terms):
+        term = terms[position]
+        kept = all((term.get(key) or [])[: len(old or ())] == (old or []) for key, old in old_term.items())
+        if not kept or (any(term.values()) and not any(old_term.values())):  # an empty term matches no node
+            text = "only additions are allowed (no mutations or deletions)"
+            errors.append(field.invalid(path.index(position), term, text))
+    return errors
+
+
+def _required_terms(spec: JSONObject) -> list[JSONObject]:
+    for name in _REQUIRED_AFFINITY:
+        spec = spec.get(name) or {}
+    return spec.get("nodeSelectorTerms") or []
+
+
 _MUTABLE = frozenset({"activeDeadlineSeconds", "tolerations", "schedulingGates"})
 # While scheduling gates hold a pod back, its placement may still be narrowed.
 _MUTABLE_WHILE_GATED = frozenset({"nodeSelector", "affinity"})
@@ -249,7 +275,13 @@ def _changed_fields(after: JSONObject, before: JSONObject) -> list[str]:
     if (before.get("terminationGracePeriodSeconds") or 0) < 0 and after.get("terminationGracePeriodSeconds") == 1:
         skipped |= {"terminationGracePeriodSeconds"}
     names = sorted((set(new) | set(old)) - skipped)
+    if "affinity" in skipped and _pod_affinities(after) != _pod_affinities(before):
+        names.insert(0, "affinity")
     return [f"spec.{name}" for name in names if (new.get(name) or None) != (old.get(name) or None)]
+
+
+def _pod_affinities(spec: JSONObject) -> list[JSONObject | None]:
+    return [(spec.get("affinity") or {}).get(name) or None for name in ("podAffinity", "podAntiAffinity")]
 
 
 def _without_images(spec: JSONObject) -> JSONObject:

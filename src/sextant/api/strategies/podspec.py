@@ -56,11 +56,28 @@ def check_pod_spec(spec: JSONObject, path: Path) -> list[FieldError]:
         errors += invalid_each(where.child("conditionType"), kind, qualified_name(kind))
     for entry, where in checks.items(spec, "hostAliases", path):
         errors += checks.ip_address(entry.get("ip") or "", where.child("ip"))
+        for hostname, place in checks.strings(entry, "hostnames", where):
+            errors += checks.subdomain(hostname, place)
+    if system := spec.get("os"):
+        errors += checks.one_of(system.get("name"), ("linux", "windows"), path.child("os"), required=False)
     deadline = spec.get("activeDeadlineSeconds")
     if deadline is not None and not 1 <= deadline <= _MAX_INT32:
         text = f"must be between 1 and {_MAX_INT32}, inclusive"
         errors.append(field.invalid(path.child("activeDeadlineSeconds"), deadline, text))
-    return errors + checks.not_negative(spec, ["terminationGracePeriodSeconds"], path)
+    return errors + _check_resource_claims(spec, path)
+
+
+def _check_resource_claims(spec: JSONObject, path: Path) -> list[FieldError]:
+    claims = checks.items(spec, "resourceClaims", path)
+    errors = checks.duplicates((where.child("name"), claim.get("name")) for claim, where in claims)
+    for claim, where in claims:
+        errors += checks.label(claim.get("name"), where.child("name"))
+        sources = [name for name in ("resourceClaimName", "resourceClaimTemplateName") if claim.get(name) is not None]
+        errors += [error for name in sources for error in checks.subdomain(claim[name], where.child(name))]
+        if len(sources) != 1:
+            text = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
+            errors.append(field.invalid(where, claim, text))
+    return errors
 
 
 def check_template(template: JSONObject, path: Path, *, restart: Sequence[str] = ("Always",)) -> list[FieldError]:

@@ -1,4 +1,4 @@
-"""Strategies of autoscalers, disruption budgets, classes, leases, certificate requests, webhooks and CRDs."""
+"""Strategies of autoscalers, disruption budgets, classes, leases, certificate requests and CRDs."""
 
 from __future__ import annotations
 
@@ -11,9 +11,12 @@ from sextant.api.strategies.admission import (  # noqa: F401 - released here
 )
 from sextant.api.strategies.autoscaling import check_autoscaling
 from sextant.api.strategies.generic import METADATA, SPEC, Strategy, unchanged
+from sextant.api.strategies.resources import check_requirements
+from sextant.api.strategies.scheduling import check_toleration
+from sextant.api.strategies.storage import StorageClassStrategy  # noqa: F401 - released here
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import Path
-from sextant.apimachinery.validation import dns1123_label, invalid_each, path_segment
+from sextant.apimachinery.validation import dns1123_label, invalid_each, path_segment, validate_labels
 from sextant.foundation.go.quoting import quote
 
 if TYPE_CHECKING:
@@ -49,6 +52,12 @@ class HorizontalPodAutoscalerStrategy(Strategy):
                 errors.append(field.required(path.child(name), ""))
             else:
                 errors += invalid_each(path.child(name), value, path_segment(value))
+        api_version = target.get("apiVersion") or ""
+        if api_version.count("/") > 1:
+            text = f"unexpected GroupVersion string: {api_version}"
+            errors.append(field.invalid(path.child("apiVersion"), api_version, text))
+        elif not api_version.rpartition("/")[0] and target.get("kind") != "ReplicationController":
+            errors.append(field.invalid(path.child("apiVersion"), api_version, "apiVersion must specify API group"))
         return errors
 
 
@@ -94,21 +103,6 @@ class PriorityClassStrategy(Strategy):
         return errors
 
 
-class StorageClassStrategy(Strategy):
-    def check(self, obj: JSONObject) -> list[FieldError]:
-        errors = checks.present(obj, ["provisioner"], Path())
-        errors += checks.one_of(obj.get("reclaimPolicy"), ("Delete", "Retain"), Path("reclaimPolicy"), required=False)
-        modes = ("Immediate", "WaitForFirstConsumer")
-        return errors + checks.one_of(obj.get("volumeBindingMode"), modes, Path("volumeBindingMode"))
-
-    def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        errors = self.check(new)
-        for name in ("parameters", "provisioner", "reclaimPolicy"):
-            if (new.get(name) or None) != (old.get(name) or None):
-                errors.append(field.forbidden(Path(name), f"updates to {name} are forbidden."))
-        return errors + unchanged(new, old, ("volumeBindingMode",))
-
-
 class RuntimeClassStrategy(Strategy):
     immutable_fields = ("handler",)
 
@@ -116,7 +110,13 @@ class RuntimeClassStrategy(Strategy):
         handler = obj.get("handler") or ""
         if not handler:
             return [field.required(Path("handler"), "")]
-        return invalid_each(Path("handler"), handler, dns1123_label(handler))
+        errors = invalid_each(Path("handler"), handler, dns1123_label(handler))
+        errors += check_requirements({"limits": (obj.get("overhead") or {}).get("podFixed") or {}}, Path("overhead"))
+        scheduling, path = obj.get("scheduling") or {}, Path("scheduling")
+        errors += validate_labels(scheduling.get("nodeSelector") or {}, path.child("nodeSelector"))
+        for toleration, where in checks.items(scheduling, "tolerations", path):
+            errors += check_toleration(toleration, where)
+        return errors
 
 
 class LeaseStrategy(Strategy):
@@ -200,7 +200,6 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("autoscaling", "HorizontalPodAutoscaler"): HorizontalPodAutoscalerStrategy,
     ("policy", "PodDisruptionBudget"): PodDisruptionBudgetStrategy,
     ("scheduling.k8s.io", "PriorityClass"): PriorityClassStrategy,
-    ("storage.k8s.io", "StorageClass"): StorageClassStrategy,
     ("node.k8s.io", "RuntimeClass"): RuntimeClassStrategy,
     ("coordination.k8s.io", "Lease"): LeaseStrategy,
     ("certificates.k8s.io", "CertificateSigningRequest"): SigningRequestStrategy,

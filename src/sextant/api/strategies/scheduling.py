@@ -76,9 +76,17 @@ def check_node_selector(selector: JSONObject, path: Path) -> list[FieldError]:
 
 def _check_node_term(term: JSONObject, path: Path) -> list[FieldError]:
     errors: list[FieldError] = []
-    for name in ("matchExpressions", "matchFields"):
-        for entry, where in checks.items(term, name, path):
-            errors += _check_requirement(entry, where)
+    for entry, where in checks.items(term, "matchExpressions", path):
+        errors += _check_requirement(entry, where)
+    for entry, where in checks.items(term, "matchFields", path):
+        operator, key = entry.get("operator") or "", entry.get("key") or ""
+        if operator not in ("In", "NotIn"):
+            errors.append(field.invalid(where.child("operator"), operator, "not a valid selector operator"))
+        elif len(entry.get("values") or ()) != 1:
+            text = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
+            errors.append(field.required(where.child("values"), text))
+        if key != "metadata.name":
+            errors.append(field.invalid(where.child("key"), key, "not a valid field selector key"))
     return errors
 
 
@@ -110,6 +118,7 @@ def _check_weight(entry: JSONObject, path: Path) -> list[FieldError]:
 def _check_pod_term(term: JSONObject, path: Path) -> list[FieldError]:
     errors = checks.selector(term.get("labelSelector"), path.child("labelSelector"))
     errors += checks.selector(term.get("namespaceSelector"), path.child("namespaceSelector"))
+    errors += [error for name in term.get("namespaces") or () for error in checks.label(name, path.child("namespace"))]
     key = term.get("topologyKey") or ""
     if not key:
         return [*errors, field.required(path.child("topologyKey"), _EMPTY)]
@@ -128,6 +137,12 @@ def _check_spread(spec: JSONObject, path: Path) -> list[FieldError]:
             errors += invalid_each(where.child("topologyKey"), key, qualified_name(key))
         errors += checks.one_of(entry.get("whenUnsatisfiable") or "", _UNSATISFIABLE, where.child("whenUnsatisfiable"))
         errors += checks.selector(entry.get("labelSelector"), where.child("labelSelector"))
+        if (domains := entry.get("minDomains")) is not None:
+            if domains <= 0:
+                errors.append(field.invalid(where.child("minDomains"), domains, "must be greater than zero"))
+            if entry.get("whenUnsatisfiable") == "ScheduleAnyway":
+                text = "can only use minDomains if whenUnsatisfiable=DoNotSchedule, not ScheduleAnyway"
+                errors.append(field.invalid(where.child("minDomains"), domains, text))
     pairs = [(e.get("topologyKey"), e.get("whenUnsatisfiable")) for e in spec.get("topologySpreadConstraints") or []]
     for i, pair in enumerate(pairs):
         if pair in pairs[:i]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from sextant.api.strategies import checks
-from sextant.api.strategies.generic import SPEC, Strategy
+from sextant.api.strategies.generic import SPEC, Strategy, unchanged
 from sextant.apimachinery import field
-from sextant.apimachinery.validation import dns1035_label, dns1123_label, invalid_each, validate_labels
+from sextant.apimachinery.validation import dns1123_label, invalid_each, validate_labels
 
 if TYPE_CHECKING:
     from sextant.apimachinery.field import FieldError, Path
@@ -16,11 +16,12 @@ if TYPE_CHECKING:
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _EXTERNAL = ("NodePort", "LoadBalancer")
 _ADDRESS_FIELDS = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
+_MAX_AFFINITY_SECONDS = 86400
 _POLICIES = ("Cluster", "Local")
 
 
 class ServiceStrategy(Strategy):
-    name_check = staticmethod(dns1035_label)
+    name_check = staticmethod(dns1123_label)
     selectable_paths = ("spec.clusterIP", "spec.type")
     new_status: ClassVar[JSONObject] = {"loadBalancer": {}}
 
@@ -33,7 +34,12 @@ class ServiceStrategy(Strategy):
         if after.get("type") in _EXTERNAL and before.get("type") in _EXTERNAL:
             _keep_node_ports(after, before)
         elif before.get("type") in _EXTERNAL:
-            _drop_external(after, before)
+            _drop_node_ports(after, before)
+        for name, applies in _TYPE_DEPENDENT_FIELDS.items():
+            if applies(before) and not applies(after) and after.get(name) == before.get(name):
+                after.pop(name, None)
+        if before.get("type") == "LoadBalancer" and after.get("type") != "LoadBalancer":
+            new["status"] = {**(new.get("status") or {}), "loadBalancer": {}}
         if after.get("type") == "ExternalName" and before.get("type") != "ExternalName":
             for name in (*_ADDRESS_FIELDS, "internalTrafficPolicy"):
                 if after.get(name) == before.get(name):
@@ -47,9 +53,9 @@ class ServiceStrategy(Strategy):
         errors += validate_labels(spec.get("selector") or {}, SPEC.child("selector"))
         errors += checks.one_of(spec.get("sessionAffinity"), ("ClientIP", "None"), SPEC.child("sessionAffinity"))
         errors += _check_addresses(spec)
-        errors += _check_policies(spec)
+        errors += _check_policies(spec) + _check_families(spec) + _check_load_balancer_fields(spec)
         if kind == "ExternalName":
-            errors += checks.subdomain(spec.get("externalName"), SPEC.child("externalName"))
+            errors += checks.subdomain((spec.get("externalName") or "").removesuffix("."), SPEC.child("externalName"))
         for i, address in enumerate(spec.get("externalIPs") or []):
             errors += checks.endpoint_ip(address, SPEC.child("externalIPs").index(i))
         for i, text in enumerate(spec.get("loadBalancerSourceRanges") or []):
@@ -68,6 +74,8 @@ class ServiceStrategy(Strategy):
             had = before.get("clusterIPs") or [before["clusterIP"]]
             if got[0] != had[0]:
                 errors.append(field.invalid(SPEC.child("clusterIPs").index(0), got, "may not change once set"))
+        if _is_load_balancer(after) and _is_load_balancer(before):
+            errors += unchanged(after, before, ("loadBalancerClass",), SPEC)
         return errors + self.check(new)
 
 
@@ -99,14 +107,59 @@ def _keep_node_ports(after: JSONObject, before: JSONObject) -> None:
         after["healthCheckNodePort"] = before["healthCheckNodePort"]
 
 
-def _drop_external(after: JSONObject, before: JSONObject) -> None:
+def _drop_node_ports(after: JSONObject, before: JSONObject) -> None:
     known = {p.get("nodePort") for p in before.get("ports") or []}
     for port in after.get("ports") or []:
         if port.get("nodePort") in known:
             port.pop("nodePort", None)
-    for name in ("externalTrafficPolicy", "healthCheckNodePort", "allocateLoadBalancerNodePorts", "loadBalancerClass"):
-        if after.get(name) == before.get(name) and not after.get("externalIPs"):
-            after.pop(name, None)
+
+
+def _is_load_balancer(spec: JSONObject) -> bool:
+    return spec.get("type") == "LoadBalancer"
+
+
+def _has_health_check(spec: JSONObject) -> bool:
+    return _is_load_balancer(spec) and spec.get("externalTrafficPolicy") == "Local"
+
+
+def _is_external(spec: JSONObject) -> bool:
+    return spec.get("type") in _EXTERNAL or bool(spec.get("externalIPs"))
+
+
+# Fields that only some Services may have. An update that changes the type and leaves them as they were drops them.
+_TYPE_DEPENDENT_FIELDS = {
+    "healthCheckNodePort": _has_health_check,
+    "externalTrafficPolicy": _is_external,
+    "allocateLoadBalancerNodePorts": _is_load_balancer,
+    "loadBalancerClass": _is_load_balancer,
+}
+
+
+def _check_load_balancer_fields(spec: JSONObject) -> list[FieldError]:
+    errors = checks.qualified(spec.get("loadBalancerClass"), SPEC.child("loadBalancerClass"))
+    if not _is_load_balancer(spec):
+        errors += [
+            field.forbidden(SPEC.child(name), "may only be used when `type` is 'LoadBalancer'")
+            for name in ("allocateLoadBalancerNodePorts", "loadBalancerClass", "loadBalancerSourceRanges")
+            if spec.get(name) not in (None, [])
+        ]
+    if spec.get("healthCheckNodePort") and not _has_health_check(spec):
+        text = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
+        errors.append(field.invalid(SPEC.child("healthCheckNodePort"), spec["healthCheckNodePort"], text))
+    return errors
+
+
+def _check_families(spec: JSONObject) -> list[FieldError]:
+    """Refuse IPv6 as an IPv4 cluster does. A headless Service without a selector needs no address, and may name it."""
+    families = checks.strings(spec, "ipFamilies", SPEC)
+    errors = checks.duplicates((path, family) for family, path in families)
+    if spec.get("clusterIP") == "None" and not spec.get("selector"):
+        return errors
+    if spec.get("ipFamilyPolicy") == "RequireDualStack":
+        text = "this cluster is not configured for dual-stack services"
+        errors.append(field.invalid(SPEC.child("ipFamilyPolicy"), "RequireDualStack", text))
+    text = "not configured on this cluster"
+    return errors + [field.invalid(path, family, text) for family, path in families if family == "IPv6"]
 
 
 def _check_ports(spec: JSONObject) -> list[FieldError]:
@@ -134,7 +187,7 @@ def _check_port(port: JSONObject, path: Path, *, is_named: bool) -> list[FieldEr
     errors += checks.one_of(port.get("protocol"), checks.PROTOCOLS, path.child("protocol"))
     if port.get("targetPort") not in (None, 0, ""):
         errors += checks.port_or_name(port["targetPort"], path.child("targetPort"))
-    return errors
+    return errors + checks.qualified(port.get("appProtocol"), path.child("appProtocol"))
 
 
 def _check_unique(ports: list[tuple[JSONObject, Path]]) -> list[FieldError]:
@@ -171,6 +224,12 @@ def _check_policies(spec: JSONObject) -> list[FieldError]:
         errors += checks.one_of(external, _POLICIES, path)
         if spec.get("type") not in _EXTERNAL and not spec.get("externalIPs"):
             errors.append(field.invalid(path, external, "may only be set for externally-accessible services"))
+    distribution, path = spec.get("trafficDistribution"), SPEC.child("trafficDistribution")
+    errors += checks.one_of(distribution, ("PreferClose", "PreferSameZone", "PreferSameNode"), path, required=False)
+    timeout = ((spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}).get("timeoutSeconds")
+    if timeout is not None:
+        path = SPEC.child("sessionAffinityConfig", "clientIP", "timeoutSeconds")
+        errors += checks.in_range(timeout, 1, _MAX_AFFINITY_SECONDS, path)
     internal = spec.get("internalTrafficPolicy")
     return errors + checks.one_of(internal, _POLICIES, SPEC.child("internalTrafficPolicy"), required=False)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from sextant.api.strategies import checks, trust
-from sextant.api.strategies.containers import check_field_reference, relative_path
+from sextant.api.strategies.claims import check_claim_spec
+from sextant.api.strategies.containers import check_field_reference, check_resource_reference, relative_path
 from sextant.apimachinery import field
 from sextant.apimachinery.validation import dns1123_label, invalid_each
 
@@ -125,7 +126,10 @@ def _check_downward(source: JSONObject, path: Path) -> list[FieldError]:
             errors += _check_file(item["path"], where.child("path"))
         if item.get("fieldRef"):
             errors += check_field_reference(item["fieldRef"], _VOLUME_FIELDS, where.child("fieldRef"))
-        elif not item.get("resourceFieldRef"):
+        elif reference := item.get("resourceFieldRef"):
+            errors += checks.present(reference, ["containerName"], where.child("resourceFieldRef"))
+            errors += check_resource_reference(reference, where.child("resourceFieldRef"))
+        else:
             errors.append(field.required(where, "one of fieldRef and resourceFieldRef is required"))
         errors += _check_mode(item, "mode", where)
     return errors
@@ -196,10 +200,16 @@ def _check_projection(kind: str, source: JSONObject, path: Path) -> list[FieldEr
     return errors
 
 
+def _check_ephemeral(source: JSONObject, path: Path) -> list[FieldError]:
+    template = source.get("volumeClaimTemplate")
+    return check_claim_spec(template.get("spec") or {}, path.child("volumeClaimTemplate", "spec")) if template else []
+
+
 _SPECIAL: dict[str, Callable[[JSONObject, Path], list[FieldError]]] = {
     "configMap": _check_keyed,
     "downwardAPI": _check_downward,
     "emptyDir": _check_empty_dir,
+    "ephemeral": _check_ephemeral,
     "hostPath": _check_host_path,
     "nfs": _check_nfs,
     "projected": _check_projected,

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from sextant.api.strategies import checks
+from sextant.api.strategies.claims import check_claim_spec
 from sextant.api.strategies.generic import SPEC, Strategy, unchanged
-from sextant.api.strategies.pod import template_warnings
 from sextant.api.strategies.podspec import check_template
+from sextant.api.strategies.podwarnings import template_warnings
 from sextant.apimachinery import field
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector, selector_from_set
+from sextant.apimachinery.validation import dns1123_label
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -63,6 +65,9 @@ class WorkloadStrategy(Strategy):
     def warnings(self, obj: JSONObject) -> list[str]:
         template = (obj.get("spec") or {}).get("template") or {}
         return template_warnings(template.get("spec") or {}, "spec.template.spec")
+
+    def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:
+        return self.warnings(new) if new.get("spec") != old.get("spec") else []
 
 
 def check_selector(spec: JSONObject, word: str) -> list[FieldError]:
@@ -149,6 +154,7 @@ class ReplicationControllerStrategy(ReplicaSetStrategy):
 
 class StatefulSetStrategy(WorkloadStrategy):
     kind_word = "statefulset"
+    name_check = staticmethod(dns1123_label)
     numbers = ("replicas", "minReadySeconds", "revisionHistoryLimit")
     new_status: ClassVar[JSONObject] = {"replicas": 0, "availableReplicas": 0}
 
@@ -166,7 +172,14 @@ class StatefulSetStrategy(WorkloadStrategy):
         where = SPEC.child("updateStrategy", "rollingUpdate")
         errors += checks.not_negative(rolling, ["partition"], where)
         errors += _check_int_or_percent(rolling, ("maxUnavailable",), where)
-        return errors + super().check(obj)
+        if rolling.get("maxUnavailable") in (0, "0%"):
+            errors.append(field.invalid(where.child("maxUnavailable"), rolling["maxUnavailable"], "cannot be 0"))
+        errors += checks.at_most_100_percent(rolling.get("maxUnavailable"), where.child("maxUnavailable"))
+        if kind == "OnDelete" and rolling:
+            errors.append(field.invalid(where, rolling, "only allowed for updateStrategy 'RollingUpdate'"))
+        errors += checks.not_negative(spec.get("ordinals") or {}, ["start"], SPEC.child("ordinals"))
+        errors += checks.label(spec.get("serviceName"), SPEC.child("serviceName"))
+        return errors + _check_claims(spec) + super().check(obj)
 
     def template(self, spec: JSONObject) -> JSONObject:
         """Return the pod template with a volume for each claim template, replacing any volume of the same name."""
@@ -185,6 +198,15 @@ class StatefulSetStrategy(WorkloadStrategy):
 
         errors = self.check(new)
         return errors + ([] if fixed(new) == fixed(old) else [field.forbidden(SPEC, _STATEFUL_TEXT)])
+
+
+def _check_claims(spec: JSONObject) -> list[FieldError]:
+    errors, path = [], SPEC.child("persistentVolumeClaimRetentionPolicy")
+    for name, policy in (spec.get("persistentVolumeClaimRetentionPolicy") or {}).items():
+        errors += checks.one_of(policy, ("Retain", "Delete"), path.child(name), required=False)
+    for claim, where in checks.items(spec, "volumeClaimTemplates", SPEC):
+        errors += check_claim_spec(claim.get("spec") or {}, where.child("spec"))
+    return errors
 
 
 class DaemonSetStrategy(WorkloadStrategy):

@@ -28,6 +28,7 @@ _FALSE_IN_JUNCTOR = (
 )
 _UNDEFINED_IN_JUNCTOR = ("default", "additionalProperties", "x-kubernetes-list-type", "x-kubernetes-map-type")
 _SCALARS = ("string", "integer", "number", "boolean")
+_TYPES = tuple(sorted((*_SCALARS, "array", "object")))
 _PLAIN_KEYWORDS = frozenset(
     {"type", "description", "format", "enum", "nullable", "minimum", "maximum", "minLength", "maxLength"}
 )
@@ -97,6 +98,12 @@ def _check(node: JSONObject, level: str, path: Path) -> Iterator[FieldError]:
         yield field.required(path.child("items"), "must be specified")
     if level == _ROOT and node.get("additionalProperties") is not None:
         yield field.forbidden(path.child("additionalProperties"), "must not be used at the root")
+    if node.get("properties") and node.get("additionalProperties") not in (None, True) and level != _ROOT:
+        text = "additionalProperties and properties are mutual exclusive"
+        yield field.forbidden(path.child("additionalProperties"), text)
+    if node.get("uniqueItems"):
+        text = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
+        yield field.forbidden(path.child("uniqueItems"), text)
     for child, child_level, place in _children(node, path):
         yield from _check(child, child_level, place)
     yield from _check_extensions(node, path)
@@ -126,6 +133,9 @@ def _check_list(node: JSONObject, path: Path) -> Iterator[FieldError]:
         yield field.invalid(path.child("type"), node.get("type", ""), text)
     if list_type is not None and list_type not in {"atomic", "set", "map"}:
         yield field.not_supported(path.child("x-kubernetes-list-type"), list_type, ["atomic", "map", "set"])
+    if list_type in ("set", "map") and (_schema(node.get("items")) or {}).get("nullable"):
+        text = f"cannot be nullable when x-kubernetes-list-type is {list_type}"
+        yield field.forbidden(path.child("items", "nullable"), text)
     place = path.child("x-kubernetes-list-map-keys")
     if keys and list_type != "map":
         yield field.required(
@@ -144,6 +154,11 @@ def _check_keys(items: JSONObject, keys: list[Any], path: Path) -> Iterator[Fiel
         if not isinstance(child, dict):
             text = "entries must all be names of item properties"
             yield field.invalid(path.index(position), key, text)
+        elif child.get("nullable"):
+            text = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable"
+            yield field.forbidden(
+                Path(path.prefix.rpartition(".")[0]).child("items", "properties").key(key).child("nullable"), text
+            )
         elif key not in required and child.get("default") is None:
             text = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property"
             yield field.required(
@@ -162,6 +177,8 @@ def _check_type(node: JSONObject, level: str, path: Path) -> Iterator[FieldError
         yield field.required(place, _MISSING_TYPE[level])
     if level == _ROOT and kind and kind != "object":
         yield field.invalid(place, kind, "must be object at the root")
+    if kind and kind not in _TYPES:
+        yield field.not_supported(place, kind, _TYPES)
 
 
 def _check_resource(node: JSONObject, level: str, path: Path) -> Iterator[FieldError]:

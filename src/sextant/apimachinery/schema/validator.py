@@ -5,16 +5,19 @@ error once the whole path is known, because upstream repeats the path inside the
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import orjson
 
 from sextant.apimachinery import field
-from sextant.apimachinery.field import FieldError
+from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema.formats import compile_pattern, string_format
 from sextant.apimachinery.schema.navigation import SchemaNode
 from sextant.apimachinery.schema.regex import PatternError, SearchLimitError
 from sextant.apimachinery.schema.uniqueness import list_map_problems, list_set_problems
+from sextant.apimachinery.validation import validate_annotations, validate_labels
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
@@ -349,12 +352,22 @@ def _required_rule(required: list[str]) -> Rule:
 
 
 def _embedded(value: "JSONObject") -> list[Problem] | None:
-    """Require the type of an embedded resource."""
-    return [
+    """Check the type, labels and annotations of an embedded resource."""
+    problems: list[Problem] = [
         (f".{key}", lambda path: field.required(path, "must not be empty"))
         for key in ("apiVersion", "kind")
         if not value.get(key)
-    ] or None
+    ]
+    metadata = value.get("metadata")
+    for key, check in (("labels", validate_labels), ("annotations", validate_annotations)):
+        entries = metadata.get(key) if isinstance(metadata, dict) else None
+        if isinstance(entries, dict) and all(isinstance(entry, str) for entry in entries.values()):
+            problems += [(f".metadata.{key}", partial(_moved, error)) for error in check(entries, Path())]
+    return problems or None
+
+
+def _moved(error: FieldError, path: str) -> FieldError:
+    return replace(error, field=path)
 
 
 def _junctors(schema: SchemaNode) -> list[Rule]:

@@ -8,7 +8,7 @@ import orjson
 from sextant.api import schemas
 from sextant.api.kinds import Resource, Subresource
 from sextant.api.strategies import CustomResourceStrategy
-from sextant.apimachinery import meta
+from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import FieldError
 from sextant.apimachinery.gvk import format_api_version, version_priority_key
 from sextant.apimachinery.jsonpath import find
@@ -25,15 +25,36 @@ from sextant.foundation.jsonio import JSONObject
 
 _VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 _SUBRESOURCE_VERBS = ("get", "patch", "update")
+_MAX_REPLICAS = 2**31 - 1
 _OBJECT_META = {"$ref": f"{schemas.REF_PREFIX}io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"}
 
 
 class CustomStrategy(CustomResourceStrategy):
-    """The strategy of one custom kind: the generic rules plus its selectable fields."""
+    """The strategy of one custom kind: the generic rules plus its selectable fields and scale paths."""
 
     def __init__(self, version: JSONObject, *, namespaced: bool, has_status: bool) -> None:
         super().__init__(namespaced=namespaced, has_status=has_status)
         self._selectable = [item["jsonPath"] for item in version.get("selectableFields") or []]
+        self._scale = scale_paths(version) or {}
+
+    def check(self, obj: JSONObject) -> list[FieldError]:
+        return self._check_replicas(obj, "specReplicasPath") + self._check_replicas(obj, "statusReplicasPath")
+
+    def validate_status_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
+        errors, inherited = (self._check_replicas(obj, "statusReplicasPath") for obj in (new, old))
+        return super().validate_status_update(new, old) + ([] if errors == inherited else errors)
+
+    def _check_replicas(self, obj: JSONObject, key: str) -> list[FieldError]:
+        path = self._scale.get(key)
+        if not path:
+            return []
+        return [
+            field.invalid(path, count, "should be a non-negative integer")
+            if not isinstance(count, int) or count < 0
+            else field.invalid(path, count, f"should be less than or equal to {_MAX_REPLICAS}")
+            for count in find(path, obj)
+            if count is not None and not (isinstance(count, int) and 0 <= count <= _MAX_REPLICAS)
+        ]
 
     def selectable(self, obj: JSONObject) -> dict[str, str]:
         return {path.removeprefix("."): _text(find(path, obj)) for path in self._selectable}

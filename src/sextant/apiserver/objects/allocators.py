@@ -154,8 +154,8 @@ class ServiceAllocation(WriteHooks):
         for index, port in enumerate(ports):
             number = port.get("nodePort") or 0
             if spec.get("type") not in _PORT_TYPES:
-                port.pop("nodePort", None)
-            elif number:
+                continue  # validation refuses a node port
+            if number:
                 errors += self._take_port(number, f"spec.ports[{index}].nodePort", key, own)
             elif wanted:
                 port["nodePort"] = self._free_port(key)

@@ -26,6 +26,11 @@ from sextant.foundation.jsonio import JSONObject
 
 # Events are news, not state: they go after an hour, as upstream's do by default.
 EVENT_TTL_SECONDS = 3600
+_DEPRECATIONS = {
+    GroupVersionKind(
+        "", "v1", "Endpoints"
+    ): "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
+}
 
 
 class ResourceBuilder:
@@ -90,6 +95,7 @@ class ResourceBuilder:
             columns=partial(printers.columns, gvk),
             row=partial(printers.row, gvk),
             defaults=partial(defaults.apply, gvk),
+            deprecation=_DEPRECATIONS.get(gvk, ""),
         )
 
     def custom(

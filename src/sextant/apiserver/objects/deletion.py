@@ -39,8 +39,6 @@ def check_options(options: DeleteOptions) -> None:
         errors.append(field.invalid("propagationPolicy", policy, text))
     if policy is not None and policy not in POLICIES:
         errors.append(field.not_supported("propagationPolicy", policy, [*POLICIES, "nil"]))
-    if options.grace_period_seconds is not None and options.grace_period_seconds < 0:
-        errors.append(field.invalid("gracePeriodSeconds", options.grace_period_seconds, "must be non-negative"))
     if errors:
         raise status.invalid(GroupKind("meta.k8s.io", "DeleteOptions"), "", errors)
 
@@ -133,7 +131,7 @@ def _grace_period(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind
     if not spec.get("nodeName") or (obj.get("status") or {}).get("phase") in _FINISHED_PHASES:
         return 0
     if options.grace_period_seconds is not None:
-        return options.grace_period_seconds
+        return 1 if options.grace_period_seconds < 0 else options.grace_period_seconds
     return int(spec.get("terminationGracePeriodSeconds", _DEFAULT_POD_GRACE_SECONDS))
 
 

@@ -4,6 +4,9 @@ Upstream counterpart: apiserver/pkg/registry/rest (BeforeCreate, BeforeUpdate).
 """
 
 import uuid
+from collections.abc import Callable
+
+import orjson
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
@@ -68,6 +71,27 @@ def begin_update(new: JSONObject, old: JSONObject) -> None:
             metadata.pop(name, None)
     # An update of whatever is there now: it speaks of the version that it found.
     metadata["resourceVersion"] = before["resourceVersion"]
+
+
+def deduplicate_owners(obj: JSONObject, warn: Callable[[str], None]) -> None:
+    """Drop owner references that equal an earlier one, with a warning."""
+    references = obj["metadata"].get("ownerReferences") or []
+    if len(references) < 2:
+        return
+    unique: dict[bytes, JSONObject] = {}
+    repeated = []
+    for reference in references:
+        key = orjson.dumps(reference, option=orjson.OPT_SORT_KEYS)
+        if key in unique:
+            repeated.append(reference.get("uid") or "")
+        unique[key] = reference
+    if repeated:
+        obj["metadata"]["ownerReferences"] = list(unique.values())
+        warn(
+            ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and "
+            "may reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
+            + ", ".join(repeated)
+        )
 
 
 def check_identity(new: JSONObject, old: JSONObject, resource: GroupResource) -> None:

@@ -5,7 +5,7 @@ counterpart: apiserver/pkg/registry/generic/registry.Store.
 """
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -175,12 +175,13 @@ class GenericStore:
             obj.pop("status", None)
         self._track(obj, None, options, "")
         await options.admission.mutate(obj, None)
+        objectmeta.deduplicate_owners(obj, options.warn)
         rules.strategy.prepare_create(obj)
         allocated = await rules.hooks.begin(obj, None, dry_run=options.dry_run)
         written = False
         try:
             await self._validate(obj, None, "")
-            self._warn(obj, options)
+            self._warn(rules.strategy.warnings(obj), options)
             charged = await options.admission.validate(obj, None)
             created = await self._insert(obj, options, _reservations(allocated, charged))
             written = not options.dry_run
@@ -249,6 +250,7 @@ class GenericStore:
         self._restrict(new, old, subresource)
         self._track(new, old, options, subresource)
         await options.admission.mutate(new, old)
+        objectmeta.deduplicate_owners(new, options.warn)
         self._prepare_update(new, old, subresource)
         allocated = None
         if subresource in {"", "status"}:
@@ -256,7 +258,8 @@ class GenericStore:
         happened = False
         try:
             await self._validate(new, old, subresource)
-            self._warn(new, options)
+            if not subresource:
+                self._warn(rules.strategy.warnings_on_update(new, old), options)
             charged = await options.admission.validate(new, old)
             written = await self._store(found, new, options, _reservations(allocated, charged))
             happened = written is not None and not options.dry_run
@@ -384,8 +387,8 @@ class GenericStore:
         if errors:
             raise status.invalid(self.rules.group_kind, meta.name(new), errors)
 
-    def _warn(self, obj: JSONObject, options: WriteOptions) -> None:
-        for text in self.rules.strategy.warnings(obj):
+    def _warn(self, warnings: Iterable[str], options: WriteOptions) -> None:
+        for text in warnings:
             options.warn(text)
 
 

@@ -10,7 +10,7 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import JOBS, PODS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH
-from sextant.controllers import pods
+from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.job import perindex, planning, success
 from sextant.controllers.job.accounting import FINALIZER, PodCounters, has_finalizer, update_counters
@@ -159,6 +159,10 @@ class JobController:
             return job
         written = await self._client.update_status(JOBS, {**job, "status": status})
         self._writes.record(key, written)
+        is_suspended = conditions.is_true(status.get("conditions"), "Suspended")
+        if is_suspended != conditions.is_true((job.get("status") or {}).get("conditions"), "Suspended"):
+            reason = "Suspended" if is_suspended else "Resumed"
+            self._recorder.normal(job, reason, f"Job {reason.lower()}")
         return written
 
     def _tell(self, job: JSONObject, ending: FinishedCondition) -> None:

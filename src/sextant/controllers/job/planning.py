@@ -2,7 +2,7 @@
 
 from copy import deepcopy
 
-from sextant.apimachinery.meta import rfc3339
+from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.client.resources import JOBS
 from sextant.controllers import conditions, pods
 from sextant.controllers.job import indexes
@@ -174,7 +174,10 @@ def with_ending(status: JSONObject, ending: FinishedCondition, *, is_over: bool,
         found = conditions.with_condition(found, _probed(conditions.make(first, "True", reason, message, now)))
     if is_over:
         found = conditions.with_condition(found, _probed(conditions.make(last, "True", reason, message, now)))
-        status = {**status, **({"completionTime": rfc3339(now)} if ending.is_success else {})}
+        # A finished job needs a start time, even one that was suspended, and cannot complete before it.
+        status = {"startTime": rfc3339(now), **status}
+        if ending.is_success:
+            status["completionTime"] = rfc3339(max(now, parse_rfc3339(status["startTime"])))
     return {**status, "conditions": found}
 
 
