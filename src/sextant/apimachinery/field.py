@@ -60,7 +60,10 @@ class Path:
         self._text = ".".join(names)
 
     def child(self, *names: str) -> "Path":
-        return Path(self._text, *names) if self._text else Path(*names)
+        # Validation makes a path for every field that it looks at, so this skips __init__.
+        path = object.__new__(Path)
+        path._text = ".".join((self._text, *names) if self._text else names)
+        return path
 
     def index(self, position: int) -> "Path":
         return Path(f"{self._text}[{position}]")

@@ -166,9 +166,10 @@ def duplicates(values: Iterable[tuple[Path, Any]]) -> list[FieldError]:
 
 def items(obj: JSONObject, name: str, path: Path) -> list[tuple[JSONObject, Path]]:
     """Pair the objects of a list with their paths."""
-    return [
-        (entry, path.child(name).index(i)) for i, entry in enumerate(obj.get(name) or []) if isinstance(entry, dict)
-    ]
+    if not (entries := obj.get(name)):
+        return []
+    where = path.child(name)
+    return [(entry, where.index(position)) for position, entry in enumerate(entries) if isinstance(entry, dict)]
 
 
 def strings(obj: JSONObject, name: str, path: Path) -> list[tuple[str, Path]]:

@@ -387,6 +387,8 @@ def _check_one_handler(kind: str, handler: JSONObject, path: Path) -> list[Field
 
 
 def _check_security(context: JSONObject, path: Path) -> list[FieldError]:
+    if not context:
+        return []
     errors = check_ids(context, ("runAsUser", "runAsGroup"), path)
     errors += check_seccomp(context.get("seccompProfile"), path.child("seccompProfile"))
     errors += check_apparmor(context.get("appArmorProfile"), path.child("appArmorProfile"))

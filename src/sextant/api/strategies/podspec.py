@@ -68,7 +68,8 @@ def check_pod_spec(spec: JSONObject, path: Path) -> list[FieldError]:
 
 
 def _check_resource_claims(spec: JSONObject, path: Path) -> list[FieldError]:
-    claims = checks.items(spec, "resourceClaims", path)
+    if not (claims := checks.items(spec, "resourceClaims", path)):
+        return []
     errors = checks.duplicates((where.child("name"), claim.get("name")) for claim, where in claims)
     for claim, where in claims:
         errors += checks.label(claim.get("name"), where.child("name"))
@@ -118,9 +119,9 @@ def _check_dns(spec: JSONObject, path: Path) -> list[FieldError]:
 def _check_names(spec: JSONObject, path: Path) -> list[FieldError]:
     errors: list[FieldError] = []
     for name in ("nodeName", "serviceAccountName", "priorityClassName", "runtimeClassName"):
-        errors += checks.subdomain(spec.get(name), path.child(name), required=False)
+        errors += checks.subdomain(spec[name], path.child(name)) if spec.get(name) else []
     for name in ("hostname", "subdomain"):
-        errors += checks.label(spec.get(name), path.child(name))
+        errors += checks.label(spec[name], path.child(name)) if spec.get(name) else []
     for entry, where in checks.items(spec, "schedulingGates", path):
         gate = entry.get("name") or ""
         errors += invalid_each(where, gate, qualified_name(gate))
@@ -164,17 +165,18 @@ def _check_env_files(spec: JSONObject, path: Path) -> list[FieldError]:
 
 
 def _check_security(spec: JSONObject, path: Path) -> list[FieldError]:
-    context = spec.get("securityContext") or {}
-    errors = check_ids(context, ("runAsUser", "runAsGroup", "fsGroup"), path.child("securityContext"))
+    errors: list[FieldError] = []
+    if spec.get("hostPID") and spec.get("shareProcessNamespace"):
+        text = "ShareProcessNamespace and HostPID cannot both be enabled"
+        errors.append(field.invalid(path.child("shareProcessNamespace"), True, text))
+    if not (context := spec.get("securityContext")):
+        return errors
+    errors += check_ids(context, ("runAsUser", "runAsGroup", "fsGroup"), path.child("securityContext"))
     errors += check_seccomp(context.get("seccompProfile"), path.child("securityContext", "seccompProfile"))
     errors += check_apparmor(context.get("appArmorProfile"), path.child("securityContext", "appArmorProfile"))
     where = path.child("securityContext", "supplementalGroupsPolicy")
     errors += checks.one_of(context.get("supplementalGroupsPolicy"), ("Merge", "Strict"), where, required=False)
-    errors += _check_sysctls(context, path.child("securityContext"))
-    if spec.get("hostPID") and spec.get("shareProcessNamespace"):
-        text = "ShareProcessNamespace and HostPID cannot both be enabled"
-        errors.append(field.invalid(path.child("shareProcessNamespace"), True, text))
-    return errors
+    return errors + _check_sysctls(context, path.child("securityContext"))
 
 
 def _check_sysctls(context: JSONObject, path: Path) -> list[FieldError]:

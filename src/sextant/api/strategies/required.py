@@ -55,7 +55,9 @@ def _compile(place: str, definition: str) -> _Rules | None:
 
 
 def _check(rules: _Rules, value: JSONObject, prefix: str, errors: list[FieldError]) -> None:
-    errors += [field.required(prefix + name) for name in rules.required if is_missing(value.get(name))]
+    for name in rules.required:
+        if not value.get(name) and is_missing(value.get(name)):
+            errors.append(field.required(prefix + name))  # noqa: PERF401 - a comprehension costs a call per struct
     for name, entry in value.items():
         if child := rules.children.get(name):
             if isinstance(entry, dict):

@@ -24,7 +24,8 @@ def check_scheduling(spec: JSONObject, path: Path) -> list[FieldError]:
     errors = validate_labels(spec.get("nodeSelector") or {}, path.child("nodeSelector"))
     for entry, where in checks.items(spec, "tolerations", path):
         errors += check_toleration(entry, where)
-    errors += _check_affinity(spec.get("affinity") or {}, path.child("affinity"))
+    if affinity := spec.get("affinity"):
+        errors += _check_affinity(affinity, path.child("affinity"))
     return errors + _check_spread(spec, path)
 
 

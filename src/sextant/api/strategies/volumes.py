@@ -187,7 +187,7 @@ def _check_projection(kind: str, source: JSONObject, path: Path) -> list[FieldEr
         return checks.present(source, ["name"], path) + _check_keyed(source, path)
     if kind == "downwardAPI":
         return _check_downward(source, path)
-    errors = [error for key in _FILE_FIELDS for error in _check_file(source.get(key) or "", path.child(key))]
+    errors = [error for key in _FILE_FIELDS if source.get(key) for error in _check_file(source[key], path.child(key))]
     if kind == "clusterTrustBundle":
         return errors + trust.check_bundle_projection(source, path)
     if kind == "podCertificate":
