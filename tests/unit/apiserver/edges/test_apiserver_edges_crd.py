@@ -121,7 +121,11 @@ async def test_objects_are_pruned_defaulted_and_validated(api, served):
     assert 'strict decoding error: unknown field "spec.junk"' in strict.body["message"]
     wrong = await api.post(WIDGETS, widget("x", color="green", replicas="many"))
     assert wrong.code == 422
-    assert {cause["field"] for cause in wrong.body["details"]["causes"]} == {"spec.color", "spec.replicas"}
+    assert {cause["field"] for cause in wrong.body["details"]["causes"]} == {
+        "spec.color",
+        "spec.replicas",
+        ".spec.replicas",
+    }
     refused = await api.request(
         "PATCH", f"{WIDGETS}/w", {"spec": {}}, content_type="application/strategic-merge-patch+json"
     )
