@@ -186,7 +186,8 @@ class CustomResourceStrategy(Strategy):
         added, before = ({*((obj.get("metadata") or {}).get("finalizers") or ())} for obj in (new, old))
         return [
             f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name '
-            f"{'including a path (/) ' if '.' in name else ''}to avoid accidental conflicts with other finalizer writers"
+            f"{'including a path (/) ' if '.' in name else ''}"
+            "to avoid accidental conflicts with other finalizer writers"
             for name in sorted(added - before - _STANDARD_FINALIZERS)
             if "/" not in name
         ]
