@@ -103,7 +103,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.runtime.oci.manifest": "sextant.images.oci.manifest",
     "sextant.runtime.oci.platform": "sextant.images.oci.platform",
     "sextant.runtime.oci.reference": "sextant.images.oci.reference",
-    "sextant.runtime.registry": "sextant.images.remote.client",
+    "sextant.runtime.registry": "sextant.images.remote.resolver",
     "sextant.node.actions": "sextant.node.pod.actions",
     "sextant.node.admission": "sextant.node.pod.admission",
     "sextant.node.containers": "sextant.node.lifecycle.containers",
@@ -461,6 +461,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.cli.wiring.defaults": "sextant.cluster.defaults.config_files",
     "sextant.cli.wiring.scrapejobs": "sextant.cluster.defaults.scrape_jobs",
     "sextant.node.lifecycle.probes": "sextant.node.lifecycle.prober",
+    "sextant.images.remote.client": "sextant.images.remote.resolver",
 }
 """Old module path to new path, or to several if the module was split or removed.
 
@@ -945,6 +946,7 @@ RENAMED: dict[str, str] = {
     "sextant.cluster.supervision.supervisor:Part": "ProcessSpec",
     "sextant.cluster.supervision.process_status:PartState": "ProcessState",
     "sextant.cluster.rootless.support:Missing": "MissingPrerequisite",
+    "sextant.apiserver.assembly:EdgesConfig": "FeaturesConfig",
 }
 """Old name to new name. The module is given by its current path, or by its old one if it was split or removed.
 

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import orjson
 import pytest
 
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
@@ -28,7 +28,7 @@ WRITES_A_SECOND = 200
 @asynccontextmanager
 async def api_server(directory, servers):
     engine = EtcdEngine([server.address for server in servers], OPTIONS)
-    config = ServerConfig(ApiServerConfig([]), EdgesConfig(ClusterPKI(directory / "pki", CLOCK)))
+    config = ServerConfig(ApiServerConfig([]), FeaturesConfig(ClusterPKI(directory / "pki", CLOCK)))
     api = CompleteApiServer(config, engine)
     async with running({"store": engine, "apiserver": api}, {"apiserver": ("store",)}):
         transport = api.transport("admin", ("system:masters",))

@@ -72,7 +72,7 @@ from sextant.apiserver.webhooks.services import ServiceResolver
 
 
 @dataclass(frozen=True, slots=True)
-class EdgesConfig:
+class FeaturesConfig:
     """Settings of authentication, authorization, admission and the other features around the generic server.
 
     ``pki`` may be None in tests: the server then generates a signing key and cannot reach kubelets that require a
@@ -110,8 +110,8 @@ class ControlPlaneFeatures:
     Call ``close`` after the server has stopped.
     """
 
-    def __init__(self, config: EdgesConfig | None = None) -> None:
-        self.config = config or EdgesConfig()
+    def __init__(self, config: FeaturesConfig | None = None) -> None:
+        self.config = config or FeaturesConfig()
         pki = self.config.pki
         self._credentials = self.config.credentials or (Credentials.of(pki) if pki else Credentials())
         self.roles = RoleIndex()

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from functools import partial
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, EdgesConfig
+from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.egress import publish_local_registry, record_exemptions
 from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig, Extension
@@ -20,7 +20,7 @@ class ServerConfig:
     """Settings of the generic server and of the features installed into it."""
 
     core: ApiServerConfig = field(default_factory=ApiServerConfig)
-    edges: EdgesConfig = field(default_factory=EdgesConfig)
+    edges: FeaturesConfig = field(default_factory=FeaturesConfig)
     local_registry: str = ""
     """``HOST:PORT`` of the cluster's own registry, if it has one."""
 

@@ -16,7 +16,7 @@ from typing import Any, Self
 
 from sextant.apimachinery.admission import AdmissionRule
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
@@ -115,7 +115,7 @@ class Cluster:
         pki = ClusterPKI(self._directory / "pki", self._clock)
         engine = local_engine(self._directory / "store", self._clock, files=FileOptions(Durability.RELAXED))
         core = ApiServerConfig([_listener(pki)] if self.options.listen else [])
-        self._api = CompleteApiServer(ServerConfig(core, EdgesConfig(pki, admission=self._admission())), engine)
+        self._api = CompleteApiServer(ServerConfig(core, FeaturesConfig(pki, admission=self._admission())), engine)
         await self._run({"store": engine, "apiserver": self._api}, {"apiserver": ("store",)})
         if self.options.listen:
             self._write_kubeconfig(pki)

@@ -8,7 +8,7 @@ import pytest
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver import cluster_keys, endpoint_reconciler
 from sextant.apiserver.admission.chain import BasePlugin
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.pki.cluster import ClusterPKI
@@ -39,7 +39,7 @@ async def engine(tmp_path):
 
 def server_on(engine, keys, address=("192.0.2.1", 6443), *, shared=True):
     core = ApiServerConfig(service_ranges=FOUR_PORTS, shared_store=shared)
-    return CompleteApiServer(ServerConfig(core, EdgesConfig(ClusterPKI(keys, CLOCK), address)), engine)
+    return CompleteApiServer(ServerConfig(core, FeaturesConfig(ClusterPKI(keys, CLOCK), address)), engine)
 
 
 @asynccontextmanager

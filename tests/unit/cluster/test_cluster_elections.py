@@ -4,7 +4,7 @@ import pytest
 
 from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
 from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.client.endpoint import client_for
 from sextant.client.resources import LEASES
@@ -34,7 +34,7 @@ async def test_a_system_takes_its_lease_and_gives_it_back(system, tmp_path):
     assert "--leader-elect" in system.arguments(layout)
 
     engine = local_engine(layout.store, SystemClock())
-    api = CompleteApiServer(ServerConfig(edges=EdgesConfig(system_roles={system.user: system.api_rules})), engine)
+    api = CompleteApiServer(ServerConfig(edges=FeaturesConfig(system_roles={system.user: system.api_rules})), engine)
 
     async def held():
         leases = await client_for(api, "admin", ("system:masters",)).list(LEASES, "kube-system")

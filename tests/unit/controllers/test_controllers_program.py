@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
@@ -76,7 +76,7 @@ async def test_it_works_with_kubeadms_flags_and_rights(tmp_path):
     pki, engine = ClusterPKI(tmp_path / "pki", SystemClock()), local_engine(tmp_path / "store", SystemClock())
     serving, own, port = pki.server([]), pki.controller_manager(), free_port()
     listener = TCPListener("127.0.0.1", 0, ServerTLS(str(serving.certificate), str(serving.key), str(pki.ca_file)))
-    api = CompleteApiServer(ServerConfig(ApiServerConfig([listener]), EdgesConfig(pki)), engine)
+    api = CompleteApiServer(ServerConfig(ApiServerConfig([listener]), FeaturesConfig(pki)), engine)
     admin = client_for(api, "admin", ("system:masters",))
 
     async def pods():

@@ -4,9 +4,9 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.images.oci.reference import parse_reference
-from sextant.images.remote.client import Credentials, Registry
 from sextant.images.remote.hosts import RegistryHost, parse_hosts
 from sextant.images.remote.http import RegistryHttp
+from sextant.images.remote.resolver import Credentials, Registry
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS

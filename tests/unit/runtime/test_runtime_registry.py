@@ -21,9 +21,9 @@ from sextant.images.oci.manifest import OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MA
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.auth import parse_challenges
-from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.repository import Repository
+from sextant.images.remote.resolver import Credentials, Registry, is_loopback
 from sextant.runtime.errors import ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn import jws
@@ -60,14 +60,14 @@ def _core(flags: Flags) -> ApiServerConfig:
     )
 
 
-def _edges(flags: Flags) -> EdgesConfig:
+def _edges(flags: Flags) -> FeaturesConfig:
     modes, issuers = flags.listed("authorization-mode"), tuple(flags.given["service-account-issuer"])
     if not modes or not _MODES.issuperset(modes):
         raise flags.invalid("authorization-mode", f"want some of {', '.join(sorted(_MODES))}")
     if not set(jws.ALGORITHMS).issuperset(flags.listed("oidc-signing-algs")):
         raise flags.invalid("oidc-signing-algs", f"want some of {', '.join(jws.ALGORITHMS)}")
     seats = flags.parsed("max-requests-inflight", int) + flags.parsed("max-mutating-requests-inflight", int)
-    return EdgesConfig(
+    return FeaturesConfig(
         advertise=_advertised(flags),
         token_file=Path(flags.text("token-auth-file")) if contents(flags, "token-auth-file") else None,
         issuer=issuers[0],

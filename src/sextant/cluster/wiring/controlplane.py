@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
-from sextant.apiserver.assembly import EdgesConfig
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
@@ -122,12 +122,12 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
     return join_host_port("127.0.0.1" if is_everywhere else host, given.get("port", 5000))
 
 
-def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> EdgesConfig:
+def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -> FeaturesConfig:
     """Load the kube-apiserver configuration files found in the data directory."""
     admission = layout.root / "admission.yaml"
     settings = read_admission_settings(admission) if admission.exists() else {}
     audit, issuers = layout.root / "audit-policy.yaml", layout.root / "authentication.yaml"
-    return EdgesConfig(
+    return FeaturesConfig(
         pki,
         advertise,
         admission=AdmissionConfig(installed_rules(installed()), settings, enabled=frozenset(settings)),

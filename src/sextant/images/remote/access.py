@@ -12,9 +12,9 @@ from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import decode, from_base64
 from sextant.images.oci.reference import DEFAULT_HOST, Reference
 from sextant.images.remote.auth import Credentials
-from sextant.images.remote.client import Registry
 from sextant.images.remote.hosts import hosts_of, is_configured
 from sextant.images.remote.repository import Repository
+from sextant.images.remote.resolver import Registry
 from sextant.wire.egress import EgressPolicy, entry_for
 from sextant.wire.http.proxies import is_loopback
 

@@ -22,8 +22,8 @@ from sextant.images.oci.manifest import (
 )
 from sextant.images.oci.reference import Reference
 from sextant.images.remote.auth import read_all
-from sextant.images.remote.client import Registry
 from sextant.images.remote.hosts import PULL, PUSH, RESOLVE
+from sextant.images.remote.resolver import Registry
 from sextant.wire.http.messages import Headers, TransportError
 
 CHUNK_BYTES = 32 << 20

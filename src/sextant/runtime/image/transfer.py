@@ -20,9 +20,9 @@ from sextant.images.oci.manifest import (
 )
 from sextant.images.oci.platform import Platform, select
 from sextant.images.oci.reference import Reference, parse_reference
-from sextant.images.remote.client import Credentials, Registry, is_loopback
 from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.repository import Repository
+from sextant.images.remote.resolver import Credentials, Registry, is_loopback
 from sextant.runtime.errors import CRIError, ImageError, UnavailableError
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, EdgesConfig
+from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
@@ -88,7 +88,7 @@ async def start(tmp_path: Path) -> AsyncIterator[Starter]:
         engine = local_engine(tmp_path, clock)
         await engine.start(await stack.enter_async_context(StandaloneHost("store", clock)))
         stack.push_async_callback(engine.stop)
-        edges = ControlPlaneFeatures(EdgesConfig(advertise=("192.0.2.1", 6443)))
+        edges = ControlPlaneFeatures(FeaturesConfig(advertise=("192.0.2.1", 6443)))
         server = ApiServer(engine, ApiServerConfig(seed=1), clock, extensions=[edges])
         host = await stack.enter_async_context(StandaloneHost("apiserver", clock))
         await server.start(host)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, EdgesConfig
+from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.foundation import yamlio
@@ -92,7 +92,7 @@ async def kubectl(tmp_path: Path):
         engine = local_engine(tmp_path / "store", clock)
         await engine.start(host)
         stack.push_async_callback(engine.stop)
-        edges = ControlPlaneFeatures(EdgesConfig(pki=pki))
+        edges = ControlPlaneFeatures(FeaturesConfig(pki=pki))
         pair, admin = pki.server(), pki.admin()
         listener = TCPListener("127.0.0.1", 0, ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file)))
         server = ApiServer(engine, ApiServerConfig(listeners=[listener]), clock, extensions=[edges])

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from sextant.apiserver.assembly import ControlPlaneFeatures, EdgesConfig
+from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.proxy.kubelets import KubeletClients
 from sextant.apiserver.server import ApiServer, ApiServerConfig
@@ -95,7 +95,7 @@ async def client(tmp_path, kubelet):
         far = HttpServer(kubelet.handle, [TCPListener("127.0.0.1", 0, tls)])
         await far.start(host)
         stack.push_async_callback(far.stop)
-        edges = ControlPlaneFeatures(EdgesConfig(pki=pki))
+        edges = ControlPlaneFeatures(FeaturesConfig(pki=pki))
         pair = pki.server()
         listener = TCPListener("127.0.0.1", 0, ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file)))
         server = ApiServer(engine, ApiServerConfig(listeners=[listener]), clock, extensions=[edges])
