@@ -123,6 +123,7 @@ class NodeAgent:
             pressures=lambda: self._evictions.conditions,
             stuck_pods=self._stuck_pods,
         )
+        self._capacity.validate()
         await self._evictions.observe()
         await self._heartbeat.register(runtime)
         self._guard(self._registration.keep_lease, "lease")

@@ -133,6 +133,13 @@ def test_allocatable_is_capacity_less_reserves_and_hard_thresholds(configured, t
     assert capacity["memory"] - node.unreserved()["memory"] == 250 * MI
 
 
+@pytest.mark.parametrize("resource", ["memory", "pid"])
+def test_a_reserve_beyond_the_capacity_is_refused(configured, tmp_path, resource):
+    NodeCapacity(configured(""), tmp_path, None).validate()
+    with pytest.raises(ConfigError, match=f"leave no {resource} for pods"):
+        NodeCapacity(configured(f"systemReserved: {{{resource}: 600Ti}}"), tmp_path, None).validate()
+
+
 def test_a_cluster_with_limits_of_its_own_leaves_the_shared_cgroup(configured, tmp_path):
     assert kubelet_configuration(Layout(tmp_path)).pods_cgroup == "/kubepods"
     configured("systemReserved: {memory: 1Gi}")

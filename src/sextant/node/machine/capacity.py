@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
+from sextant.foundation.config import ConfigError
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.thresholds import MEMORY, STORAGE, Observation
 
@@ -48,6 +49,18 @@ class NodeCapacity:
             if (name := _HARD_SIGNALS.get(threshold.signal)) and not threshold.grace_seconds:
                 amounts[name] = max(0, amounts[name] - threshold.value.of(capacity[name]))
         return amounts
+
+    def validate(self) -> None:
+        """Refuse reserves that leave nothing for pods: a cgroup limit of zero would kill those that run.
+
+        Raises:
+            ConfigError: the message names the resource.
+
+        """
+        capacity = self.capacity()
+        for name, left in self.unreserved().items():
+            if capacity[name] and not left:
+                raise ConfigError(f"kubelet.yaml: kubeReserved and systemReserved leave no {name} for pods")
 
     def enforce(self) -> None:
         """Limit the cgroup of all pods to the unreserved capacity.
