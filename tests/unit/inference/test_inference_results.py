@@ -13,3 +13,11 @@ def test_results_are_rotated_by_size_but_links_are_left_alone(tmp_path):
                 results.write(line)
     found = {file.name: "".join(file.read_text().split()) for file in tmp_path.iterdir()}
     assert found == {"results": "5", "results.1": "34", "link": "12345", "target": "12345"}
+
+
+def test_a_file_that_two_sources_share_is_rotated_once(tmp_path):
+    with closing(ResultsFile(tmp_path / "out", 4)) as first, closing(ResultsFile(tmp_path / "out", 4)) as second:
+        first.write(b"1234")
+        second.write(b"5")
+        second.write(b"6")
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"out": "6", "out.1": "12345"}

@@ -31,10 +31,11 @@ class ResultsFile:
     def write(self, line: bytes) -> None:
         self._file.write(line)
         self._file.flush()
-        if 0 < self._max_bytes <= os.fstat(self._file.fileno()).st_size:
+        if 0 < self._max_bytes <= (written := os.fstat(self._file.fileno())).st_size:
             self._file.close()
             with contextlib.suppress(FileNotFoundError):  # its reader has taken it away
-                self._path.replace(f"{self._path}.1")
+                if os.path.samestat(written, self._path.stat()):  # else another source has rotated it already
+                    self._path.replace(f"{self._path}.1")
             self._file = self._open()
 
     def close(self) -> None:
