@@ -97,7 +97,6 @@ async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str,
         stack.push_async_callback(tasks.cancel)
         if notifier.watchdog_seconds:
             faulthandler.register(DUMP_SIGNAL)
-            tasks.spawn(notifier.ping_watchdog(clock), name="watchdog")
         if url := os.environ.get(ENDPOINT_VARIABLE):
             from sextant.wire.otlp import SpanExporter
 
@@ -108,6 +107,8 @@ async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str,
             present.update(assembly.components)
             logger.info("ready: %s", ", ".join(assembly.components))
         notifier.send("READY=1")
+        # The first ping arms the watchdog. As under systemd, a slow start is no hang: it would be killed every time.
+        tasks.spawn(notifier.ping_watchdog(clock), name="watchdog")
         # What start-up made lives as long as the process: the collector need not look at it again.
         gc.collect()
         gc.freeze()

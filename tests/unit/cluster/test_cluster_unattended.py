@@ -1,8 +1,10 @@
 """An unattended cluster: the watchdog, certificates, log rotation, the systemd unit, backups, alerts."""
 
 import asyncio
+import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tarfile
@@ -13,6 +15,7 @@ from click.testing import CliRunner
 from cryptography import x509
 
 from sextant.apiserver.pki.cluster import ClockBehindError, ClusterPKI
+from sextant.cli.commands import down
 from sextant.cli.main import cli
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
@@ -62,6 +65,26 @@ async def test_a_hung_system_logs_its_stacks_and_is_started_again(tmp_path):
         await clock.advance(2)
         await until(lambda: part.process is not hung)
         supervisor.request_stop()
+
+
+def test_the_watchdog_is_armed_only_after_the_start(tmp_path):
+    words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path)]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind("")
+        manager.settimeout(100)
+        watched = {"NOTIFY_SOCKET": f"@{manager.getsockname()[1:].decode()}", "WATCHDOG_USEC": "60000000"}
+        with subprocess.Popen([sys.executable, "-m", "sextant", *words], env=os.environ | watched) as process:
+            try:
+                assert [manager.recv(100), manager.recv(100)] == [b"READY=1", b"WATCHDOG=1"]
+            finally:
+                process.kill()
+
+
+@pytest.mark.parametrize("text", ["evictionHart: {}", "{"])
+def test_down_goes_on_despite_a_mistake_in_the_kubelet_configuration(tmp_path, capsys, text):
+    (tmp_path / "kubelet.yaml").write_text(text)
+    assert down._pods_cgroup(Layout(tmp_path)) == "/kubepods"
+    assert "kubelet.yaml" in capsys.readouterr().err
 
 
 def test_a_long_log_is_rotated_under_its_writer(tmp_path):

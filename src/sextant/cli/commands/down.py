@@ -62,7 +62,7 @@ def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
     from sextant.cluster.installed import installed
     from sextant.cluster.serve import run_loop
-    from sextant.cluster.wiring.nodeconfig import kubelet_configuration, runtime_config
+    from sextant.cluster.wiring.nodeconfig import runtime_config
     from sextant.foundation import logs
     from sextant.foundation.cgroups import CgroupTree
     from sextant.foundation.clock import SystemClock
@@ -90,12 +90,23 @@ def stop_containers(layout: Layout) -> None:
                 await transport.close()
                 await server.stop()
         await remove_rules(POD_BRIDGE)
-        await asyncio.to_thread(
-            release_pods, layout.node / "pods", CgroupTree(), kubelet_configuration(layout).pods_cgroup
-        )
+        await asyncio.to_thread(release_pods, layout.node / "pods", CgroupTree(), _pods_cgroup(layout))
         return exit_codes.OK
 
     try:
         run_loop(stop())
     except (CRIError, ProgramError) as error:
         raise click.ClickException(f"some containers or rules were left: {error}") from error
+
+
+def _pods_cgroup(layout: Layout) -> str:
+    """A mistake in ``kubelet.yaml`` must not keep the pods' volumes mounted."""
+    from sextant.cluster.wiring.nodeconfig import kubelet_configuration
+    from sextant.foundation.config import ConfigError
+    from sextant.node.pod.criconfig import PODS_CGROUP
+
+    try:
+        return kubelet_configuration(layout).pods_cgroup
+    except ConfigError as error:
+        click.echo(f"warning: empty cgroups outside {PODS_CGROUP} may be left: {error}", err=True)
+        return PODS_CGROUP
