@@ -54,9 +54,8 @@ class DistributionAPI:
         self._uploads = uploads
         self._audit = audit
         self._changing = threading.Lock()
-        self._unused: set[str] = (
-            set()
-        )  # the blobs that the last collection found unused, and nobody has asked for since
+        # The blobs that the last collection found unused, and that nobody has asked for since.
+        self._unused: set[str] = set()
         self._routes: dict[tuple[str, str], Callable[[_Call], Awaitable[Response]]] = {
             ("GET", "manifests"): self._get_manifest,
             ("PUT", "manifests"): self._put_manifest,
