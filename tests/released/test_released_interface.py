@@ -1,5 +1,6 @@
 """The public interface only grows."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -53,3 +54,18 @@ def test_every_name_of_the_latest_release_is_there(latest_release):
     )
     removed = [line for line in (HERE / "removed.txt").read_text().splitlines() if line and not line.startswith("#")]
     assert (done.returncode, sorted(done.stdout.split()), done.stderr) == (0, sorted(removed), "")
+
+
+def logger_names(source: Path) -> set[str]:
+    names = set()
+    for file in source.rglob("*.py"):
+        text = file.read_text()
+        names.update(re.findall(r'getLogger\("([^"]+)"\)', text))
+        if "getLogger(__name__)" in text:
+            names.add(".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__"))
+    return names
+
+
+def test_loggers_keep_their_released_names(latest_release):
+    """Log filters and logging configurations name loggers, so a logger does not follow its module when that moves."""
+    assert logger_names(latest_release / "src") - logger_names(HERE.parents[1] / "src") == set()

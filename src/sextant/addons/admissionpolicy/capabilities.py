@@ -20,7 +20,7 @@ _GET = "kubewarden/kubernetes/get_resource"
 _LISTS = ("kubewarden/kubernetes/list_resources_by_namespace", "kubewarden/kubernetes/list_resources_all")
 _Segment = Annotated[str, msgspec.Meta(pattern=r"^(?!\.)[\w.:-]*\Z")]
 
-logger = logging.getLogger("sextant.addons.admissionpolicy")
+logger = logging.getLogger("sextant.policies")
 
 
 class _Read(msgspec.Struct):

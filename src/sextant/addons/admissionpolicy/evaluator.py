@@ -20,7 +20,7 @@ THREADS = 2
 OUTPUT_BYTES = 8 << 20
 T = TypeVar("T")
 
-logger = logging.getLogger("sextant.addons.admissionpolicy")
+logger = logging.getLogger("sextant.policies")
 
 
 class _SettingsVerdict(msgspec.Struct):

@@ -11,7 +11,7 @@ from sextant.wasm.memory import Memory
 HostCall = Callable[[str, bytes], bytes]
 """Takes ``BINDING/NAMESPACE/OPERATION`` and a payload. A ``SextantError`` is handed to the guest."""
 
-logger = logging.getLogger("sextant.addons.admissionpolicy")
+logger = logging.getLogger("sextant.policies")
 
 
 class WapcGuest(Guest):

@@ -22,7 +22,7 @@ from sextant.wire.tls import ServerTLS
 
 MAX_REVIEW_BYTES = 8 << 20
 
-logger = logging.getLogger("sextant.addons.admissionpolicy")
+logger = logging.getLogger("sextant.policies")
 
 
 class _Review(msgspec.Struct):

@@ -28,7 +28,7 @@ from sextant.wire.http.messages import TransportError
 PAUSE_SECONDS = 5.0
 _WATCH_SECONDS = 300
 
-logger = logging.getLogger("sextant.addons.imagepolicy")
+logger = logging.getLogger("sextant.imagepolicy")
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ WARM_UP_ELEMENTS = 1 << 26
 _DATATYPES = {"float16": "FP16", "float": "FP32", "double": "FP64", "string": "BYTES"}
 _FATAL = 4
 
-logger = logging.getLogger("sextant.addons.inference")
+logger = logging.getLogger("sextant.inference")
 
 
 @cache

@@ -14,7 +14,7 @@ from sextant.addons.inference.errors import InferenceError, UnknownModelError
 from sextant.addons.inference.messages import message
 from sextant.addons.inference.model import Model
 
-logger = logging.getLogger("sextant.addons.inference")
+logger = logging.getLogger("sextant.inference")
 
 
 class Stamp(NamedTuple):

@@ -195,7 +195,8 @@ def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_str
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as exc:
         raise SettingsError(f"yaml: {' '.join(str(exc).split())}") from exc
     if second is not None and not _is_null(second):
-        logging.getLogger(__name__).warning("line %d: only the first YAML document is read", _line(second))
+        logger = logging.getLogger("sextant.scrape.settings.decode")
+        logger.warning("line %d: only the first YAML document is read", _line(second))
     reader = Unmarshaler(kinds or {})
     found: S = reader.section(yaml.MappingNode(f"{_PREFIX}map", []) if node is None or _is_null(node) else node, kind)
     if problems := [problem for problem in reader.problems if is_strict or _UNKNOWN_FIELD not in problem]:

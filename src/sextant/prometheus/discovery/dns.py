@@ -14,7 +14,7 @@ from sextant.prometheus.discovery.refresh import refresh_loop
 from sextant.prometheus.discovery.settings import DnsDiscovery
 from sextant.prometheus.discovery.target_group import ADDRESS, KIND, Publish, TargetGroup
 
-_LOGGER = logging.getLogger("sextant.prometheus.discovery")
+_LOGGER = logging.getLogger("sextant.scrape.discovery")
 
 
 class DnsDiscoverer:

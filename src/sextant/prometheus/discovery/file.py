@@ -19,7 +19,7 @@ _PATH_LABEL: Final = "__meta_filepath"
 
 Stamp = tuple[int, int, int]
 
-_LOGGER = logging.getLogger("sextant.prometheus.discovery")
+_LOGGER = logging.getLogger("sextant.scrape.discovery")
 
 
 class FileDiscoverer:

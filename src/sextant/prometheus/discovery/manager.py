@@ -27,7 +27,7 @@ class DiscoveryManager:
         self._registry = registry
         self._clock = clock
         self._take = take
-        self._logger = logging.getLogger("sextant.prometheus.discovery")
+        self._logger = logging.getLogger("sextant.scrape.discovery")
         self._tasks = TaskSet(self._on_failure)
 
     def start(self) -> None:

@@ -7,7 +7,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
 from sextant.prometheus.discovery.target_group import Publish, TargetGroup
 
-_LOGGER = logging.getLogger("sextant.prometheus.discovery")
+_LOGGER = logging.getLogger("sextant.scrape.discovery")
 
 
 async def refresh_loop(

@@ -53,6 +53,6 @@ class FailureLogs:
             try:
                 file.write(orjson.dumps(entry) + b"\n")
             except OSError as exc:
-                logging.getLogger("sextant.prometheus").warning("%s: %s", name, exc)
+                logging.getLogger("sextant.scrape").warning("%s: %s", name, exc)
 
         return failed

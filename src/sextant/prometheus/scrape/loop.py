@@ -91,7 +91,7 @@ class ScrapeLoop:
         self._sink = sink
         self._clock = clock
         self._failed = failed
-        self._logger = logging.getLogger("sextant.prometheus")
+        self._logger = logging.getLogger("sextant.scrape")
         self._admit = SampleAdmission(target.labels, job)
         self._grouping = Grouping(
             start_times=options.start_times,

@@ -35,7 +35,7 @@ class ScrapeManager:
         self._external_labels: Mapping[str, str] = {}
         self._host: Host | None = None
         self._failures: FailureLogs | None = None
-        self._logger = logging.getLogger("sextant.prometheus")
+        self._logger = logging.getLogger("sextant.scrape")
         self._ending = TaskSet(self._on_failure)
 
     @property

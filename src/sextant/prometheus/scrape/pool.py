@@ -78,7 +78,7 @@ class ScrapePool:
         """Targets that relabelling drops."""
         self._dropped: list[Discovered] = []
         self._around = surroundings
-        self._logger = logging.getLogger("sextant.prometheus")
+        self._logger = logging.getLogger("sextant.scrape")
         self._client = WebClient(job.http, surroundings.clock, USER_AGENT)
         self._accept = accept_header(job.protocols, job.metric_name_escaping_scheme)
         self._tasks = TaskSet(self._on_failure)
