@@ -1085,6 +1085,14 @@ class MovedModules:
             return spec
         return None
 
+    def get_resource_reader(self, name: str) -> Any:
+        """Let ``importlib.resources`` find an old package's data files in the package that replaced it."""
+        path = _new_path(name)
+        if not isinstance(path, str):
+            return None
+        loader: Any = import_module(path).__loader__
+        return loader.get_resource_reader(path)
+
     def create_module(self, _spec: ModuleSpec) -> None:
         return None
 

@@ -1,7 +1,7 @@
 """The import hook behind old module paths and names."""
 
 import sys
-from importlib import import_module
+from importlib import import_module, resources
 from unittest import mock
 
 import pytest
@@ -66,3 +66,7 @@ def test_patching_an_old_name_patches_the_new_one():
     with mock.patch("sextant.wire.http.h2.frames.MOST_WINDOW", 1):
         assert frames.MAX_WINDOW == 1
     assert frames.MAX_WINDOW == frames.MOST_WINDOW == 2**31 - 1
+
+
+def test_an_old_package_has_its_data_files():
+    assert resources.files("sextant.pipelines").joinpath("catalogue.yaml").is_file()
