@@ -144,7 +144,7 @@ def _show(output: str, data: object, text: str) -> None:
     click.echo(json.dumps(data, indent=2) if output == "json" else yamlio.dump(data) if output == "yaml" else text)
 
 
-@mesh.command()
+@mesh.command(short_help="Find invalid, missing or shadowed configuration.")
 @click.argument("files", nargs=-1)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Analyze all namespaces.")
 @click.option("-k", "--use-kube", type=bool, default=True, help="With false, analyze the files alone.")
@@ -368,7 +368,7 @@ def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
     )
 
 
-@mesh.command()
+@mesh.command(short_help="Show how manifests would change the proxies.")
 @_files
 @click.option("--delete", is_flag=True, help="Plan to delete the objects instead.")
 @click.option("--diff", is_flag=True, help="Show how each resource changes.")
@@ -391,7 +391,7 @@ def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: s
     return exit_codes.FINDINGS if any(finding.startswith("Error") for finding in found["findings"]) else exit_codes.OK
 
 
-@mesh.command()
+@mesh.command(short_help="Print manifests with a sidecar proxy injected.")
 @_files
 @_address
 @connection_options
@@ -412,7 +412,7 @@ def inject(files: Sequence[str], address: str, connection: Connection) -> None:
     click.echo(yamlio.dump_all(injected), nl=False)
 
 
-@mesh.command()
+@mesh.command(short_help="Print the manifests of an ingress or egress gateway.")
 @click.argument("name", default="istio-ingressgateway")
 @click.option(
     "-n", "--namespace", default="istio-system", show_default=True, help="The namespace of the gateway and its Secrets."
@@ -435,7 +435,7 @@ def gateway(name: str, namespace: str, service_type: str) -> None:
     click.echo(yamlio.dump_all([*home, *classic_gateway(name, namespace, service_type)]), nl=False)
 
 
-@mesh.command()
+@mesh.command(short_help="Write the proxies' image as an OCI archive.")
 @click.argument("archive", type=click.Path(path_type=Path, dir_okay=False))
 def image(archive: Path) -> None:
     """Write the proxies' image as an OCI archive, for nodes on other machines."""
