@@ -47,8 +47,8 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     blocked_namespaces: Annotated[str, Meta(description="Comma-separated namespaces that it may not read.")] = ""
     keep_runs: Annotated[
-        int, Meta(description="Finished runs of each kind that a namespace keeps; 100 by default, 0 for all.", ge=0)
-    ] = 100
+        int, Meta(description="Finished runs of each kind that a namespace keeps; 0, the default, for all.", ge=0)
+    ] = 0
     leader_elect: Annotated[
         bool, Meta(description="Run tasks only while holding the Lease kube-system/sextant-pipelines.")
     ] = False

@@ -52,8 +52,8 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     serve_node_images: Annotated[bool, Meta(description="Serve that node's images too, below node/.")] = False
     keep_untagged: Annotated[
         int,
-        Meta(description="How many former manifests of each tag are kept; 10 by default, 0 collects nothing.", ge=0),
-    ] = 10
+        Meta(description="How many former manifests of each tag are kept; 0, the default, collects nothing.", ge=0),
+    ] = 0
 
 
 class RegistryServer:
