@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.store.disk import appender, compaction, segmentlog
+from sextant.store.disk import appender, defragmentation, segmentlog
 
 
 @pytest.fixture(autouse=True)
@@ -10,5 +10,5 @@ def _small_log_files(monkeypatch):
     monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 1500)
     # a page more than half a file: the system writes the first commits of each by itself, the thread the others
     monkeypatch.setattr(appender, "ROOM_BYTES", 5500)
-    monkeypatch.setattr(compaction, "BATCH_BYTES", 500)
+    monkeypatch.setattr(defragmentation, "BATCH_BYTES", 500)
     monkeypatch.setattr(appender, "LARGE_BYTES", 600)

@@ -12,7 +12,7 @@ from sextant.apimachinery.fields import FieldRequirement, FieldSelector, parse_f
 from sextant.apimachinery.jsonpath import JSONPathError, compile_template
 from sextant.apimachinery.labels import Requirement, Selector, SelectorError, parse_selector
 from sextant.apimachinery.meta import clone
-from sextant.apimachinery.patch import PatchError, merge, strategic
+from sextant.apimachinery.patch import PatchError, merge, strategic_merge
 from sextant.apimachinery.patch import json as jsonpatch
 from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema import check_structural, compile_schema
@@ -116,14 +116,14 @@ SPEC_SCHEMA = compile_schema(SPEC)
 
 @given(SPECS, SPECS)
 def test_strategic_patches_are_idempotent(doc, patch):
-    once = strategic.apply(doc, patch, SPEC_SCHEMA)
-    assert strategic.apply(once, patch, SPEC_SCHEMA) == once
+    once = strategic_merge.apply(doc, patch, SPEC_SCHEMA)
+    assert strategic_merge.apply(once, patch, SPEC_SCHEMA) == once
 
 
 @given(SPECS, SPECS, SPECS)
 def test_a_three_way_patch_reaches_what_was_wanted(original, modified, live):
-    result = strategic.apply(live, strategic.three_way(original, modified, live, SPEC_SCHEMA), SPEC_SCHEMA)
-    assert strategic.three_way(modified, modified, result, SPEC_SCHEMA) == {}
+    result = strategic_merge.apply(live, strategic_merge.three_way(original, modified, live, SPEC_SCHEMA), SPEC_SCHEMA)
+    assert strategic_merge.three_way(modified, modified, result, SPEC_SCHEMA) == {}
     for key in ("replicas", "args"):
         if key in modified:
             assert result[key] == modified[key]
@@ -271,7 +271,7 @@ def test_json_patches_apply_or_raise_their_own_error(doc, ops):
 @given(OBJECTS, OBJECTS)
 def test_strategic_patches_of_any_shape_apply_or_raise_their_own_error(doc, patch):
     with contextlib.suppress(PatchError):
-        strategic.apply(doc, patch, SPEC_SCHEMA)
+        strategic_merge.apply(doc, patch, SPEC_SCHEMA)
 
 
 @given(OBJECTS, OBJECTS)

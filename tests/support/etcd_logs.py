@@ -2,8 +2,8 @@
 
 from sextant.foundation.crc32c import checksum
 from sextant.store.etcd_proto.messages import SCHEMA
-from sextant.store.raft_log import read_raft_log
-from sextant.store.raft_log.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
+from sextant.store.etcd_wal import read_raft_log
+from sextant.store.etcd_wal.records import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 from sextant.wire.proto.codec import encode_varint
 
 MEMBER, CLUSTER = 2**63 + 5, 9

@@ -18,10 +18,11 @@ from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
+from sextant.node import pleg
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cleanup.sweep import Sweeper, orphan_pods
 from sextant.node.config import NodeConfig
-from sextant.node.cri import POD_UID, CRIClient, CRIError, channel_to
+from sextant.node.cri import CRIClient, CRIError, channel_to
 from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.eviction.manager import EvictionManager
 from sextant.node.eviction.ranking import pressure_rejection
@@ -54,7 +55,6 @@ from sextant.node.volumes.reclaim import VolumeReclaimer
 __all__ = ["NodeAgent", "NodeConfig"]
 
 RECONNECT_SECONDS = 1.0
-RELIST_SECONDS = 1.0
 
 logger = logging.getLogger("sextant.node")
 
@@ -334,26 +334,11 @@ class NodeAgent:
 
     # ----------------------------------------------------------------------------------------------------- its own life
     async def _follow_runtime(self) -> None:
-        """The evented PLEG: wake a pod's worker on each runtime event, and all workers once at the start."""
         try:
-            await self._cri.follow(lambda: self._wake(*self._workers), self._wake)
-        except CRIError as error:
-            if self._is_stopping:  # it has closed the channel itself
-                return
-            if error.code != "UNIMPLEMENTED":
+            await pleg.follow(self._cri, self._client.clock, self._wake, lambda: self._wake(*self._workers))
+        except CRIError:
+            if not self._is_stopping:  # or it has closed the channel itself
                 raise
-            await self._relist()
-        raise CRIError("UNAVAILABLE", "the runtime ended the stream of container events")
-
-    async def _relist(self) -> None:
-        """The polling PLEG: detect changes by relisting, for runtimes without container events."""
-        before: set[tuple[str, str, str]] = set()
-        while True:
-            items = [*await self._cri.sandboxes(), *await self._cri.containers()]
-            now = {(item["labels"].get(POD_UID, ""), item["id"], item["state"]) for item in items}
-            self._wake(*(uid for uid, _, _ in now ^ before))
-            before = now
-            await self._client.clock.sleep(RELIST_SECONDS)
 
     def _wake(self, *uids: str) -> None:
         for uid in self._workers.keys() & uids:

@@ -20,9 +20,9 @@ from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.foundation.programs import ProgramError, find_program, run_program
 from sextant.runtime.spec import apparmor
-from sextant.runtime.spec.builder import HostLimits, SpecInput, build_spec
 from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
 from sextant.runtime.spec.mounts import PodFiles
+from sextant.runtime.spec.oci_spec import HostLimits, SpecInput, build_spec
 from sextant.runtime.spec.users import User
 from sextant.runtime.system.mounts import mount_overlay, unmount
 from sextant.runtime.tasks.runc import Runc

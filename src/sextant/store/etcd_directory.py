@@ -25,8 +25,8 @@ from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions
 from sextant.store.engine import Alarm
 from sextant.store.etcd_backup import read_backup
 from sextant.store.etcd_proto.messages import SCHEMA
+from sextant.store.etcd_wal import RaftLog, read_raft_log
 from sextant.store.log import Contents
-from sextant.store.raft_log import RaftLog, read_raft_log
 from sextant.store.replay import replay
 from sextant.store.snapshot import ETCD_MEMBER, make_log, remains_of_store
 from sextant.store.validation import RequestLimits

@@ -15,7 +15,7 @@ from typing import Any, BinaryIO
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.store.disk.compaction import SealedFile
+from sextant.store.disk.defragmentation import SealedFile
 from sextant.store.disk.ledger import LedgerChange, encode_change
 from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX, Header, new_salt
 from sextant.store.log import FILLER_KEY, TOMBSTONE, Contents, Log, LogBatch, Row

@@ -11,10 +11,10 @@ from sextant.telemetry.config import CollectorConfig, CollectorConfigError, Conf
 from sextant.telemetry.confmap.documents import ConfmapError
 from sextant.telemetry.confmap.providers import providers
 from sextant.telemetry.confmap.resolver import Resolver
+from sextant.telemetry.exporterhelper.config import BatchConfig, QueueConfig
 from sextant.telemetry.feature_gates import APPEND_LISTS, NO_PIPELINES, QUEUE_BATCHES
 from sextant.telemetry.pipeline.graph import plan_of
 from sextant.telemetry.pipeline.plan import PlanError
-from sextant.telemetry.sending.config import BatchConfig, QueueConfig
 
 logger = logging.getLogger("sextant.telemetry")
 

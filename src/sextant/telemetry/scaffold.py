@@ -120,8 +120,8 @@ from pathlib import Path
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Payload, Settings, Signal, Stability, exporter
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig
-from sextant.telemetry.sending.exporter import SendingExporter
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
 
 from $name.config import $Config
 

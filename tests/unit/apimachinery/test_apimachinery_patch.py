@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.apimachinery.patch import PatchError, PatchKind, merge, strategic
+from sextant.apimachinery.patch import PatchError, PatchKind, merge, strategic_merge
 from sextant.apimachinery.patch import json as jsonpatch
 from sextant.apimachinery.schema import compile_schema
 
@@ -166,7 +166,7 @@ def test_merge_diffs_are_small():
 )
 def test_strategic_patches(doc, patch, expected):
     before = repr((doc, patch))
-    assert strategic.apply(doc, patch, SCHEMA) == expected
+    assert strategic_merge.apply(doc, patch, SCHEMA) == expected
     assert repr((doc, patch)) == before
 
 
@@ -190,7 +190,7 @@ def test_strategic_patches(doc, patch, expected):
 )
 def test_strategic_patches_that_fail(patch, message):
     with pytest.raises(PatchError, match=message):
-        strategic.apply(
+        strategic_merge.apply(
             {"labels": {"a": "1"}, "containers": [A], "strategy": {"type": "R"}, "finalizers": ["x"]}, patch, SCHEMA
         )
 
@@ -199,7 +199,7 @@ def test_patches_nested_too_deeply_are_refused():
     patch = {}
     for _ in range(2000):
         patch = {"a": patch}
-    for apply in (merge.apply, lambda doc, change: strategic.apply(doc, change, SCHEMA)):
+    for apply in (merge.apply, lambda doc, change: strategic_merge.apply(doc, change, SCHEMA)):
         with pytest.raises(PatchError, match="exceeded max depth"):
             apply({}, patch)
 
@@ -212,8 +212,8 @@ def test_three_way_patches_delete_only_what_was_applied_before():
         "containers": [{**A, "pull": "Always"}, B, {"name": "sidecar"}],
         "finalizers": ["x", "z"],
     }
-    patch = strategic.three_way(original, modified, live, SCHEMA)
-    assert strategic.apply(live, patch, SCHEMA) == {
+    patch = strategic_merge.three_way(original, modified, live, SCHEMA)
+    assert strategic_merge.apply(live, patch, SCHEMA) == {
         "labels": {"mine": "2", "theirs": "1"},
         "containers": [{"name": "a", "image": "a:2", "pull": "Always"}, C, {"name": "sidecar"}],
         "finalizers": ["y", "z"],
@@ -224,18 +224,18 @@ def test_three_way_patches_delete_only_what_was_applied_before():
 def test_three_way_patches_are_empty_when_nothing_changed():
     doc = {"labels": {"a": "1"}, "containers": [A, B], "strategy": {"type": "R"}}
     live = {**doc, "status": {"x": 1}, "containers": [A, {**B, "pull": "Always"}]}
-    assert strategic.three_way(doc, doc, live, SCHEMA) == {}
+    assert strategic_merge.three_way(doc, doc, live, SCHEMA) == {}
 
 
 def test_three_way_patches_retain_keys_where_the_schema_asks():
     live = {"strategy": {"type": "R", "rolling": {"n": 1}}}
-    patch = strategic.three_way({}, {"strategy": {"type": "C"}}, live, SCHEMA)
+    patch = strategic_merge.three_way({}, {"strategy": {"type": "C"}}, live, SCHEMA)
     assert patch == {"strategy": {"type": "C", "$retainKeys": ["type"]}}
-    assert strategic.apply(live, patch, SCHEMA) == {"strategy": {"type": "C"}}
+    assert strategic_merge.apply(live, patch, SCHEMA) == {"strategy": {"type": "C"}}
 
 
 def test_large_lists_merge_in_linear_time():
     many = [{"name": f"n{i}", "image": "x"} for i in range(5000)]
     patch = {"containers": [{"name": f"n{i}", "image": "y"} for i in range(4999, -1, -1)]}
-    merged = strategic.apply({"containers": many}, patch, SCHEMA)["containers"]
+    merged = strategic_merge.apply({"containers": many}, patch, SCHEMA)["containers"]
     assert merged == patch["containers"]

@@ -19,7 +19,7 @@ from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of, withdraw
-from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
 from tests.support.effort import scaled

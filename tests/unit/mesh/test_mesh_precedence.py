@@ -8,7 +8,7 @@ from sextant.mesh.model.config import walk
 from sextant.mesh.model.endpoints import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
 from tests.support.meshes import obj, settings, world_of

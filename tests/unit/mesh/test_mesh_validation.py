@@ -8,7 +8,7 @@ from sextant.mesh.inject.pods import Installation, inject_manifest
 from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.files import DirectorySource, apply, configs_of
-from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.validation.analyzers import analyze
 from tests.support.meshes import obj, settings, world_of
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from sextant.foundation.conntrack import Flow
 from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import Endpoint, ServicePort, service_ports
-from sextant.node.services.nft import Table, removal, table_from_listing, table_of, transaction
+from sextant.node.services.nftables_proxier import Table, removal, table_from_listing, table_of, transaction
 
 CIDR = "10.96.0.0/16"
 
@@ -299,7 +299,7 @@ TALK = """
 import socket, subprocess, sys
 from sextant.foundation.conntrack import forget_flows, local_addresses
 from sextant.node.services.model import Endpoint, ServicePort
-from sextant.node.services.nft import table_of, transaction
+from sextant.node.services.nftables_proxier import table_of, transaction
 from sextant.node.services.conntrack import ServedFlows
 servers = {}
 for host in ("10.88.0.2", "10.88.0.3"):

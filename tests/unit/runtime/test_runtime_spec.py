@@ -10,8 +10,8 @@ import pytest
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.pods.containers import stop_signal_number
 from sextant.runtime.spec import capabilities, mounts
-from sextant.runtime.spec.builder import HostLimits, SpecInput, build_spec, command, oci_resources
 from sextant.runtime.spec.mounts import PodFiles
+from sextant.runtime.spec.oci_spec import HostLimits, SpecInput, build_spec, command, oci_resources
 from sextant.runtime.spec.users import User, resolve_user
 
 ALL = frozenset(capabilities.ALL)

@@ -16,10 +16,10 @@ from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.embedded import EngineOptions
 from sextant.store.etcd_api.context import Api
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
+from sextant.store.etcd_wal import read_raft_log
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.gateway import _PATHS
 from sextant.store.local import local_engine
-from sextant.store.raft_log import read_raft_log
 from sextant.store.replay import replay
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient

@@ -3,7 +3,7 @@
 import pytest
 
 from sextant.store.errors import CorruptLogError
-from sextant.store.raft_log import read_raft_log
+from sextant.store.etcd_wal import read_raft_log
 from sextant.wire.proto.codec import encode_varint
 from tests.support.etcd_logs import ADD, ADD_LEARNER, CLUSTER, MEMBER, REMOVE, UPDATE, LogWriter, numbers
 

@@ -14,7 +14,7 @@ from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
 from sextant.apimachinery.patch import merge as merge_patch
-from sextant.apimachinery.patch import strategic as strategic_patch
+from sextant.apimachinery.patch import strategic_merge as strategic_patch
 from sextant.apimachinery.typed import TypedError
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options

@@ -169,7 +169,7 @@ def analyze(
     from sextant.mesh.model.world import World
     from sextant.mesh.sources.cluster import follow_settings, read_cluster
     from sextant.mesh.sources.files import apply, configs_of
-    from sextant.mesh.validation import analysis
+    from sextant.mesh.validation import analyzers
 
     world, namespace = World(), _namespace(connection)
 
@@ -185,7 +185,7 @@ def analyze(
     namespaces = {namespace, *(config.namespace for config in configs)}
     found = [
         (config, one)
-        for config, one in analysis.analyze(world)
+        for config, one in analyzers.analyze(world)
         if all_namespaces or config.namespace in namespaces
         if not any(
             fnmatch.fnmatchcase(f"{one.code}={name}", pattern)
@@ -201,7 +201,7 @@ def analyze(
         f"{', '.join(files) or ('all namespaces' if all_namespaces else f'namespace: {namespace}')}."
     )
     _show(output, data, "\n".join(one.line(config) for config, one in found) or clean)
-    failing = analysis.LEVELS[analysis.LEVELS.index(failure_threshold) :]
+    failing = analyzers.LEVELS[analyzers.LEVELS.index(failure_threshold) :]
     return exit_codes.FINDINGS if any(one.level in failing for _, one in found) else exit_codes.OK
 
 

@@ -16,12 +16,12 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.regex import Regex
 from sextant.mesh.debug.matching import ExplainError, Probe, filter_chain, holds, mismatch, virtual_host
 from sextant.mesh.generate.envoy import origin_of
-from sextant.mesh.generate.routes import REDIRECT_CODES
+from sextant.mesh.generate.virtual_service_routes import REDIRECT_CODES
 from sextant.mesh.generate.virtualhosts import service_domains
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import applying_to, hierarchy, own_ports
-from sextant.mesh.model.services import services_in
+from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.workloads import ANY_ADDRESS, GATEWAY_NAME, LOOPBACK, ROUTER, Workload, pod_workload
 from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of

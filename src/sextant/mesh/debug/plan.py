@@ -15,7 +15,7 @@ from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, withdraw
-from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import Resource
 

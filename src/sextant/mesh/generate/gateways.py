@@ -10,7 +10,12 @@ from sextant.mesh.generate import tls
 from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, listener_filter, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, ranked_routes
-from sextant.mesh.generate.routes import (
+from sextant.mesh.generate.schema.core import Extension
+from sextant.mesh.generate.schema.listener import ConsistentHashing, FilterChain, UdpProxyConfig, UdpRoute
+from sextant.mesh.generate.schema.listener import Listener as EnvoyListener
+from sextant.mesh.generate.schema.matcher import FieldMatcher, SinglePredicate
+from sextant.mesh.generate.schema.route import Route, VirtualHost
+from sextant.mesh.generate.virtual_service_routes import (
     EVERY_PATH,
     RouteContext,
     forwardings,
@@ -18,11 +23,6 @@ from sextant.mesh.generate.routes import (
     route_configuration,
     takes_everything,
 )
-from sextant.mesh.generate.schema.core import Extension
-from sextant.mesh.generate.schema.listener import ConsistentHashing, FilterChain, UdpProxyConfig, UdpRoute
-from sextant.mesh.generate.schema.listener import Listener as EnvoyListener
-from sextant.mesh.generate.schema.matcher import FieldMatcher, SinglePredicate
-from sextant.mesh.generate.schema.route import Route, VirtualHost
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped

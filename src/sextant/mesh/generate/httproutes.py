@@ -8,15 +8,6 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.references import Problem, backend, unsupported_filters
 from sextant.mesh.generate.envoy import duration, glob, provenance, regex, seconds
 from sextant.mesh.generate.filters import Forwarding
-from sextant.mesh.generate.routes import (
-    EVERY_PATH,
-    REDIRECT_CODES,
-    RouteContext,
-    cors_policy,
-    header_changes,
-    mirror_policy,
-    route_action,
-)
 from sextant.mesh.generate.schema.matcher import RegexMatchAndSubstitute, StringMatcher
 from sextant.mesh.generate.schema.route import (
     ClusterWeight,
@@ -28,8 +19,18 @@ from sextant.mesh.generate.schema.route import (
     Route,
     RouteMatch,
 )
+from sextant.mesh.generate.virtual_service_routes import (
+    EVERY_PATH,
+    REDIRECT_CODES,
+    RouteContext,
+    cors_policy,
+    header_changes,
+    mirror_policy,
+    route_action,
+)
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.services import cluster_name, services_named
+from sextant.mesh.model.service_registry import services_named
+from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.world import World
 
 HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")

@@ -18,7 +18,6 @@ from sextant.mesh.generate.envoy import (
     static_cluster,
 )
 from sextant.mesh.generate.filters import Forwarding, http_manager, tcp_chain
-from sextant.mesh.generate.routes import EVERY_PATH
 from sextant.mesh.generate.schema.cluster import Cluster
 from sextant.mesh.generate.schema.core import Extension
 from sextant.mesh.generate.schema.listener import (
@@ -30,6 +29,7 @@ from sextant.mesh.generate.schema.listener import (
 )
 from sextant.mesh.generate.schema.route import RouteAction, RouteConfiguration, VirtualHost
 from sextant.mesh.generate.telemetry import SERVER
+from sextant.mesh.generate.virtual_service_routes import EVERY_PATH
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import hierarchy, mtls_mode, own_ports
 from sextant.mesh.model.services import Protocol, istio_port

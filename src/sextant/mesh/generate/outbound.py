@@ -19,8 +19,8 @@ from sextant.mesh.generate.envoy import (
 )
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
 from sextant.mesh.generate.httproutes import forwarding
-from sextant.mesh.generate.routes import RouteContext, forwardings
 from sextant.mesh.generate.schema.listener import FilterChain, Listener
+from sextant.mesh.generate.virtual_service_routes import RouteContext, forwardings
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived

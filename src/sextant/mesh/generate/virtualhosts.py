@@ -8,12 +8,19 @@ from google.protobuf.message import Message
 from sextant.mesh.gatewayapi.attachment import service_routes
 from sextant.mesh.generate.envoy import BLACK_HOLE, PASSTHROUGH
 from sextant.mesh.generate.httproutes import HTTP_KINDS, ranked_routes
-from sextant.mesh.generate.routes import EVERY_PATH, RouteContext, default_route, http_routes, route_configuration
 from sextant.mesh.generate.schema.route import Route
 from sextant.mesh.generate.schema.route import VirtualHost as EnvoyVirtualHost
+from sextant.mesh.generate.virtual_service_routes import (
+    EVERY_PATH,
+    RouteContext,
+    default_route,
+    http_routes,
+    route_configuration,
+)
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers
-from sextant.mesh.model.services import Port, Service, aliases_of, canonical_host, cluster_name
+from sextant.mesh.model.service_registry import aliases_of, canonical_host
+from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import (
     MESH_GATEWAY,
     allows_any,

@@ -11,7 +11,7 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress import ingress_status
 from sextant.mesh.model.kinds import GATEWAY_KINDS
 from sextant.mesh.model.world import World
-from sextant.mesh.validation.analysis import Finding, findings
+from sextant.mesh.validation.analyzers import Finding, findings
 
 _ENTRY_KEYS: Final = {"listeners": "name", "parents": "parentRef", "ancestors": "ancestorRef"}
 _OWN_CONDITIONS: Final = ("Accepted", "Analyzed", "Programmed", "InsecureFrontendValidationMode")

@@ -9,7 +9,8 @@ from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.services import Service, services_named
+from sextant.mesh.model.service_registry import services_named
+from sextant.mesh.model.services import Service
 from sextant.mesh.model.settings import SettingsError
 from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World

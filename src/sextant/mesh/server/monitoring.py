@@ -25,13 +25,13 @@ from sextant.mesh.inject.pods import Installation, inject_manifest, injection_in
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.patches import Patch
-from sextant.mesh.model.services import services_in
+from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.workloads import Workload, proxy_name
 from sextant.mesh.model.world import World
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
-from sextant.mesh.validation.analysis import analyze
+from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.resources import Snapshot
 from sextant.wire.http.host_guard import is_local_host
 from sextant.wire.http.messages import Handler, Reply, Request, Response

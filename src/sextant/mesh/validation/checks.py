@@ -18,7 +18,7 @@ from sextant.foundation.regex import Regex
 from sextant.mesh.generate.authz import policies
 from sextant.mesh.generate.envoy import seconds
 from sextant.mesh.generate.envoyfilters import MESSAGES
-from sextant.mesh.generate.routes import GRPC_CODES, REDIRECT_CODES, RouteContext, http_routes
+from sextant.mesh.generate.virtual_service_routes import GRPC_CODES, REDIRECT_CODES, RouteContext, http_routes
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS

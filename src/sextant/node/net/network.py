@@ -26,7 +26,7 @@ from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
 from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import ServicePort, service_ports
-from sextant.node.services.nft import TABLE, Table, removal, table_from_listing, table_of, transaction
+from sextant.node.services.nftables_proxier import TABLE, Table, removal, table_from_listing, table_of, transaction
 
 SETTLE_SECONDS = 0.05
 # Names and rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of

@@ -26,7 +26,9 @@ from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
 from sextant.runtime.pods.usermounts import UserMounts
 from sextant.runtime.spec import cdi
-from sextant.runtime.spec.builder import (
+from sextant.runtime.spec.idmaps import id_maps
+from sextant.runtime.spec.mounts import writable_volumes
+from sextant.runtime.spec.oci_spec import (
     HostLimits,
     SpecInput,
     build_spec,
@@ -34,8 +36,6 @@ from sextant.runtime.spec.builder import (
     oci_resources,
     security_context,
 )
-from sextant.runtime.spec.idmaps import id_maps
-from sextant.runtime.spec.mounts import writable_volumes
 from sextant.runtime.spec.users import User, resolve_user
 from sextant.runtime.system.keyed_lock import KeyedLocks
 from sextant.runtime.tasks.monitor_link import MonitorGoneError, MonitorLink

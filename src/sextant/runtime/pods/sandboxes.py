@@ -19,9 +19,9 @@ from sextant.runtime.config import DEFAULT_SYSCTLS
 from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
 from sextant.runtime.net.network import PodNetwork
 from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
-from sextant.runtime.spec.builder import namespace_mode
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import PodFiles
+from sextant.runtime.spec.oci_spec import namespace_mode
 from sextant.runtime.system import mounts
 from sextant.runtime.system.keyed_lock import KeyedLocks
 from sextant.runtime.tasks.monitor_link import (

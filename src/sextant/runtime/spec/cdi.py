@@ -7,7 +7,7 @@ from pathlib import Path
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.errors import InvalidArgumentError
-from sextant.runtime.spec.builder import device_node
+from sextant.runtime.spec.oci_spec import device_node
 
 logger = logging.getLogger("sextant.runtime.cdi")
 

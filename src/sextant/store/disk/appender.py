@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.aio import PAGE_BYTES, DurableWriter
-from sextant.store.disk.compaction import write_all
+from sextant.store.disk.defragmentation import write_all
 from sextant.store.disk.frame import Frame
 from sextant.store.disk.segment import HEADER_BYTES, OpenFile, Segment
 

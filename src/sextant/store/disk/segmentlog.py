@@ -21,7 +21,7 @@ from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
 from sextant.store.disk.appender import FULL_DISK, Appender, settle_tail
 from sextant.store.disk.commit_mark import CommitMark
-from sextant.store.disk.compaction import NO_ROW, rewrite, view_of
+from sextant.store.disk.defragmentation import NO_ROW, rewrite, view_of
 from sextant.store.disk.filesystems import refuse_network, supports_async_overwrite
 from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.ledger import Ledger, LedgerChange, change_of, decode_change, encode_change, new_identity

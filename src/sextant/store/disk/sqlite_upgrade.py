@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import LockFile, fsync_dir
-from sextant.store.disk.compaction import SealedFile
+from sextant.store.disk.defragmentation import SealedFile
 from sextant.store.disk.ledger import Ledger
 from sextant.store.disk.segment import Header, new_salt, open_segment
 from sextant.store.errors import CorruptLogError

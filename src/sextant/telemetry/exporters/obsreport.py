@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from sextant.telemetry.component import Payload, Settings
-from sextant.telemetry.sending.queue_sender import Counters
+from sextant.telemetry.exporterhelper.queue_sender import Counters
 
 
 class ExportCounters:

@@ -1,8 +1,8 @@
 """Self-metrics of receivers, under otelcol's names."""
 
+from sextant.telemetry.exporterhelper.queue_sender import ITEMS
 from sextant.telemetry.meter import Meter
 from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.sending.queue_sender import ITEMS
 
 
 class ReceiverCounters:

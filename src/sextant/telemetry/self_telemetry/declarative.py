@@ -8,9 +8,9 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.telemetry.component import Settings, Signal
 from sextant.telemetry.confmap.decoding import decode
+from sextant.telemetry.exporterhelper.exporter import ExportClient
 from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
 from sextant.telemetry.exporters.otlphttp.exporter import OTLPHTTPClient, OTLPHTTPExporterConfig
-from sextant.telemetry.sending.exporter import ExportClient
 
 _TLS_KEYS: Final = {
     "insecure": "insecure",

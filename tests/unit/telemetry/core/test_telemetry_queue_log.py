@@ -12,11 +12,11 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockHeldError
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.errors import RefusedError
+from sextant.telemetry.exporterhelper import persistent_queue as log_module
+from sextant.telemetry.exporterhelper.config import QueueConfig
+from sextant.telemetry.exporterhelper.persistent_queue import PersistentQueueStore
+from sextant.telemetry.exporterhelper.queue import Queue, entry_of
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.sending import persistent_queue as log_module
-from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.persistent_queue import PersistentQueueStore
-from sextant.telemetry.sending.queue import Queue, entry_of
 from sextant.testing.telemetry import spans
 
 

@@ -15,12 +15,18 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Duration, Payload, Settings
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
 from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError, RefusedError, ThrottledError
+from sextant.telemetry.exporterhelper.config import (
+    BatchConfig,
+    PartitionConfig,
+    QueueConfig,
+    RetryConfig,
+    SendingConfig,
+)
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
+from sextant.telemetry.exporterhelper.retry_sender import RetrySender
 from sextant.telemetry.extensions.file_storage.extension import FileStorage, FileStorageConfig
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.sending.config import BatchConfig, PartitionConfig, QueueConfig, RetryConfig, SendingConfig
-from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry_sender import RetrySender
 from sextant.testing.telemetry import counted, settings_for, spans
 
 

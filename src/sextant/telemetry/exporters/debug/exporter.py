@@ -9,10 +9,10 @@ from typing import Any, Final, Literal, TextIO
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Config, Level, Payload, Settings, Signal
+from sextant.telemetry.exporterhelper.config import QueueConfig
 from sextant.telemetry.exporters.debug.details import details
 from sextant.telemetry.exporters.debug.summary import summary
 from sextant.telemetry.exporters.obsreport import ExportCounters
-from sextant.telemetry.sending.config import QueueConfig
 
 _COUNTS: Final = {
     Signal.TRACES: ("Traces", "resource_spans", "resource spans", "spans"),

@@ -3,7 +3,7 @@
 from typing import Literal
 
 from sextant.telemetry.component import Config, Duration, Section
-from sextant.telemetry.sending.config import QueueConfig
+from sextant.telemetry.exporterhelper.config import QueueConfig
 
 
 class RotationConfig(Config, frozen=True):

@@ -3,9 +3,9 @@
 import msgspec
 
 from sextant.telemetry.component import Config, Duration, Section
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig
 from sextant.telemetry.exporters.loadbalancing.routing import RoutingKey
 from sextant.telemetry.exporters.otlp.exporter import OTLPExporterConfig
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig
 
 
 class BackendConfig(OTLPExporterConfig, frozen=True):

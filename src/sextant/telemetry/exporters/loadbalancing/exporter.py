@@ -9,12 +9,12 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import ComponentID, Payload, RefusedError, Settings
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporters.loadbalancing.config import LoadBalancingConfig
 from sextant.telemetry.exporters.loadbalancing.hash_ring import Ring
 from sextant.telemetry.exporters.loadbalancing.resolvers import resolve
 from sextant.telemetry.exporters.loadbalancing.routing import parts
 from sextant.telemetry.exporters.otlp.exporter import build as build_otlp
-from sextant.telemetry.sending.exporter import SendingExporter
 
 
 class LoadBalancer:

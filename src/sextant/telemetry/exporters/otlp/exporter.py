@@ -8,13 +8,13 @@ from urllib.parse import urlsplit
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.certificates import renewed_tls
 from sextant.telemetry.net.config import GRPCClientConfig
 from sextant.telemetry.net.dns_resolver import addresses
 from sextant.telemetry.net.responses import error_of_grpc, tell_partial_success
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig, check_timeout
-from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
 

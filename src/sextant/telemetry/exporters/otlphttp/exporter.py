@@ -5,13 +5,13 @@ from urllib.parse import urlsplit
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.config import HTTPClientConfig
 from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.net.responses import error_of_http, tell_partial_success
 from sextant.telemetry.pdata.otlp_json import to_json
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig, check_timeout
-from sextant.telemetry.sending.exporter import SendingExporter
 
 _TYPES: Final = {"proto": "application/x-protobuf", "json": "application/json"}
 

@@ -3,9 +3,9 @@
 import msgspec
 
 from sextant.telemetry.component import Duration, Section
+from sextant.telemetry.exporterhelper.config import QueueConfig
 from sextant.telemetry.exporters.prometheus.naming import ResourceLabels, Strategy, chosen_labels
 from sextant.telemetry.net.config import HTTPServerConfig
-from sextant.telemetry.sending.config import QueueConfig
 
 
 class PrometheusExporterConfig(HTTPServerConfig, frozen=True):

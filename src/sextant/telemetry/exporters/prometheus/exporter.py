@@ -5,14 +5,14 @@ from typing import Any, Final
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Payload, Settings
+from sextant.telemetry.exporterhelper.config import RetryConfig
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporters.prometheus.accumulator import Accumulator
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
 from sextant.telemetry.exporters.prometheus.families import Families
 from sextant.telemetry.exporters.prometheus.text import TextEncoder
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
-from sextant.telemetry.sending.config import RetryConfig
-from sextant.telemetry.sending.exporter import SendingExporter
 from sextant.wire.http.messages import Headers, Response
 from sextant.wire.proto.codec import encode_varint
 

@@ -5,9 +5,9 @@ from typing import Any, Final, Literal
 import msgspec
 
 from sextant.telemetry.component import Config, Duration, Section
+from sextant.telemetry.exporterhelper.config import RetryConfig, check_timeout
 from sextant.telemetry.exporters.prometheus.naming import ResourceLabels, Strategy, chosen_labels
 from sextant.telemetry.net.config import Compression, HTTPClientConfig
-from sextant.telemetry.sending.config import RetryConfig, check_timeout
 
 V1: Final = "prometheus.WriteRequest"
 V2: Final = "io.prometheus.write.v2.Request"

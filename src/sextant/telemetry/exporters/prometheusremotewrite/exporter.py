@@ -7,6 +7,9 @@ from urllib.parse import urlsplit
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Payload, Settings
 from sextant.telemetry.errors import PermanentError, RefusedError, is_permanent
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig
+from sextant.telemetry.exporterhelper.exporter import SendingExporter
+from sextant.telemetry.exporterhelper.retry_sender import RetrySender
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
@@ -14,9 +17,6 @@ from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.net.responses import error_of_http
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig
-from sextant.telemetry.sending.exporter import SendingExporter
-from sextant.telemetry.sending.retry_sender import RetrySender
 
 _SERVER_ERRORS: Final = range(500, 600)
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from sextant.telemetry.component import Config, Duration
-from sextant.telemetry.sending.config import check_keys
+from sextant.telemetry.exporterhelper.config import check_keys
 
 
 class BatchConfig(Config, frozen=True):

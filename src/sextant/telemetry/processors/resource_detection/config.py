@@ -7,8 +7,8 @@ import msgspec
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.cluster import ClusterAccess
 from sextant.telemetry.component import Config, Duration
+from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.net.config import HTTPClientConfig
-from sextant.telemetry.sending.config import RetryConfig
 
 _CLOUD: Final = ("cloud.provider", "cloud.platform", "cloud.region", "cloud.account.id", "host.id", "host.name")
 _OPTIONAL: Final = {

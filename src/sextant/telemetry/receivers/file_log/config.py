@@ -7,12 +7,12 @@ import msgspec
 
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config, Duration
+from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.file_log.matcher import Criteria, Ordering
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
 from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
-from sextant.telemetry.sending.config import RetryConfig
 
 LEAST_FINGERPRINT = 16
 

@@ -3,10 +3,10 @@
 from sextant.foundation.backoff import Backoff
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_permanent
+from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.records import log_records
-from sextant.telemetry.sending.config import RetryConfig
 
 
 class LogSender:

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from sextant.telemetry.component import Config, Duration, Section
+from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.net.config import ServerTLSConfig
 from sextant.telemetry.net.listeners import host_and_port
 from sextant.telemetry.receivers.stanza.operators.base import template
@@ -14,7 +15,6 @@ from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogSet
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
 from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
-from sextant.telemetry.sending.config import RetryConfig
 
 _LEAST_LOG_BYTES: Final = 64 << 10
 

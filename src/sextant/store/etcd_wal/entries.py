@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from sextant.foundation.crc32c import checksum
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_proto.messages import SCHEMA as API
-from sextant.store.raft_log.records import ENTRY, METADATA, SNAPSHOT, STATE, Record, read_records
+from sextant.store.etcd_wal.records import ENTRY, METADATA, SNAPSHOT, STATE, Record, read_records
 from sextant.wire.proto.codec import Fields, Message, ProtoError, Schema
 
 _SCHEMA: Final = Schema(

@@ -7,13 +7,13 @@ from typing import Protocol
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
+from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig
+from sextant.telemetry.exporterhelper.persistent_queue import PersistentQueueStore
+from sextant.telemetry.exporterhelper.queue import Queue
+from sextant.telemetry.exporterhelper.queue_sender import Counters, QueueSender
+from sextant.telemetry.exporterhelper.retry_sender import RetrySender
 from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.reload_state import ReloadState
-from sextant.telemetry.sending.config import QueueConfig, RetryConfig
-from sextant.telemetry.sending.persistent_queue import PersistentQueueStore
-from sextant.telemetry.sending.queue import Queue
-from sextant.telemetry.sending.queue_sender import Counters, QueueSender
-from sextant.telemetry.sending.retry_sender import RetrySender
 
 
 class ExportClient(Protocol):

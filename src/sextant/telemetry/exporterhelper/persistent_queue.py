@@ -12,11 +12,9 @@ from typing import Final
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import LockFile, fsync_dir
 from sextant.telemetry.errors import RefusedError
-from sextant.telemetry.pdata.payload import Payload
-from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.queue import Entry, entry_of
-from sextant.telemetry.sending.segment import (
+from sextant.telemetry.exporterhelper.config import QueueConfig
+from sextant.telemetry.exporterhelper.queue import Entry, entry_of
+from sextant.telemetry.exporterhelper.segment import (
     HEAD_BYTES,
     Damage,
     decode_done,
@@ -27,6 +25,8 @@ from sextant.telemetry.sending.segment import (
     is_foreign,
     scan,
 )
+from sextant.telemetry.pdata.payload import Payload
+from sextant.telemetry.pdata.signal import Signal
 
 SEGMENT_BYTES: Final = 16 << 20
 SPARE_BYTES: Final = 1 << 20

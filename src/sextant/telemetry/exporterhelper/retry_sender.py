@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.errors import RefusedError, ThrottledError, is_permanent
+from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.pdata.payload import Payload
-from sextant.telemetry.sending.config import RetryConfig
 
 
 class InterruptedSendError(RefusedError):

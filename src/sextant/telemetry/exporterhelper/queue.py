@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from sextant.telemetry.errors import PermanentError, RefusedError
+from sextant.telemetry.exporterhelper.config import QueueConfig, Sizer
 from sextant.telemetry.pdata.payload import Payload
-from sextant.telemetry.sending.config import QueueConfig, Sizer
 
 SIZERS: Final[dict[Sizer, Callable[[Payload], int]]] = {
     "requests": lambda _: 1,

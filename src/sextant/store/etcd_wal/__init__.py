@@ -5,6 +5,6 @@ record may be torn. Writing and repair are not supported. Upstream counterpart: 
 startup of ``server/etcdserver``.
 """
 
-from sextant.store.raft_log.entries import RaftLog, read_raft_log
+from sextant.store.etcd_wal.entries import RaftLog, read_raft_log
 
 __all__ = ["RaftLog", "read_raft_log"]

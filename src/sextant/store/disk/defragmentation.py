@@ -1,4 +1,4 @@
-"""Segment compaction: merges log segments into one sealed segment without their obsolete rows."""
+"""Defragmentation: merges log segments into one sealed segment without their obsolete rows."""
 
 import os
 from array import array

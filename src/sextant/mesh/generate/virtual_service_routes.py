@@ -32,7 +32,8 @@ from sextant.mesh.generate.schema.route import (
     VirtualHost,
 )
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.services import canonical_host, cluster_name
+from sextant.mesh.model.service_registry import canonical_host
+from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.sidecar_scope import (
     MESH_GATEWAY,
     delegate_of,

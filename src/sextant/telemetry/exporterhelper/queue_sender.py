@@ -8,12 +8,12 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import DONE, Payload, Signal
 from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError
+from sextant.telemetry.exporterhelper.config import QueueConfig
+from sextant.telemetry.exporterhelper.queue import Entry, Partition, Queue, entry_of
+from sextant.telemetry.exporterhelper.retry_sender import InterruptedSendError, RetrySender
 from sextant.telemetry.meter import Meter, Series
 from sextant.telemetry.pdata.batches import halves, merged, split_bytes, split_items
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.sending.config import QueueConfig
-from sextant.telemetry.sending.queue import Entry, Partition, Queue, entry_of
-from sextant.telemetry.sending.retry_sender import InterruptedSendError, RetrySender
 
 ITEMS: Final = {
     Signal.TRACES: ("spans", "{span}"),

@@ -1,0 +1,100 @@
+"""The service registry: all services of the mesh, and the resolution of host names to them."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.model import service_entry
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.services import EXPORT_TO, PROTOCOLS, SERVER_FIRST_PORTS, Port, Protocol, Service
+from sextant.mesh.model.world import World
+
+_DISTRIBUTION: Final = "networking.istio.io/traffic-distribution"
+
+
+def _kubernetes_port(port: JSONMapping) -> Port:
+    name, number = port.get("name", ""), port["port"]
+    declared = "udp" if port.get("protocol", "TCP") != "TCP" else (port.get("appProtocol") or name).lower()
+    protocol = PROTOCOLS.get(
+        declared.partition("-")[0], Protocol.TCP if number in SERVER_FIRST_PORTS else Protocol.AUTO
+    )
+    return Port(number, name, protocol, port.get("targetPort") or number, declared.startswith("grpc-web"))
+
+
+@derived
+def declared_by(world: World, config: Config) -> Sequence[Service]:
+    """Return the services of a Service or a ServiceEntry."""
+    spec, default_export = config.spec, world.settings.default_service_export_to or ("*",)
+    distribution = str(spec.get("trafficDistribution") or config.annotations.get(_DISTRIBUTION)).lower()
+    prefers_zone = distribution in ("preferclose", "prefersamezone", "prefersamenode")
+    if config.kind == "ServiceEntry":
+        return service_entry.services_of(config, default_export, prefers_zone=prefers_zone)
+    is_alias = spec.get("type") == "ExternalName"
+    service = Service(
+        hostname=world.hostname(config.name, config.namespace),
+        source=config,
+        # of two ports with one number, the one that is not UDP gets the cluster
+        ports=sorted(map(_kubernetes_port, spec.get("ports") or ()), key=lambda port: port.protocol is Protocol.UDP),
+        addresses=[
+            cluster_ip
+            for cluster_ip in spec.get("clusterIPs") or [spec.get("clusterIP")]
+            if cluster_ip and cluster_ip != "None"
+        ],
+        export_to=config.annotations.get(EXPORT_TO, "").replace(",", " ").split() or default_export,
+        resolution="DNS" if is_alias else "STATIC",
+        selector=spec.get("selector") or {},
+        is_external=is_alias,
+        prefers_zone=prefers_zone,
+    )
+    return [service]
+
+
+@derived
+def services_in(world: World, index: str) -> Sequence[Service]:
+    """Return the services under an index of ``World.all``, those of Kubernetes first."""
+    configs = (*world.all("Service", index), *world.all("ServiceEntry", index))
+    return [service for config in configs for service in declared_by(world, config)]
+
+
+@derived
+def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
+    """Resolve a host name to services for a namespace. Several ServiceEntries of one namespace may each add ports."""
+    found = claimants(world, hostname, namespace)
+    return [service for service in found if service.namespace == found[0].namespace]
+
+
+def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
+    """Return all services of a name that a namespace sees: those of Kubernetes first, then its own, then by age."""
+    found = (
+        service
+        for service in services_in(world, f"host:{hostname}")
+        if service.hostname == hostname and service.is_visible(namespace)
+    )
+    return sorted(found, key=lambda one: (one.source.kind != "Service", one.namespace != namespace))
+
+
+def canonical_host(world: World, hostname: str, namespace: str) -> str:
+    """Follow ExternalName Services to a service of the mesh. A name that leads elsewhere, or in a circle, stays."""
+    host, seen = hostname, set[str]()
+    while host not in seen and (found := services_named(world, host, namespace)):
+        if not found[0].source.external_name:
+            return host
+        seen.add(host)
+        host = found[0].source.external_name
+    return hostname
+
+
+def aliases_of(world: World, service: Service, namespace: str) -> list[Service]:
+    """Return the ExternalName Services whose canonical host a service is."""
+    found, pending = [], [service] if not service.source.external_name else []
+    while pending:
+        for config in world.all("Service", f"alias:{pending.pop().hostname}"):
+            new = [
+                declared
+                for declared in declared_by(world, config)
+                if declared.is_visible(namespace) and declared.hostname != service.hostname
+            ]
+            found += new
+            pending += new
+    return found

@@ -1,0 +1,37 @@
+"""The pod lifecycle event generator (PLEG): reports which pods have changed in the container runtime."""
+
+from collections.abc import Callable
+
+from sextant.foundation.clock import Clock
+from sextant.node.cri import POD_UID, CRIClient, CRIError
+
+RELIST_SECONDS = 1.0
+
+
+async def follow(
+    cri: CRIClient, clock: Clock, on_change: Callable[[str], None], on_connect: Callable[[], None]
+) -> None:
+    """Call ``on_change`` with the UID of each changed pod, from the runtime's events or, without those, by relisting.
+
+    Raises:
+        CRIError: the runtime ended the stream or does not answer.
+
+    """
+    try:
+        await cri.follow(on_connect, on_change)
+    except CRIError as error:
+        if error.code != "UNIMPLEMENTED":
+            raise
+        await _relist(cri, clock, on_change)
+    raise CRIError("UNAVAILABLE", "the runtime ended the stream of container events")
+
+
+async def _relist(cri: CRIClient, clock: Clock, on_change: Callable[[str], None]) -> None:
+    before: set[tuple[str, str, str]] = set()
+    while True:
+        items = [*await cri.sandboxes(), *await cri.containers()]
+        now = {(item["labels"].get(POD_UID, ""), item["id"], item["state"]) for item in items}
+        for uid in {uid for uid, _, _ in now ^ before}:
+            on_change(uid)
+        before = now
+        await clock.sleep(RELIST_SECONDS)
