@@ -24,9 +24,9 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule, systemd
+from sextant.cluster.supervision.maintenance import rotate_log
 from sextant.cluster.supervision.process_status import Phase, load_states
 from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
-from sextant.cluster.supervision.upkeep import rotate_log
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.cluster.wiring.validity import validity_problem
 from sextant.foundation.clock import SystemClock, VirtualClock

@@ -15,7 +15,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
-from sextant.cluster.supervision import upkeep
+from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.process_status import load_states
@@ -91,8 +91,8 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
             chores = [
                 group.create_task(_follow_files(layout, settings, parts)),
                 group.create_task(notifier.ping_watchdog(clock)),
-                group.create_task(upkeep.keep_reserve(layout, clock)),
-                group.create_task(upkeep.keep_logs_short(log_files, clock)),
+                group.create_task(maintenance.keep_reserve(layout, clock)),
+                group.create_task(maintenance.keep_logs_short(log_files, clock)),
                 group.create_task(back_up_on_schedule(layout, clock)),
             ]
             await Supervisor(parts, clock, layout.parts_file).run(on_ready)
