@@ -31,12 +31,15 @@ MAX_SKIPPED: Final = 64
 
 
 Settle = Callable[[StoreError | None], None]
-"""A write's completion callback, called once on the loop: with None if it is durable and visible. Must not raise."""
+"""A write's completion callback. It must not raise.
+
+It is called once on the event loop, with the error, or with None if the write is durable and visible.
+"""
 
 
 @dataclass(slots=True)
 class Changes:
-    """The non-key changes that a write commits."""
+    """The additional changes that a write commits besides its own key events, such as lease changes."""
 
     earlier: Sequence[Commit] = ()
     """The preceding revisions of a write too large for one revision. All are committed atomically."""
@@ -48,7 +51,10 @@ class Changes:
 
 
 class Entry:
-    """A queued write or, if ``job`` is set, an exclusive log operation that runs after the earlier entries."""
+    """An entry in the group commit queue: a write, or a maintenance ``job`` on the log.
+
+    A job runs exclusively, after the earlier entries.
+    """
 
     __slots__ = ("changes", "commit", "job", "settle", "size")
 
@@ -84,10 +90,11 @@ def settling(future: asyncio.Future[None]) -> Settle:
 
 
 class CommitDelay:
-    """Adaptive commit delay: decides whether a batch waits for just-acknowledged writers to write again.
+    """Adaptive commit delay: decides whether to hold a batch briefly so that more writers can share its fsync.
 
-    One sync for all writers instead of one for each half raises throughput by up to 50%. If no writer returns within
-    ``AWAITED_SECONDS``, a growing number of batches skip the wait, until a wait pays off again.
+    It waits for the writers that were just acknowledged to write again. One fsync for all writers, instead of one for
+    each half, raises throughput by up to 50%. If no writer returns within ``AWAITED_SECONDS``, a growing number of
+    batches skip the wait, until a wait pays off again.
     """
 
     def __init__(self) -> None:
@@ -117,7 +124,7 @@ class CommitDelay:
         return queued < self._expected
 
     def ended(self, *, in_vain: bool) -> None:
-        """Record that a batch is being written, and whether waiting for more writers was in vain."""
+        """Record that the commit delay is over. ``in_vain`` means that waiting for more writers did not pay off."""
         if in_vain:
             self._to_skip = self._penalty
             self._penalty = min(self._penalty * 2, MAX_SKIPPED)
@@ -211,7 +218,7 @@ class GroupCommit:
 
     @property
     def is_clear(self) -> bool:
-        """Whether ``check`` would pass."""
+        """Whether the queue accepts another entry: it is neither stopped nor full."""
         return self._error is None and self._queued_bytes <= MAX_QUEUED_BYTES
 
     def check(self) -> None:
@@ -224,7 +231,7 @@ class GroupCommit:
     # the way of a commit
 
     def submit(self, entry: Entry) -> None:
-        """Queue an entry. The caller has called ``check`` in the same tick."""
+        """Queue an entry for commit. The caller must have called ``check`` in the same event loop iteration."""
         self._queue.append(entry)
         self._queued_bytes += entry.size
         if len(self._queue) >= self._delay.share and self._in_flight is None and self._loop is not None:
@@ -302,7 +309,10 @@ class GroupCommit:
     # when a batch goes, and what is in it
 
     def schedule(self) -> None:
-        """Schedule a write of the queued entries and garbage. Entries submitted in this loop iteration join it."""
+        """Schedule a log write for the queued entries and for the deletion of compacted rows.
+
+        Entries submitted in this event loop iteration join the same batch.
+        """
         if self._is_busy() or self._loop is None:
             return
         self._idle.clear()
@@ -377,7 +387,10 @@ def _outcome(job: Callable[[], LogSize]) -> LogSize | Exception:
 
 
 def _commits_of(entries: Sequence[Entry], changes: Sequence[Changes]) -> list[Commit]:
-    """Return the commits of ``entries``, whose changes are ``changes``, in order."""
+    """Return the revisions that ``entries`` commit, in order, including the extra ones of oversized writes.
+
+    ``changes`` holds the entries' ``Changes``.
+    """
     if not any(change.earlier for change in changes):
         return [entry.commit for entry in entries if entry.commit is not None]
     commits: list[Commit] = []

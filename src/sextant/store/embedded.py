@@ -62,7 +62,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class EngineOptions:
-    """Tunable settings of the embedded engine."""
+    """Tunable settings of the embedded store engine."""
 
     quota_bytes: int = QUOTA_BYTES
     auto_compaction: AutoCompaction | None = None
@@ -82,7 +82,7 @@ class Identity(NamedTuple):
 
 
 class EmbeddedEngine:
-    """An ``Engine`` and a ``Component`` over any log."""
+    """The in-process key-value store with etcd's semantics: an ``Engine`` and ``Component`` on top of any ``Log``."""
 
     begin_put: Callable[[PutRequest, Settle], PutResponse]
     """Evaluate and queue a put. The callback is called in a later loop iteration, once it has committed."""
@@ -242,7 +242,7 @@ class EmbeddedEngine:
             await self._give_back()
 
     async def _give_back(self) -> None:
-        """Wait until obsolete rows take no more space in the log than live ones."""
+        """Reclaim disk space after a compaction, until obsolete rows take no more space in the log than live ones."""
         if self._writer.is_collecting:
             done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._physical_waiters.append(done)
@@ -335,7 +335,10 @@ class EmbeddedEngine:
         return True
 
     async def hash_kv(self, revision: int = 0) -> KeysHash:
-        """Hash every change up to ``revision`` that compaction has left, as etcd does. 0 is the current revision."""
+        """Compute etcd's HashKV: the hash of all uncompacted changes up to ``revision``.
+
+        0 means the current revision.
+        """
         self._check_open()
         async with self._maintaining:
             while True:
@@ -373,7 +376,7 @@ class EmbeddedEngine:
 
     @property
     def documents(self) -> Mapping[str, bytes]:
-        """Return the documents stored by ``put_document``."""
+        """Return the named documents that ``put_document`` stored outside the key space."""
         return self._documents
 
     async def put_document(self, name: str, body: bytes) -> None:
@@ -417,7 +420,10 @@ class EmbeddedEngine:
         self._writer.check()
 
     async def _confirmed(self, refusal: RefusedError) -> RefusedError:
-        """Return ``refusal`` once the pending state that caused it is durable, since an error also reveals state."""
+        """Wait until all pending writes are durable, then return the error ``refusal``.
+
+        An error also reveals state, so it must not be based on writes that could still be lost.
+        """
         self._writer.check()
         await self._enqueue()
         return refusal
@@ -425,9 +431,9 @@ class EmbeddedEngine:
     # writing
 
     async def _submit(self, commit: Commit | None, *, size: int = 0) -> None:
-        """Wait until ``commit`` is durable and visible.
+        """Queue ``commit`` and wait until it is durable and visible.
 
-        Without a commit, wait for the pending writes that were read.
+        If it is None, wait for the pending writes that the request has read.
         """
         if commit is not None:
             self._pending.add(commit)

@@ -118,9 +118,9 @@ class CompareResult(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """A transaction condition: ``target`` of every key in the range compares to ``operand`` as ``result`` says.
+    """A condition of an etcd transaction: compares the field ``target`` of every key in a range with ``operand``.
 
-    A missing key has zero values.
+    ``result`` is the comparison operator. A missing key has zero values.
     """
 
     key: bytes
@@ -172,13 +172,13 @@ class WatchBatch:
 
 
 class Watch(Protocol):
-    """One open watch."""
+    """An open etcd watch, which delivers the events of a key range in batches."""
 
     async def next(self) -> WatchBatch:
-        """The next batch.
+        """Wait for and return the next batch of events.
 
         Raises:
-            CompactedError: the watch fell behind a compaction; it is over.
+            CompactedError: the watch fell behind a compaction and has ended.
             WatchClosedError: the watch was cancelled or the store stopped.
 
         """
@@ -193,7 +193,7 @@ class Watch(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LeaseStatus:
-    """TTLs in seconds; ``remaining`` is -1 for a lease that does not exist."""
+    """A lease's granted and remaining TTL, in seconds. ``remaining`` is -1 if the lease does not exist."""
 
     id: int
     granted_ttl: int
@@ -237,7 +237,7 @@ class Engine(Protocol):
     async def lease_grant(self, ttl: int, lease_id: int = 0) -> LeaseStatus: ...
 
     async def lease_revoke(self, lease_id: int) -> int:
-        """Delete the lease with its keys; return the store's revision right after that."""
+        """Revoke a lease and delete its keys. Returns the store's revision after the deletion."""
         ...
 
     async def lease_keep_alive(self, lease_id: int) -> LeaseStatus: ...
@@ -252,7 +252,7 @@ class Engine(Protocol):
 
 
 class StoreError(Exception):
-    """The root of the store's errors; ``str()`` is etcd's own text."""
+    """The base class of all store errors. ``str()`` returns etcd's error message."""
 
 
 class CompactedError(StoreError):

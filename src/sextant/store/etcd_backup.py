@@ -34,7 +34,7 @@ _UNUSED_BUCKETS: Final = (b"alarm", b"cluster", b"members", b"members_removed")
 
 
 def write_backup(file: BinaryIO, contents: Contents) -> None:
-    """Write an etcd database to an empty file."""
+    """Write the store's contents to an empty file, as an etcd backend database."""
     compacted = contents.meta.get("compact_revision", 0)
     directory = UsersAndRoles.load(contents.documents[DOCUMENT]) if DOCUMENT in contents.documents else UsersAndRoles()
     write_database(
@@ -55,7 +55,10 @@ def write_backup(file: BinaryIO, contents: Contents) -> None:
 
 
 def left_by_compaction(rows: Callable[[], Iterable[Row]], revision: int) -> Iterator[Row]:
-    """Yield the rows that survive compaction at ``revision``: all from it on, and each live key's last earlier one."""
+    """Yield the rows that survive a compaction at ``revision``.
+
+    These are all rows from that revision on, and the last earlier row of each live key.
+    """
     newest: dict[bytes, int] = {}
     for row in rows():
         if row.revision > revision:
@@ -87,7 +90,7 @@ def _role(name: str, permissions: Iterable[Permission]) -> tuple[bytes, bytes]:
 
 
 def read_backup(path: Path) -> Contents:
-    """Read the contents of an etcd database, giving them a new identity.
+    """Read an etcd backend database. The contents get new cluster and member ids.
 
     Raises:
         DatabaseError: it is damaged or has unsupported contents; iterating ``rows`` may raise it too.
@@ -127,7 +130,10 @@ def _rows(path: Path, database: Database) -> Iterator[Row]:
 
 
 def _filled(rows: Iterable[Row], compacted: int) -> Iterator[Row]:
-    """Yield ``rows`` with fillers for changes that etcd dropped from the compacted revision, so that it has no gaps."""
+    """Yield ``rows``, adding placeholder rows where etcd dropped changes from the compacted revision.
+
+    The placeholders keep that revision free of gaps.
+    """
     if compacted <= EMPTY_REVISION:
         yield from rows
         return

@@ -41,16 +41,15 @@ class AdoptionError(SextantError):
 
 
 def adopt(directory: Path) -> None:
-    """Convert a stopped etcd's data in ``directory`` to a log. Do not call it with an event loop running.
+    """Import a stopped etcd's data in ``directory`` as a store log. Do not call it with an event loop running.
 
-    Keys with their revisions and history, leases, users, roles, alarms and the ids of cluster and member stay as they
-    are.
+    Keys with their revisions and history, leases, users, roles, alarms, and the cluster and member ids are preserved.
 
     Raises:
-        AdoptionError: the member is one of several, or of a newer etcd, or there is another store already.
-        LockHeldError: the etcd still runs.
-        DatabaseError, CorruptLogError: its files are damaged.
-        ReplayError: it holds what this store does not allow.
+        AdoptionError: the cluster has several members, the etcd version is too new, or a store already exists.
+        LockHeldError: etcd is still running.
+        DatabaseError, CorruptLogError: etcd's files are damaged.
+        ReplayError: the WAL holds a request that this store does not allow.
 
     """
     member = directory / ETCD_MEMBER
@@ -90,7 +89,7 @@ def _refuse_two_stores(directory: Path) -> Path:
 
 @contextmanager
 def _locked(database: Path) -> Iterator[None]:
-    """Hold the lock that an etcd has while it runs."""
+    """Hold the file lock that a running etcd keeps on its database."""
     descriptor = os.open(database, os.O_RDWR | os.O_CLOEXEC)
     try:
         try:
@@ -103,7 +102,7 @@ def _locked(database: Path) -> Iterator[None]:
 
 
 def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
-    """Return the contents of the database, and the later changes that are only in the log."""
+    """Read an etcd member's data: the contents of its database, and the WAL entries not yet applied to it."""
     index, alarms = _settings(database)
     log = read_raft_log(member / "wal", member / "snap", index)
     if not log.is_alone:
@@ -118,7 +117,7 @@ def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
 
 
 def _settings(database: Path) -> tuple[int, dict[str, int]]:
-    """Return the database's consistent index, and its alarms in the log's format."""
+    """Return an etcd database's consistent index, and its alarms as metadata values for the store's log."""
     try:
         with closing(Database(database)) as opened:
             meta = dict(opened.items(b"meta"))
@@ -139,7 +138,10 @@ def _minor(version: str) -> list[int]:
 
 
 async def _replayed(made: Path, log: RaftLog) -> Path:
-    """Replay the requests on the log at ``made``, alone in its directory; return the result as a sealed segment."""
+    """Replay etcd's unapplied WAL requests on the store log at ``made``; return the result as a sealed segment.
+
+    ``made`` must be the only file in its directory.
+    """
     # nothing of this counts before it is in the one file that is synced at the end
     files = SegmentLog(made.parent, FileOptions(Durability.RELAXED, allow_network_file_system=True))
     options = EngineOptions(_UNLIMITED, limits=RequestLimits(_UNLIMITED, _UNLIMITED))

@@ -7,7 +7,10 @@ _SLICE: Final = 1000
 
 
 class Garbage:
-    """Superseded row ids, each with the compaction revision that frees it. Revisions are added in ascending order."""
+    """The queue of superseded log rows awaiting deletion, each with the compaction revision that frees it.
+
+    Revisions are added in ascending order.
+    """
 
     def __init__(self) -> None:
         self._thresholds = array("q")
@@ -38,7 +41,7 @@ class Garbage:
         return self._head < len(self._ids) and self._thresholds[self._head] <= compact_revision
 
     def take(self, compact_revision: int, limit: int) -> list[int]:
-        """Remove and return up to ``limit`` rows that are dead at ``compact_revision``."""
+        """Remove and return the ids of up to ``limit`` rows that a compaction at ``compact_revision`` frees."""
         self._gather()
         end = self._head
         last = min(len(self._ids), self._head + limit)

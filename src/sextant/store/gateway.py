@@ -1,7 +1,8 @@
-"""etcd's HTTP/JSON API: what its grpc-gateway serves under ``/v3``, plus ``/version``, ``/metrics`` and health.
+"""etcd's HTTP/JSON API: the grpc-gateway endpoints under ``/v3``, plus ``/version``, ``/metrics`` and health.
 
-A stream (watch, keep-alive) takes its requests from the body, one JSON message after the other, read to its end before
-the first reply: HTTP/1.1 clients send it whole. Replies of a stream are lines of ``{"result": …}``.
+A streaming call (watch, keep-alive) takes consecutive JSON messages from the request body. The body is read to its end
+before the first response, since HTTP/1.1 clients send it whole. Each streamed response is one line of ``{"result":
+…}``.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -94,7 +95,10 @@ _PATHS = {
 
 
 class Gateway:
-    """The handler. Watches run in the task group of the API's host and end with their connection."""
+    """The HTTP handler of etcd's JSON API (grpc-gateway).
+
+    Watches run in the task group of the API's host and end when their connection closes.
+    """
 
     def __init__(self, methods: Methods, origins: Sequence[str] = ("*",)) -> None:
         self._origins = frozenset(origins)
@@ -203,7 +207,10 @@ class Gateway:
 
 
 async def _many(answered: Message, pieces: AsyncGenerator[Fields, None]) -> Reply:
-    """Stream one line per piece. Headers wait for the first piece, so that an error gets its own status."""
+    """Stream one JSON line per response.
+
+    HTTP headers wait for the first, so that an early error gets its own status.
+    """
     first = await anext(pieces)
 
     async def lines() -> AsyncIterator[bytes]:
@@ -219,14 +226,14 @@ async def _many(answered: Message, pieces: AsyncGenerator[Fields, None]) -> Repl
 
 
 def _only(messages: list[Any]) -> Any:
-    """Return the one message; no body at all is an empty one."""
+    """Return the single JSON message of a request body. An empty body counts as an empty message."""
     if len(messages) > 1:
         raise ProtoError("expected one JSON object")
     return messages[0] if messages else {}
 
 
 def documents(body: bytes) -> Iterator[Any]:
-    """Yield the JSON values that follow each other in ``body``."""
+    """Parse a request body of concatenated JSON values and yield each."""
     try:
         text = body.decode()
         position, decoder = _skip_blanks(text, 0), JSONDecoder()
@@ -253,7 +260,7 @@ def error_reply(code: Code, text: str) -> Response:
 
 
 def _error(code: Code, text: str) -> JSONObject:
-    """Describe an error as etcd 3.6 does."""
+    """Return the JSON error body in etcd 3.6's format."""
     return {"code": int(code), "message": text}
 
 

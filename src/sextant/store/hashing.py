@@ -19,7 +19,7 @@ _BUCKET = b"key"
 
 
 class KeysHash(NamedTuple):
-    """The hash of the changes up to ``revision``; ``current_revision`` is the store's."""
+    """The result of HashKV: the hash of the changes up to ``revision``, and the store's ``current_revision``."""
 
     hash: int
     compact_revision: int
@@ -28,7 +28,7 @@ class KeysHash(NamedTuple):
 
 
 def hash_keys(scan: Callable[[], Iterable[Row]], compact_revision: int, revision: int) -> int:
-    """Hash what ``scan`` yields, in order; it is scanned twice."""
+    """Compute etcd's HashKV over the log rows that ``scan`` yields in order. ``scan`` is called twice."""
     newest: dict[bytes, int] = {}
     for row in scan():
         if row.revision <= revision:
@@ -62,7 +62,10 @@ def _pieces(rows: Iterable[Row]) -> Iterator[bytes]:
 
 
 def etcd_change(row: Row) -> tuple[bytes, bytes]:
-    """Return a change as etcd keeps it: its revision, marked if it is a deletion, and a ``KeyValue`` message."""
+    """Encode a row as the key and value that etcd stores in bbolt.
+
+    The key is the revision, with a tombstone mark for a deletion. The value is a ``KeyValue`` message.
+    """
     place = _REVISION.pack(row.revision, b"_", row.id % MAX_SUB)
     if row.kind == TOMBSTONE:
         return place + b"t", kv_body(KeyValue(row.key, b"", 0, 0, 0, 0))

@@ -31,7 +31,7 @@ class Health:
             self.pages |= {f"{path}/{name}": _page({name: check}) for name, check in checks.items()}
 
     async def _health(self, request: Request) -> Response:
-        """Answer 503 with the alarms that are on, but for those named by ``exclude``."""
+        """Serve ``/health``: 503 with the active alarms, if any, ignoring those named by the ``exclude`` parameter."""
         try:
             status = await self._engine.status()
         except StoreError as exc:
@@ -48,7 +48,7 @@ class Health:
             raise RefusedError(Reason.CORRUPT)
 
     async def _vote(self) -> None:
-        """Pass: the only member is never a learner."""
+        """The non-learner readiness check. It always passes, since the only member is never a learner."""
 
 
 def _verdict(reason: str) -> Response:
@@ -69,7 +69,7 @@ def _page(checks: Mapping[str, Check]) -> Callable[[Request], Awaitable[Response
 
 
 async def _run(checks: Mapping[str, Check]) -> tuple[bool, Sequence[str]]:
-    """Return whether any failed, and a line on each."""
+    """Run the health checks. Returns whether any failed, and one report line per check."""
     failed, lines = False, []
     for name, check in checks.items():
         try:

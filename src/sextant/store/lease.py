@@ -49,7 +49,7 @@ class Lessor:
         return lease
 
     def settle(self, lease_id: int, now: float) -> None:
-        """Note that a grant has become durable; its time starts."""
+        """Mark a lease's grant as durable and start its TTL."""
         lease = self._leases[lease_id]
         lease.is_durable = True
         lease.deadline = now + lease.ttl
@@ -60,7 +60,7 @@ class Lessor:
         return lease
 
     def remove(self, lease_id: int) -> None:
-        """Note that a revocation has become durable."""
+        """Remove a lease whose revocation has become durable."""
         self._leases.pop(lease_id, None)
 
     def renew(self, lease_id: int, now: float) -> Lease:
@@ -73,7 +73,7 @@ class Lessor:
         return lease is not None and not lease.is_revoking
 
     def find(self, lease_id: int) -> Lease | None:
-        """Return the lease if it is durable and not over."""
+        """Return the lease if its grant is durable and it has not been removed, else None."""
         lease = self._leases.get(lease_id)
         return lease if lease is not None and lease.is_durable else None
 
@@ -83,7 +83,7 @@ class Lessor:
         return [lease.id for lease in sorted(durable, key=lambda lease: (lease.deadline, lease.id))]
 
     def expired(self, now: float, limit: int) -> list[int]:
-        """Return up to ``limit`` leases whose time is over, the oldest first; each is returned once."""
+        """Return the ids of up to ``limit`` expired leases, earliest deadline first. Each is returned only once."""
         over: list[int] = []
         while self._deadlines and self._deadlines[0][0] <= now and len(over) < limit:
             _, lease_id = heapq.heappop(self._deadlines)

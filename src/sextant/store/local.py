@@ -1,4 +1,4 @@
-"""The store in one directory of this machine."""
+"""Creates the embedded store engine for a local data directory."""
 
 from importlib import import_module
 from pathlib import Path

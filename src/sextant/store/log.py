@@ -11,11 +11,11 @@ from sextant.store.mvcc import SUB_BITS, Commit, row_id
 PUT: Final = 0
 TOMBSTONE: Final = 1
 FILLER_KEY: Final = b"\0restored"
-"""A key that never exists. Its deletion fills a revision that must have a change."""
+"""A placeholder key that never exists. A tombstone for it fills a revision that must contain a change."""
 
 
 class Row(NamedTuple):
-    """One change as it is stored; ``id`` holds its revision and its place in the transaction."""
+    """One put or delete of a key, as stored in the log. ``id`` encodes its revision and sub-revision."""
 
     id: int
     key: bytes
@@ -58,7 +58,7 @@ class LogBatch:
     granted: list[tuple[int, int]] = field(default_factory=list)
     revoked: list[int] = field(default_factory=list)
     deleted_rows: list[int] = field(default_factory=list)
-    """Rows freed by compaction, without gaps and in the order in which they were superseded."""
+    """The ids of rows freed by compaction, in the order in which they were superseded and with none skipped."""
     meta: dict[str, int] = field(default_factory=dict)
     documents: dict[str, bytes] = field(default_factory=dict)
 
@@ -88,17 +88,18 @@ class Contents(NamedTuple):
 
 
 class Log(Protocol):
-    """A durable log. ``commit`` runs on one thread and reads on another; other methods run before or after both.
+    """The interface of the store's durable log, which persists key changes, leases and metadata.
 
-    Where asynchronous I/O is available, the event loop uses ``begin`` and ``finish`` instead, without a thread.
+    ``commit`` runs on one thread and reads on another; other methods run before or after both. Where asynchronous I/O
+    is available, the event loop calls ``begin`` and ``finish`` instead of ``commit``, without a thread.
     """
 
     def open(self) -> None:
-        """Take exclusive hold of the log and check that it can be used.
+        """Lock the log for exclusive use and verify that it is usable.
 
         Raises:
-            CorruptLogError: it is damaged, or written by a newer version.
-            LockHeldError: another process has it.
+            CorruptLogError: it is damaged, or was written by a newer version.
+            LockHeldError: another process holds the lock.
 
         """
         ...
@@ -106,7 +107,7 @@ class Log(Protocol):
     def meta(self) -> Mapping[str, int]: ...
 
     def leases(self) -> list[tuple[int, int]]:
-        """Return id and time to live of every lease."""
+        """Return the id and TTL of every lease."""
         ...
 
     def rows(self) -> Iterator[Row]:
@@ -114,7 +115,7 @@ class Log(Protocol):
         ...
 
     def scan(self) -> Iterator[Row]:
-        """Yield every row of one moment in the order of ids, each verified; may run beside ``commit``."""
+        """Yield every row of a point-in-time view, verified and in id order. May run concurrently with ``commit``."""
         ...
 
     def documents(self) -> Mapping[str, bytes]:
@@ -124,7 +125,7 @@ class Log(Protocol):
     def size(self) -> LogSize: ...
 
     def commit(self, batch: LogBatch) -> LogSize:
-        """Return when the batch is durable; on any error none of it counts as written."""
+        """Write a batch and block until it is durable. If it raises, none of the batch counts as written."""
         ...
 
     @property
@@ -158,7 +159,7 @@ class Log(Protocol):
         ...
 
     def read_changes(self, key: bytes, range_end: bytes, first: int, last: int, max_rows: int) -> Sequence[Row]:
-        """Return the changes of a range within revisions ``first`` to ``last``, whole revisions only.
+        """Return the changes to a key range in the revisions ``first`` to ``last``. A revision is never split.
 
         Stops after the first revision that brings the number of rows to ``max_rows``.
         """

@@ -49,11 +49,11 @@ class MaintainedEngine(Protocol):
     def revision(self) -> int: ...
 
     async def leases_granted(self) -> None:
-        """Return once there is any lease."""
+        """Wait until at least one lease exists."""
         ...
 
     async def written(self) -> None:
-        """Return once something has been written since the last return."""
+        """Wait until the store has been written to since this method last returned."""
         ...
 
     def extend_leases(self, seconds: float) -> None: ...

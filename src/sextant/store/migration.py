@@ -31,10 +31,10 @@ class MigrationResult:
 
 
 async def migrate(source: Engine, target: Engine) -> MigrationResult:
-    """Copy everything that ``source`` holds now into ``target``, which must hold no key, and compare.
+    """Copy the current contents of ``source`` into the empty store ``target``, and verify the copy.
 
     Raises:
-        MigrationError: the target holds something already, or differs at the end.
+        MigrationError: the target is not empty, or differs from the source afterwards.
 
     """
     if (await target.range(RangeRequest(FIRST_KEY, TO_THE_END, count_only=True))).count:
@@ -53,7 +53,7 @@ async def migrate(source: Engine, target: Engine) -> MigrationResult:
 
 
 async def digest(engine: Engine, revision: int) -> str:
-    """Return the SHA-256 over every key with its value, in order, at ``revision`` (0 is now)."""
+    """Return the SHA-256 of all keys and values, in key order, at ``revision``. 0 means the current revision."""
     state = hashlib.sha256()
     async for kv in contents(engine, revision):
         state.update(b"%d:%d:%b%b" % (len(kv.key), len(kv.value), kv.key, kv.value))
@@ -61,7 +61,7 @@ async def digest(engine: Engine, revision: int) -> str:
 
 
 async def contents(engine: Engine, revision: int) -> AsyncIterator[KeyValue]:
-    """Yield every key at ``revision`` (0 is the first page's), in order, read in pages."""
+    """Yield every key at ``revision``, in key order, reading in pages. 0 means the revision of the first page."""
     start = FIRST_KEY
     while True:
         page = await engine.range(RangeRequest(start, TO_THE_END, limit=PAGE_KEYS, revision=revision))
@@ -74,7 +74,10 @@ async def contents(engine: Engine, revision: int) -> AsyncIterator[KeyValue]:
 
 
 async def _copy_leases(source: Engine, target: Engine, used: set[int]) -> dict[int, int]:
-    """Grant the leases in use anew, with their ids and full times; return which became which."""
+    """Grant the ``used`` leases in the target store, with the same ids and their full TTLs.
+
+    Returns a map from source lease id to target lease id.
+    """
     granted = {}
     for lease_id in sorted(used):
         status = await source.lease_time_to_live(lease_id)

@@ -33,7 +33,7 @@ _PUT: Final = EventType.PUT
 
 
 class Commit(NamedTuple):
-    """The events of one revision, in order; each carries what it replaced as ``prev_kv``."""
+    """The events of one store revision, in order. Each has the key's previous value as ``prev_kv``."""
 
     revision: int
     events: list[Event]
@@ -45,19 +45,22 @@ class HistoryInLogError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class HistoryLimits:
-    """How much history stays in memory."""
+    """Limits on the amount of MVCC history that is kept in memory."""
 
     max_bytes: int = 64 << 20
     max_events: int = 100_000
 
 
 def row_id(revision: int, sub: int) -> int:
-    """Return the log's id of change number ``sub`` of ``revision``."""
+    """Return the log row id for a revision and its sub-revision ``sub``."""
     return revision << SUB_BITS | sub
 
 
 class State:
-    """The visible state. Changed only by ``apply`` and ``compact``."""
+    """The in-memory MVCC state that readers see: live keys and recent history.
+
+    Only ``apply`` and ``compact`` change it.
+    """
 
     def __init__(self, limits: HistoryLimits | None = None) -> None:
         self.revision = EMPTY_REVISION
@@ -148,7 +151,10 @@ class State:
         return finish(request, page, len(page), self.revision)
 
     def _count_at(self, key: bytes, range_end: bytes, revision: int) -> int:
-        """Count the keys that a range had, by undoing the changes since; key by key if there are too many of those."""
+        """Count the keys in a range at a past revision.
+
+        It undoes the changes made since then or, if there are too many, checks each key.
+        """
         low, high = bounds(self._keys, key, range_end)
         count = budget = high - low
         for changed_at, events in reversed(self._commits):
@@ -200,7 +206,7 @@ class State:
     # changing
 
     def apply(self, commit: Commit) -> None:
-        """Make the next revision visible."""
+        """Apply the next revision's events, making them visible to readers."""
         revision, events = commit
         tombstones = []
         for sub, event in enumerate(events):
@@ -232,7 +238,7 @@ class State:
             self._forget_oldest()
 
     def load(self, kv: KeyValue, sub: int, *, is_delete: bool) -> None:
-        """Load a row older than the compacted revision at startup, as state without history."""
+        """Load a row from before the compacted revision at startup. It updates the live keys but adds no history."""
         replaced = self.current.get(kv.key)
         if replaced is not None:
             self.garbage.add(kv.mod_revision, row_id(replaced.mod_revision, self._subs.pop(kv.key, 0)))

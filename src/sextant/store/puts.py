@@ -16,9 +16,9 @@ ENTRY_BYTES: Final = 100
 
 
 class Puts:
-    """Handles plain puts on one open log.
+    """The fast path for puts outside transactions, bound to one open log.
 
-    ``alarms`` is the engine's live set; ``check`` raises if a put is not allowed.
+    ``alarms`` is the engine's own set of active alarms, not a copy. ``check`` raises if a put is not allowed.
     """
 
     def __init__(

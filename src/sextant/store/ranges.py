@@ -71,7 +71,7 @@ class KeyRanges:
 
 
 def wants_all(request: RangeRequest) -> bool:
-    """Whether a limit may only be applied after every key was looked at."""
+    """Whether a range request sorts or filters, so that all keys must be read before its limit is applied."""
     return request.sort_order is not SortOrder.NONE or bool(
         request.min_mod_revision
         or request.max_mod_revision
@@ -81,7 +81,10 @@ def wants_all(request: RangeRequest) -> bool:
 
 
 def finish(request: RangeRequest, kvs: list[KeyValue], count: int, revision: int) -> RangeResponse:
-    """Filter, sort and cut ``kvs``, which are in key order; ``count`` counts the keys before all that."""
+    """Build a range response by applying the request's filters, sort order and limit to ``kvs``.
+
+    ``kvs`` must be in key order. ``count`` is the number of keys before filtering and limiting.
+    """
     if request.count_only:
         return RangeResponse(revision, [], count)
     if wants_all(request):

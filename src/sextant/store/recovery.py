@@ -14,7 +14,7 @@ Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]
 
 
 def boot(log: Log, limits: HistoryLimits) -> Booted:
-    """Open and read a log; one that cannot be read is closed again."""
+    """Open a log and recover the store's state from it. If reading fails, the log is closed again."""
     log.open()
     try:
         meta = log.meta()

@@ -1,4 +1,4 @@
-"""The store as a server of its own: the embedded engine behind etcd's API, gRPC and JSON on one port."""
+"""The standalone store server: the embedded engine behind etcd's API, with gRPC and JSON on one port."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -22,11 +22,11 @@ Listeners = Sequence[TCPListener | UnixListener]
 
 
 class StoreServer:
-    """The engine and its API as one component. The engine opens before the first request and closes after the last.
+    """The standalone etcd-compatible server: the store engine and its API as one component.
 
-    ``monitoring`` listeners serve only health and metrics. ``advertised`` are the client URLs to report, and ``peers``
-    the peer URLs. ``origins`` are allowed by CORS on the JSON API; None is etcd's default of all origins, which on
-    loopback means local pages.
+    The engine opens before the first request and closes after the last. ``monitoring`` listeners serve only health and
+    metrics. ``advertised`` are the client URLs to report, and ``peers`` the peer URLs. ``origins`` are allowed by CORS
+    on the JSON API; None is etcd's default of all origins, which on loopback means local pages.
     """
 
     def __init__(

@@ -45,7 +45,7 @@ class Snapshot:
 
     @classmethod
     def take(cls, log: Log, scratch: Path) -> "Snapshot":
-        """Copy what ``log`` holds, within the directory ``scratch``."""
+        """Take a snapshot of ``log``, in a temporary file in the directory ``scratch``."""
         file = tempfile.TemporaryFile(dir=scratch, prefix=SCRATCH_PREFIX)  # noqa: SIM115 - the snapshot closes it
         try:
             _etcd_backup().write_backup(file, log.contents())
@@ -57,7 +57,7 @@ class Snapshot:
         return cls(file, size)
 
     def chunks(self) -> Iterator[bytes]:
-        """Yield the file, then its digest."""
+        """Yield the snapshot's bytes in chunks, followed by their SHA-256."""
         digest = hashlib.sha256()
         while chunk := self._file.read(CHUNK_BYTES):
             digest.update(chunk)
@@ -137,16 +137,16 @@ def _etcd_backup() -> Any:
 
 
 def is_etcd_database(path: Path) -> bool:
-    """Whether a file begins as etcd's databases do."""
+    """Whether a file looks like an etcd (bbolt) database, judging by its first bytes."""
     with path.open("rb") as file:
         return file.read(8) == bytes(8)
 
 
 def make_log(contents: Contents, path: Path) -> None:
-    """Write the first file of a log, at ``path``, that holds ``contents``.
+    """Create a new store log by writing ``contents`` as its first segment, at ``path``.
 
     Raises:
-        CorruptLogError: changes are missing.
+        CorruptLogError: changes are missing from ``contents``.
 
     """
     target = SealedFile(path, Header(new_salt(), secrets.randbits(32), 0, 1))
@@ -173,10 +173,10 @@ def _name_for(snapshot: Path) -> str:
 
 
 def verify(snapshot: Path) -> bytes:
-    """Return the SHA-256 of a snapshot's file.
+    """Verify a snapshot file against its trailing SHA-256, and return that digest.
 
     Raises:
-        SnapshotError: the file does not have the one that it says, or is no snapshot of this store.
+        SnapshotError: the digest does not match, or the file is not a snapshot of this store.
 
     """
     _name_for(snapshot)

@@ -24,11 +24,11 @@ class StoreStats:
         self.puts = self.ranges = self.deletes = self.transactions = 0
         """The number of requested operations, including those inside transactions."""
         self.committed = 0
-        """Acknowledged writes, including no-op writes that waited for pending ones."""
+        """The number of acknowledged writes, including no-op writes that waited for pending ones."""
         self.slow = 0
-        """Batches that exceeded etcd's threshold for a slow operation."""
+        """The number of commit batches that exceeded etcd's threshold for a slow operation."""
         self.failed = 0
-        """Writes that were accepted and then could not be made durable."""
+        """The number of writes that were accepted but could not be made durable."""
 
     def batch_began(self) -> None:
         self._began_at = self._clock.monotonic()
@@ -41,7 +41,7 @@ class StoreStats:
             self._began_at = None
 
     def count(self, response: TxnResponse) -> int:
-        """Count the operations of a transaction, also those of transactions inside it."""
+        """Add a transaction's operations, including nested ones, to the counters, and return their number."""
         total = 0
         for response_op in response.responses:
             if isinstance(response_op, TxnResponse):

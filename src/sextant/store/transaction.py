@@ -38,7 +38,7 @@ _put_response: Final = maker(PutResponse)
 
 
 class Pending:
-    """The outcome of every transaction that is not yet durable, laid over the visible state."""
+    """The uncommitted state: writes that are evaluated but not yet durable, as an overlay on the visible state."""
 
     def __init__(self, state: State) -> None:
         self.state = state
@@ -60,7 +60,7 @@ class Pending:
         return _overlay(self.state.keys_in(key, range_end), self.keys, self.get, key, range_end)
 
     def attached(self, lease_id: int) -> list[KeyValue]:
-        """Return the live keys of a lease, in order."""
+        """Return the live keys attached to a lease, in key order, taking pending writes into account."""
         keys = self.state.lease_keys.get(lease_id, set()).union(self.keys)
         found = (self.get(key) for key in sorted(keys))
         return [kv for kv in found if kv is not None and kv.lease == lease_id]
@@ -92,7 +92,7 @@ def _overlay(
     key: bytes,
     range_end: bytes,
 ) -> list[KeyValue]:
-    """Return the live keys of a range, where ``over`` has changed or added some."""
+    """Return the live keys of a range, merging the base keys ``names`` with the uncommitted writes in ``over``."""
     added = {name for name in over if is_in_range(name, key, range_end)} if over else set()
     if added:
         names = sorted(added.union(names))
@@ -181,7 +181,7 @@ class Evaluation:
     # deciding, on the state before
 
     def _decide(self, request: TxnRequest, path: dict[int, bool]) -> list[Operation]:
-        """Choose the branch of every transaction in the tree; return the operations chosen."""
+        """Evaluate the compares of a transaction and its nested ones; return the operations of the chosen branches."""
         path[id(request)] = all(self._holds(compare) for compare in request.compare)
         chosen: list[Operation] = []
         for operation in _branch(request, path):
@@ -285,7 +285,7 @@ def _deletion(kv: KeyValue, revision: int) -> Event:
 
 
 def writes_of(request: TxnRequest) -> list[PutRequest | DeleteRangeRequest]:
-    """Return every write in either branch, nested ones too."""
+    """Return every put and delete in both branches of a transaction, including nested transactions."""
     found: list[PutRequest | DeleteRangeRequest] = []
     for operation in (*request.success, *request.failure):
         if isinstance(operation, TxnRequest):

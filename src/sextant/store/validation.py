@@ -57,7 +57,7 @@ def check_txn(request: TxnRequest, max_ops: int) -> None:
 
 
 def _check_ops(request: TxnRequest, max_ops: int) -> int:
-    """Return how many operations there are, nested ones too."""
+    """Validate a transaction's operation counts and return the total, including nested transactions."""
     largest = max(len(request.compare), len(request.success), len(request.failure))
     if largest > max_ops:
         raise RefusedError(Reason.TOO_MANY_OPS)
@@ -76,7 +76,7 @@ def _check_ops(request: TxnRequest, max_ops: int) -> int:
 
 @dataclass(slots=True)
 class _Writes:
-    """The keys that one branch may put, and the ranges it may delete."""
+    """The write set of one transaction branch: the keys that it may put and the ranges that it may delete."""
 
     puts: set[bytes] = field(default_factory=set)
     deletes: KeyRanges = field(default_factory=KeyRanges)

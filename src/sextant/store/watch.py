@@ -36,10 +36,10 @@ Interest = tuple[bytes, bytes, bool, bool, bool]
 
 
 class ReadLog(Protocol):
-    """Reads changes that are older than the history in memory.
+    """A callback that reads watch history from the log when it is no longer in memory.
 
-    Returns those of a range from revision ``first`` to ``last``, at most about ``max_rows``, and the range's keys as
-    they were before if ``previous`` is true.
+    It returns the changes to a key range from revision ``first`` to ``last``, at most about ``max_rows``. If
+    ``previous`` is true, it also returns the range's keys as they were before those changes.
     """
 
     async def __call__(
@@ -72,7 +72,7 @@ class WatchRegistry:
 
     @property
     def behind(self) -> int:
-        """How many watches are being caught up."""
+        """The number of unsynced watches, which are catching up from history."""
         return sum(not watch.is_synced for group in self._groups.values() for watch in group)
 
     def open(self, request: WatchRequest) -> "StoreWatch":
@@ -123,7 +123,7 @@ class WatchRegistry:
 
 
 class StoreWatch:
-    """One open watch of the embedded engine; read by one task."""
+    """An open watch on the embedded engine. It is read by a single task."""
 
     def __init__(self, hub: WatchRegistry, request: WatchRequest) -> None:
         self.interest: Interest = (
@@ -154,7 +154,7 @@ class StoreWatch:
 
     @property
     def is_synced(self) -> bool:
-        """Whether everything visible has been delivered or is queued."""
+        """Whether the watch is synced: all events up to the current revision have been delivered or queued."""
         return self._is_synced
 
     async def next(self) -> WatchBatch:
@@ -197,7 +197,10 @@ class StoreWatch:
     # called by the hub
 
     def offer(self, batch: WatchBatch, first_revision: int, size: int) -> None:
-        """Queue a batch of revisions from ``first_revision`` on, or fall behind if too much is queued already."""
+        """Queue a batch of events that starts at ``first_revision``.
+
+        If the queue is full, the watch becomes unsynced.
+        """
         if not self._is_synced:
             return
         if self._next_revision > first_revision:
@@ -311,7 +314,7 @@ class StoreWatch:
 
 
 def select(interest: Interest, commit: Commit, compact_revision: int) -> list[Event]:
-    """Return the events of ``commit`` that match ``interest``.
+    """Return the events of ``commit`` that match a watch's key range and filters, given as ``interest``.
 
     A previous value replaced at or before the compacted revision is always omitted.
     """

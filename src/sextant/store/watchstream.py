@@ -1,4 +1,4 @@
-"""A watch stream of etcd's JSON API: several watches over one reply."""
+"""The watch stream of etcd's JSON API, which multiplexes several watches on one HTTP response."""
 
 import orjson
 
@@ -16,7 +16,7 @@ NO_ID = -1
 
 
 class JsonWatchStream:
-    """Watches with their ids; each is read by a task of its own that ends with the reply."""
+    """The watches of one JSON API watch request, by id. Each has its own reader task, which ends with the response."""
 
     def __init__(self, api: Api, caller: Caller) -> None:
         self._api = api
@@ -44,7 +44,7 @@ class JsonWatchStream:
             raise
 
     def start(self, body: BodyStream) -> None:
-        """Begin the reply."""
+        """Start streaming watch responses to the HTTP response ``body``."""
         self._body = body
         body.on_closed(self._cancel_all)
         for result in self._first_lines:

@@ -44,7 +44,10 @@ class AuthStore:
         return self.directory.is_enabled
 
     def replace(self, directory: UsersAndRoles) -> None:
-        """Activate changed users and roles, revoking the tokens of deleted users and of those with a new password."""
+        """Switch to a new set of users and roles.
+
+        Tokens of deleted users and of users with a new password are revoked.
+        """
         before, self.directory = self.directory, directory
         for token, (name, _) in list(self._tokens.items()):
             old, new = before.users.get(name), directory.users.get(name)
@@ -111,7 +114,7 @@ class AuthStore:
             raise RefusedError(Reason.PERMISSION_DENIED)
 
     def require_admin_or(self, caller: Caller, is_own: Callable[[str], bool]) -> None:
-        """Require an administrator, or a caller for whom ``is_own`` holds."""
+        """Require that the caller is an administrator, or that ``is_own`` returns True for the caller's user name."""
         if self.is_enabled:
             name = self.name_of(caller)
             if not (name and is_own(name)):
@@ -120,7 +123,10 @@ class AuthStore:
     def require_operation(
         self, caller: Caller, request: Operation, keys_of_lease: Callable[[int], Iterable[bytes]]
     ) -> None:
-        """Check every key that ``request`` reads or writes; those of a lease it attaches must be writable too."""
+        """Check the caller's permission for every key that ``request`` reads or writes.
+
+        To attach a key to a lease, the caller also needs write permission for the lease's other keys.
+        """
         if self.is_enabled:
             self._require(self.name_of(caller), request, keys_of_lease)
 

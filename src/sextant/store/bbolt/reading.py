@@ -45,7 +45,7 @@ class Database:
 
     @property
     def size(self) -> int:
-        """The bytes of all pages."""
+        """The total size of the database's pages, in bytes."""
         return self._meta.end * self._meta.page_bytes
 
     @property
@@ -54,10 +54,10 @@ class Database:
         return [name for name, _, flags in self._elements(self._meta.root) if flags & IS_BUCKET]
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield keys and values in the order of keys; nothing if there is no such bucket.
+        """Yield a bucket's keys and values in key order. A missing bucket yields nothing.
 
         Raises:
-            DatabaseError: the file is damaged; what comes before it has been yielded.
+            DatabaseError: the file is damaged; the items before the damage have been yielded.
 
         """
         for name, value, flags in self._elements(self._meta.root):
@@ -84,7 +84,7 @@ class Database:
         return newest
 
     def _elements(self, root: int) -> Iterator[tuple[bytes, bytes, int]]:
-        """Yield key, value and flags of everything below a page."""
+        """Yield the key, value and flags of every leaf element in the B+tree under the page ``root``."""
         last = None
         for element in self._below(root, _MAX_LEVELS):
             # pages that lead in a circle would go on for ever

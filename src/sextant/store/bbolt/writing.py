@@ -37,7 +37,7 @@ def write_database(file: BinaryIO, buckets: Mapping[bytes, Iterable[tuple[bytes,
 
 
 class _Pages:
-    """Numbers pages and writes them one after another."""
+    """A sequential page writer that assigns page ids."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
@@ -45,7 +45,7 @@ class _Pages:
         file.seek(self.end * PAGE_BYTES)
 
     def add(self, kind: int, count: int, content: bytes) -> int:
-        """Write a page, as long as it needs to be, and return its number."""
+        """Write a page, with overflow pages if needed, and return its page id."""
         number = self.end
         self.end += -(-(PAGE.size + len(content)) // PAGE_BYTES)
         overflow = self.end - number - 1
@@ -55,7 +55,7 @@ class _Pages:
 
 
 def _write_bucket(pages: _Pages, items: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Write a bucket's pages and return its value."""
+    """Write a bucket's pages and return the value that represents the bucket in the root bucket."""
     leaves: list[tuple[bytes, int]] = []
     page: list[tuple[bytes, bytes]] = []
     size = PAGE.size
@@ -73,7 +73,7 @@ def _write_bucket(pages: _Pages, items: Iterable[tuple[bytes, bytes]]) -> bytes:
 
 
 def _write_leaf(pages: _Pages, items: list[tuple[bytes, bytes]], flags: int = 0) -> tuple[bytes, int]:
-    """Write a page of keys and values; return its first key and its number."""
+    """Write a leaf page and return its first key and its page id."""
     elements: list[bytes] = []
     content: list[bytes] = []
     place = len(items) * LEAF_ELEMENT.size
@@ -85,7 +85,10 @@ def _write_leaf(pages: _Pages, items: list[tuple[bytes, bytes]], flags: int = 0)
 
 
 def _write_tree(pages: _Pages, level: list[tuple[bytes, int]]) -> int:
-    """Write the branch pages above ``level``, given by first keys; return the root page's id."""
+    """Write the B+tree's branch pages and return the root page id.
+
+    ``level`` lists each child's first key and page id.
+    """
     while len(level) > 1:
         longest = max(len(key) for key, _ in level)
         width = max(2, (PAGE_BYTES - PAGE.size) // (BRANCH_ELEMENT.size + longest))

@@ -1,1 +1,4 @@
-"""The store's log as files: frames, segments, appending, rewriting, recovery. The format is in docs/format/store.md."""
+"""The on-disk storage of the store's log: frames, segment files, appending, defragmentation and recovery.
+
+The format is described in docs/format/store.md.
+"""

@@ -26,7 +26,10 @@ _ZEROS: Final = memoryview(mmap(-1, ROOM_BYTES))
 
 
 class Appender:
-    """Appends to the file at ``path``, which has ``room`` bytes and is zero-filled from ``end`` on."""
+    """Appends frames to the active segment file at ``path``.
+
+    The file is preallocated to ``room`` bytes and is zero-filled from the offset ``end`` on.
+    """
 
     def __init__(self, path: Path, file: OpenFile, end: int, room: int) -> None:
         self.end = end
@@ -47,7 +50,7 @@ class Appender:
         self.wrote(frame)
 
     def begin(self, writer: DurableWriter, frame: bytearray) -> bool:
-        """Start an asynchronous write of a frame, to be followed by ``wrote``. Returns False if it would block."""
+        """Start an asynchronous write of a frame, or return False if that would block. Call ``wrote`` on completion."""
         is_quick = self._direct is not None and self.end + len(frame) + PAGE_BYTES <= self.room
         if self._direct is None or not is_quick or len(frame) + 2 * PAGE_BYTES > writer.most_bytes:
             return False
@@ -59,7 +62,7 @@ class Appender:
         return True
 
     def wrote(self, frame: bytearray) -> None:
-        """Record that a frame has been written."""
+        """Advance the append position past a frame that has been written."""
         self.end += len(frame)
         self._written = len(frame)
         begun = self.end % PAGE_BYTES
@@ -67,11 +70,11 @@ class Appender:
 
     @property
     def is_short(self) -> bool:
-        """Whether there is not enough room for two more frames like the last one."""
+        """Whether the preallocated space is too small for two more frames of the last frame's size."""
         return self.room < self.end + 2 * self._written
 
     def prepare(self, limit: int) -> None:
-        """Preallocate space while idle, in proportion to recent writes. Frames start before ``limit``."""
+        """Preallocate file space while idle, in proportion to recent writes. No frame starts at or after ``limit``."""
         # space that was only reserved costs next to nothing
         frames = 32 if self._is_large else 4
         ahead = max(frames * self._written, self.end // 2)
@@ -80,7 +83,10 @@ class Appender:
             self.reach(min(self.end + ahead, limit + self._written))
 
     def reach(self, needed: int) -> None:
-        """Try to extend the file with zeros to ``needed``. If the disk is full, the frame itself may still fit."""
+        """Try to preallocate the file to ``needed`` bytes.
+
+        A full disk is ignored, since the frame itself may still fit.
+        """
         try:
             if self._is_large and self.room < needed:
                 self._reserve(needed - self.room)
@@ -115,10 +121,11 @@ class Appender:
 
 
 def settle_tail(newest: Segment, last: Frame) -> int:
-    """Rewrite a segment's last frame (all frames if relaxed) and zero the rest; return the file's new size.
+    """Make the log's tail durable during recovery, and return the segment file's new size.
 
-    After a failed sync they may exist only in the page cache. What is served must be on disk, and what is not served
-    must never reappear.
+    The last frame (with relaxed durability, every frame) is rewritten and the rest of the file is zeroed. After a
+    failed fsync, frames may exist only in the page cache. Data that is served must be on disk, and data that is not
+    served must never reappear.
     """
     start = HEADER_BYTES if newest.header.is_relaxed else last.start
     content = os.pread(newest.file.descriptor, last.end - start, start)

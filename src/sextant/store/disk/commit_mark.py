@@ -15,7 +15,10 @@ _MARK = Struct("<Q")
 
 
 class CommitMark:
-    """The commit mark file at ``path``. Deleting it only disables that check."""
+    """The file that records the last acknowledged frame number, used to detect a truncated log.
+
+    Deleting it only disables that check.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -17,16 +17,16 @@ NO_ROW = (1 << 63) - 1
 
 
 class SegmentView(NamedTuple):
-    """A point-in-time view of a segment's live rows.
+    """A point-in-time view of a segment's live rows, used as input to defragmentation.
 
-    Only tombstones before the row ``forgets`` are dropped, because a later one may still hide a row in an earlier
-    segment.
+    Obsolete tombstones are dropped only if their row id is below ``forgets``, because a later one may still hide a row
+    in an earlier segment.
     """
 
     segment: Segment
     size: int
     needed: "array[int]"
-    """For each row in order, its size, or 0 if it is obsolete."""
+    """The size of each of the segment's rows, in order; 0 for an obsolete row."""
     forgets: int
 
     def rows(self) -> Iterable[list[Row]]:
@@ -43,7 +43,7 @@ def view_of(segment: Segment, forgets: int = NO_ROW) -> SegmentView:
 
 
 class SealedFile:
-    """Writes a new sealed segment at ``path``, which must not exist."""
+    """Writes a new sealed (complete and immutable) log segment at ``path``, which must not exist."""
 
     def __init__(self, path: Path, header: Header) -> None:
         self._file = OpenFile(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
@@ -78,9 +78,9 @@ class SealedFile:
 
 
 def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path) -> Segment:
-    """Merge the live rows of adjacent segments into a new segment at ``path``; return it, with its rows indexed.
+    """Merge the live rows of adjacent segments into a new segment at ``path``, and return it with its rows indexed.
 
-    ``following`` is the next frame number. All obsolete rows before the row ``swept`` have been dropped.
+    ``following`` is the log's next frame number. All obsolete rows with ids below ``swept`` have been dropped.
     """
     first = parts[0].segment.header
     target = SealedFile(path, Header(new_salt(), first.store, 0, first.first, swept=swept, forgets=parts[0].forgets))
@@ -100,7 +100,10 @@ def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path
 def write_all(
     file: OpenFile, pieces: Sequence[bytes | bytearray | memoryview], at: int, *, durably: bool = False
 ) -> None:
-    """Write all ``pieces``, retrying short writes; the system reports the cause only on the next attempt."""
+    """Write all ``pieces`` at offset ``at``.
+
+    A short write is retried, since only the next attempt reports its cause.
+    """
     left = sum(map(len, pieces))
     flags = os.RWF_DSYNC if durably else 0
     while left:

@@ -23,7 +23,7 @@ ROW_BYTES: Final = 41
 
 
 class Frame(NamedTuple):
-    """A complete frame with a valid checksum."""
+    """A log frame, the unit of durability, that was read completely and has a valid checksum."""
 
     number: int
     row_count: int
@@ -50,7 +50,10 @@ def encode_frame(salt: int, number: int, rows: Sequence[Row], change: bytes = b"
 
 
 def decode_head(head: bytes, salt: int) -> tuple[int, int, int, int] | None:
-    """Return checksum, body length, row count and frame number, or None if this is not a frame of this segment."""
+    """Decode a frame header into checksum, body length, row count and frame number.
+
+    Returns None if the header is incomplete or does not have this segment's salt.
+    """
     if len(head) < HEAD_BYTES:
         return None
     crc, found, size, count, number = HEAD.unpack(head)
@@ -78,5 +81,5 @@ def decode_rows(frame: Frame) -> tuple[list[Row], bytes]:
 
 
 def size_of(row: Row) -> int:
-    """Return the bytes that a row takes in its frame."""
+    """Return a row's encoded size in bytes."""
     return ROW_BYTES + len(row[1]) + len(row[2])

@@ -1,6 +1,6 @@
-"""The log's non-key metadata: named numbers, leases and documents.
+"""The ledger: the store's metadata outside the key space, namely integer settings, leases and named documents.
 
-It is small, so every segment starts with a full copy.
+It is small, so every log segment starts with a full copy.
 """
 
 import os
@@ -12,7 +12,7 @@ from sextant.store.log import LogBatch
 
 
 class LedgerChange(msgspec.Struct, array_like=True, frozen=True):
-    """One frame's metadata change or, with ``is_whole``, a full replacement."""
+    """A change to the store's metadata, as recorded in one log frame. With ``is_whole``, it replaces all metadata."""
 
     granted: list[tuple[int, int]] = []
     revoked: list[int] = []
@@ -26,7 +26,7 @@ _DECODER = msgspec.msgpack.Decoder(LedgerChange)
 
 
 class Ledger:
-    """The log's metadata (named numbers, leases and documents) in memory."""
+    """The store's metadata outside the key space, in memory: integer settings, leases and named documents."""
 
     def __init__(self) -> None:
         self.leases: dict[int, int] = {}
@@ -48,7 +48,7 @@ class Ledger:
 
 
 def new_identity() -> dict[str, int]:
-    """Return random ids for a new store."""
+    """Return a random cluster id and member id for a new store."""
     return {name: int.from_bytes(os.urandom(8), "big") >> 1 for name in ("cluster_id", "member_id")}
 
 

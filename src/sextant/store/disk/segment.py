@@ -39,7 +39,7 @@ class Header(NamedTuple):
     store: int
     """A random id shared by all segments of a store."""
     is_relaxed: int
-    """1 if its frames were not synced one by one: after a power loss any of them may be missing."""
+    """1 if the segment was written without an fsync per frame, so that a power loss may lose any of its frames."""
     first: int
     """The number of its first frame."""
     end: int = 0
@@ -49,7 +49,10 @@ class Header(NamedTuple):
     swept: int = 0
     """The segment holds no rows that were overwritten or deleted before this row id."""
     forgets: int = 0
-    """Tombstones before this row id may have been dropped, so earlier segments must be swept at least that far."""
+    """The row id below which tombstones may have been dropped from this segment.
+
+    Earlier segments must have ``swept`` at least this high.
+    """
 
     def has_replaced(self, later: "Header") -> bool:
         """Whether this segment is the result of a merge that included ``later``."""
@@ -61,10 +64,10 @@ class Header(NamedTuple):
 
 
 def decode_header(data: bytes, path: Path) -> Header:
-    """Read a file's header.
+    """Decode a segment file's header.
 
     Raises:
-        CorruptLogError: it is damaged, of another kind, or of a newer version.
+        CorruptLogError: the header is damaged, the file is not a log segment, or its version is too new.
 
     """
     if len(data) < HEADER_BYTES or not data.startswith(_MAGIC):
@@ -124,11 +127,11 @@ class Segment:
         return self.header.end > 0
 
     def overlaps(self, low: int, high: int) -> bool:
-        """Whether it has rows with ids from ``low`` to below ``high``."""
+        """Whether the segment's row ids overlap the half-open range from ``low`` to ``high``."""
         return bool(self._rows) and self._rows[0] < high and self._rows[-1] >= low
 
     def add(self, start: int, rows: Sequence[Row]) -> None:
-        """Note the rows of the frame that begins at ``start``."""
+        """Add the rows of the frame at offset ``start`` to the segment's index."""
         if not rows:
             return
         sizes = [size_of(row) for row in rows]
@@ -149,15 +152,15 @@ class Segment:
                 self._sizes[at] = 0
 
     def needed(self) -> "array[int]":
-        """Return, for each row in order, its size, or 0 if it is obsolete."""
+        """Return the size of each of the segment's rows, in order; 0 for an obsolete row."""
         return self._sizes[:]
 
     def dropped(self, needed: "array[int]") -> list[int]:
-        """Return the rows that are not needed according to ``needed``."""
+        """Return the ids of the obsolete rows: those whose size in ``needed`` is 0."""
         return [row for row, size in zip(self._rows, needed, strict=False) if not size]
 
     def start_of(self, row: int) -> int:
-        """Return where the frame begins that holds ``row``, or the first one after it."""
+        """Return the file offset of the frame from which to read ``row``, or the next row after it."""
         at = bisect_right(self._frame_rows, row)
         return self._frame_starts[at - 1] if at else HEADER_BYTES
 
@@ -175,7 +178,7 @@ class Segment:
             raise CorruptLogError(f"{self.path} is damaged at byte {start}: what was written there cannot be read")
 
     def frames(self, end: int, start: int = HEADER_BYTES) -> Iterator[Frame]:
-        """Yield the frames from ``start`` on, up to ``end`` or the first place that holds no whole one."""
+        """Yield the frames between the offsets ``start`` and ``end``, stopping at the first torn or invalid one."""
         salt, block = self.header.salt, Block(self.file)
         while start < end:
             head = block.read(start, HEAD_BYTES)
@@ -213,7 +216,7 @@ class Block:
         self._start = 0
 
     def read(self, at: int, size: int) -> bytes:
-        """Return ``size`` bytes, less at the file's end."""
+        """Return ``size`` bytes from offset ``at``, or fewer at the end of the file."""
         start = at - self._start
         if start < 0 or start + size > len(self._data):
             self._data = os.pread(self._file.descriptor, max(size, BLOCK_BYTES), at)
@@ -222,7 +225,7 @@ class Block:
 
 
 def open_segment(path: Path, flags: int = os.O_RDWR) -> Segment:
-    """Open a file of the log; one that is not sealed is taken to end where the file does."""
+    """Open a segment file. An unsealed segment is assumed to extend to the end of the file."""
     file = OpenFile(path, flags)
     header = decode_header(os.pread(file.descriptor, HEADER_BYTES, 0), path)
     size = os.fstat(file.descriptor).st_size

@@ -267,7 +267,7 @@ class SegmentLog:
         return rows
 
     def _between(self, low: int, high: int) -> Iterator[Row]:
-        """Yield the rows with ids from ``low`` to below ``high``, of this moment."""
+        """Yield the rows with ids in the half-open range from ``low`` to ``high``, from a point-in-time view."""
         with self._files:
             self._check_open()
             found = [(segment, segment.size) for segment in self._segments if segment.overlaps(low, high)]
@@ -395,7 +395,10 @@ class SegmentLog:
         self._size = LogSize(sum(segment.size for segment in self._segments), HEADER_BYTES + live)
 
     def _sync_relaxed(self) -> None:
-        """Sync relaxed writes before other files come to depend on them. Not needed with full durability."""
+        """Fsync writes made with relaxed durability, before other files depend on them.
+
+        Not needed with full durability.
+        """
         if self._lost is not None:
             raise self._lost
         if self._segments and not self._is_full:
@@ -498,7 +501,7 @@ def translate_disk_full(directory: Path) -> Iterator[None]:
 
 
 def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
-    """Check that a segment is consistent with those ``before`` it.
+    """Check that a segment is consistent with the segments that precede it in the log.
 
     Raises:
         CorruptLogError: it belongs to another store, or an earlier segment is a stale copy with deleted rows.
@@ -523,7 +526,7 @@ def compaction_candidate(segments: Sequence[Segment], swept: int) -> int | None:
 
 
 def neighbours(segments: Sequence[Segment], at: int) -> Sequence[Segment]:
-    """Return the segment at ``at`` with those beside it that fit into one file with it."""
+    """Return the segment at index ``at`` and the adjacent segments that can be merged with it into one file."""
     sizes = [segment.live_bytes + segment.held_bytes for segment in segments]
     start, end = at, at + 1
     while start > 0 and sum(sizes[start - 1 : end]) <= SEGMENT_BYTES:

@@ -132,7 +132,7 @@ class _Database:
         return ledger
 
     def copied_to(self, target: SealedFile) -> Iterator[Row]:
-        """Yield every row once it has been added to ``target``."""
+        """Copy every row of the SQLite database to the segment ``target``, yielding each after it is added."""
         sealed_to = self._meta.get("sealed_to", 0)
         for *columns, crc in self._connection.execute(_ROWS):
             row = Row(*columns)

@@ -1,4 +1,4 @@
-"""The Auth service. Each change is applied to a copy, persisted, and only then activated."""
+"""etcd's Auth service. Each change to users and roles is applied to a copy, persisted, and only then activated."""
 
 import asyncio
 from collections.abc import Callable

@@ -127,9 +127,10 @@ class Elections:
 
 
 async def join(api: Api, caller: Caller, fields: Fields, value: bytes) -> tuple[bytes, KeyValue, KeyValue, int]:
-    """Add the caller's key to the wait queue; return its name, its KeyValue, the owner's, and the revision.
+    """Add the caller's key to the wait queue of a lock or election.
 
-    A lease is granted if the request has none.
+    Returns the key, its KeyValue, the current owner's KeyValue and the store's revision. A lease is granted if the
+    request has none.
     """
     lease = fields.get("lease", 0)
     if not lease:

@@ -30,12 +30,12 @@ class Api:
     client_urls: list[str] = field(default_factory=list)
     changing_access: asyncio.Lock = field(default_factory=asyncio.Lock)
     exposition: list[Callable[[], Iterable[str]]] = field(default_factory=list)
-    """Further lines of /metrics."""
+    """Callbacks that supply additional lines for ``/metrics``."""
     peer_urls: list[str] = field(default_factory=list)
 
     @classmethod
     def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "Api":
-        """Serve an engine that has been started."""
+        """Create the API context for a started engine, loading its stored users and roles."""
         stored = engine.documents.get(DOCUMENT)
         access = AuthStore(host.clock, UsersAndRoles.load(stored) if stored else None, token_seconds)
         return cls(engine, access, host, Headers(*engine.identity, RAFT_TERM))
@@ -50,7 +50,7 @@ class Api:
         }
 
     def require(self, caller: Caller, request: Operation) -> None:
-        """Refuse a request that its caller has no permission for."""
+        """Authorize a request: raise if the caller lacks permission for it."""
         if self.access.is_enabled:
             self.access.require_operation(caller, request, self.keys_of_lease)
 

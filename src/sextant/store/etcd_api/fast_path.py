@@ -26,7 +26,10 @@ class FastPath:
         self._api = api
 
     def handler(self, path: str, general: UnaryHandler) -> UnaryHandler:
-        """Return the fast-path handler of ``path``, falling back to ``general``; without one, ``general``."""
+        """Return the fast-path handler for the gRPC method ``path``, or ``general`` if the method has none.
+
+        A fast-path handler falls back to ``general`` for requests that it cannot serve.
+        """
         known: dict[str, UnaryHandler] = {
             "etcdserverpb.KV/Put": self._put,
             "etcdserverpb.KV/Range": self._range,

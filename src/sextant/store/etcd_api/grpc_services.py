@@ -1,4 +1,4 @@
-"""The API's methods as gRPC: bytes to fields, fields to bytes, the store's errors to status codes."""
+"""The gRPC binding of the etcd API: decodes requests, encodes responses and maps store errors to status codes."""
 
 from collections.abc import AsyncIterator, Awaitable
 
@@ -23,7 +23,7 @@ _NOBODY = Caller()
 
 
 class GrpcServices:
-    """Registers every method with the transport's ``Services``."""
+    """Registers every etcd API method with the gRPC server's ``Services`` registry."""
 
     def __init__(self, methods: Methods) -> None:
         self._methods = methods

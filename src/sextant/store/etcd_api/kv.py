@@ -1,4 +1,4 @@
-"""The KV service."""
+"""etcd's KV service."""
 
 from sextant.store.auth.access import Caller
 from sextant.store.etcd_api.context import Answer, Api, Unary

@@ -1,4 +1,4 @@
-"""The Lease service."""
+"""etcd's Lease service."""
 
 from sextant.store.auth.access import Caller
 from sextant.store.errors import Reason, RefusedError
@@ -27,7 +27,7 @@ class Leases:
         return {"header": self._api.header(await self._api.engine.lease_revoke(lease_id))}
 
     async def keep_alive(self, caller: Caller, fields: Fields) -> Fields:
-        """Answer one message of a keep-alive stream: a TTL of 0 says that there is no such lease."""
+        """Handle one LeaseKeepAlive request. A TTL of 0 in the response means that the lease does not exist."""
         lease_id = fields.get("ID", 0)
         self._require_writes(caller, lease_id)
         try:

@@ -1,4 +1,4 @@
-"""Every method of the API by name."""
+"""The table of all etcd API methods, by name."""
 
 from collections.abc import Mapping
 from functools import cached_property
@@ -13,7 +13,7 @@ from sextant.store.etcd_api.watches import WatchService
 
 
 class Methods:
-    """The services of one member."""
+    """The etcd API services of one member, and their methods."""
 
     def __init__(self, api: Api) -> None:
         self.api = api
@@ -26,7 +26,7 @@ class Methods:
 
     @cached_property
     def unary(self) -> Mapping[str, Unary]:
-        """Methods of one request and one reply, as ``package.Service/Method``."""
+        """The handlers of the unary methods, keyed by ``package.Service/Method``."""
         found: dict[str, Unary] = {}
         known = (self.kv.unary, self.leases.unary, self.maintenance.unary, self.elections.unary, *self._others)
         for methods in known:

@@ -27,7 +27,7 @@ _OLDEST = {"limit": 1, "sort_order": SortOrder.ASCEND, "sort_target": SortTarget
 
 
 def oldest(prefix: bytes) -> RangeRequest:
-    """Return the request for the owner's key."""
+    """Return the range request for the oldest key under ``prefix``, which belongs to the lock's owner or the leader."""
     return RangeRequest(prefix, prefix_end(prefix), **_OLDEST)  # type: ignore[arg-type]  # a dictionary of mixed types
 
 
@@ -40,13 +40,16 @@ def is_unchanged(key: bytes, create_revision: int) -> Compare:
 
 
 def joining(prefix: bytes, key: bytes, value: bytes, lease: int) -> TxnRequest:
-    """Return the transaction that creates ``key`` if it is absent and reads both it and the owner's key."""
+    """Return the transaction that joins a wait queue.
+
+    It creates ``key`` if absent, and reads it and the owner's key.
+    """
     asked = (RangeRequest(key), oldest(prefix))
     return TxnRequest((is_absent(key),), (PutRequest(key, value, lease), *asked), asked)
 
 
 def joined(response: TxnResponse) -> tuple[KeyValue, KeyValue]:
-    """Return the own key and the owner's from the reply to ``joining``."""
+    """Return the waiter's key and the owner's key from the response to the ``joining`` transaction."""
     own, owner = response.responses[-2:]
     assert isinstance(own, RangeResponse)
     assert isinstance(owner, RangeResponse)
@@ -54,7 +57,7 @@ def joined(response: TxnResponse) -> tuple[KeyValue, KeyValue]:
 
 
 async def wait_for_older(engine: Engine, prefix: bytes, create_revision: int) -> None:
-    """Return when no key under ``prefix`` is older than ``create_revision``."""
+    """Wait until every key under ``prefix`` that was created before ``create_revision`` has been deleted."""
     newest_first = RangeRequest(
         prefix,
         prefix_end(prefix),
@@ -71,7 +74,7 @@ async def wait_for_older(engine: Engine, prefix: bytes, create_revision: int) ->
 
 
 async def wait_for_deletion(engine: Engine, key: bytes, revision: int) -> None:
-    """Return when ``key`` is deleted at or after ``revision``."""
+    """Wait until ``key`` is deleted at or after ``revision``."""
     watch = await engine.watch(WatchRequest(key, start_revision=revision, no_put=True))
     try:
         while True:
@@ -83,6 +86,6 @@ async def wait_for_deletion(engine: Engine, key: bytes, revision: int) -> None:
 
 
 async def leave(engine: Engine, key: bytes, create_revision: int) -> int:
-    """Delete ``key`` if it is still the one of ``create_revision``; return the revision after that."""
+    """Leave a wait queue: delete ``key`` if it still has ``create_revision``. Returns the store's new revision."""
     own = (is_unchanged(key, create_revision),)
     return (await engine.txn(TxnRequest(own, (DeleteRangeRequest(key),)))).revision

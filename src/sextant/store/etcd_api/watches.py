@@ -46,7 +46,10 @@ class EncodedBatch:
         self._framed: dict[int, bytes] = {}
 
     def framed(self, watch_id: int) -> bytes:
-        """Return the framed response for a watch id. It is cached, since many streams use the same few ids."""
+        """Return the batch as a gRPC-framed watch response for ``watch_id``.
+
+        The result is cached, since many streams use the same few ids.
+        """
         known = self._framed.get(watch_id)
         if known is None:
             known = frame(b"".join((self.header, watch_field(watch_id), self.events)))
@@ -87,7 +90,10 @@ class WatchService:
 
 
 def refusal(api: Api, caller: Caller, fields: Fields, taken: Container[int]) -> str:
-    """Return why a watch cannot be created, or "". ``taken`` holds the stream's used ids; the stream stays open."""
+    """Return the reason for rejecting a watch create request, or "" if it is acceptable.
+
+    ``taken`` holds the watch ids in use on the stream. A rejection leaves the stream open.
+    """
     key, range_end = fields.get("key") or b"\0", fields.get("range_end", b"")
     try:
         api.access.require_read(caller, key, range_end)

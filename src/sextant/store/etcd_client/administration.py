@@ -21,7 +21,10 @@ class AuthStatus:
 
 @dataclass(frozen=True, slots=True)
 class HashKV:
-    """The hash of the changes after ``compact_revision`` up to ``revision``: equal on members that hold the same."""
+    """The result of etcd's HashKV: the hash of the changes after ``compact_revision`` up to ``revision``.
+
+    Members with the same data have the same hash.
+    """
 
     hash: int
     compact_revision: int
@@ -62,7 +65,7 @@ class Administration:
         return found
 
     async def user_add(self, name: str, password: str = "", *, no_password: bool = False) -> None:
-        """Add a user; one with ``no_password`` is known by the common name of a client certificate only."""
+        """Add a user. With ``no_password``, the user can authenticate only by a client certificate's common name."""
         await self._auth("UserAdd", name=name, password=password, options={"no_password": no_password})
 
     async def user_delete(self, name: str) -> None:
@@ -112,7 +115,7 @@ class Administration:
     # members
 
     async def member_add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> int:
-        """Announce a new member and return its id; it joins when it is started."""
+        """Add a member to the cluster and return its id. The member joins when it is started."""
         reply = await self.call("etcdserverpb.Cluster/MemberAdd", {"peerURLs": peer_urls, "isLearner": is_learner})
         member_id: int = reply["member"]["ID"]
         return member_id
@@ -134,7 +137,7 @@ class Administration:
     # the member in use
 
     async def hash_kv(self, revision: int = 0) -> HashKV:
-        """Hash the changes up to ``revision``, by default all."""
+        """Return the member's hash of the key-value history up to ``revision``, by default all of it."""
         reply = await self.call("etcdserverpb.Maintenance/HashKV", {"revision": revision})
         compacted = max(0, reply.get("compact_revision", 0))
         return HashKV(reply.get("hash", 0), compacted, reply.get("hash_revision", 0))
@@ -144,7 +147,7 @@ class Administration:
         await self.call("etcdserverpb.Maintenance/Defragment", {})
 
     async def alarms(self) -> list[tuple[int, Alarm]]:
-        """Return the alarms that are on, each with the id of its member."""
+        """Return the active alarms, each with the id of its member."""
         return _alarms(await self.call("etcdserverpb.Maintenance/Alarm", {"action": _GET}))
 
     async def disarm(self, member_id: int, alarm: Alarm) -> list[tuple[int, Alarm]]:

@@ -140,7 +140,7 @@ class RetryingCaller:
         return self.endpoints.current()
 
     def _consider(self, error: GrpcError, member: Endpoint, asked_at: float, *, is_read: bool) -> None:
-        """Raise unless the failed request may be retried."""
+        """Handle a failed attempt: raise unless the request may be retried."""
         if not is_transient(error):
             self.endpoints.has_answered = True
             raise store_error(error) from error
@@ -156,7 +156,7 @@ class RetryingCaller:
         return self._credentials is not None
 
     def wants_token(self, error: GrpcError) -> bool:
-        """Whether a new token may help."""
+        """Whether the request failed because of its auth token, and the client has credentials to get a new one."""
         return self._credentials is not None and wants_token(error)
 
     async def _metadata(self, member: Endpoint) -> list[tuple[str, str]]:
@@ -213,7 +213,7 @@ class RetryingCaller:
             member.calls -= 1
 
     def refuse(self) -> None:
-        """Reject all further requests."""
+        """Mark the client as closed, so that all further requests are rejected."""
         self._is_closed = True
         self._failover.close()
 

@@ -209,13 +209,16 @@ class EtcdClient(LeaseClient, Keys, Administration):
         return Lock(self, name, lease, ttl)
 
     def leadership(self, name: bytes, value: bytes, lease: Lease | None = None, *, ttl: int = TTL) -> Leadership:
-        """Return an election's leadership, to hold in an ``async with`` block like a lock. Observers see ``value``."""
+        """Return a leader election context manager: it campaigns on entry and holds the leadership like a lock.
+
+        Observers see ``value``.
+        """
         return Leadership(self, name, value, lease, ttl)
 
     async def campaign(self, name: bytes, value: bytes, lease: Lease) -> Leadership:
-        """Wait until this client is the leader, which it stays until it resigns.
+        """Campaign in an election and wait until this client is the leader. It stays the leader until it resigns.
 
-        ``leadership`` does both for a block.
+        ``leadership`` campaigns and resigns around an ``async with`` block.
         """
         return await self.leadership(name, value, lease).campaign()
 
@@ -258,7 +261,7 @@ class EtcdClient(LeaseClient, Keys, Administration):
             await self._calls.endpoints.replace(urls)
 
     async def snapshot(self) -> AsyncIterator[bytes]:
-        """Yield the store as a file, with its checksum at the end: what ``etcdctl snapshot save`` writes."""
+        """Stream a snapshot of the store, followed by its checksum, as ``etcdctl snapshot save`` writes it."""
         response = SCHEMA["SnapshotResponse"]
         try:
             async with self._calls.stream("/etcdserverpb.Maintenance/Snapshot") as call:

@@ -118,7 +118,10 @@ class LeaseGuard:
             self._task.cancel()
 
     def end(self, kind: type[BaseException] | None) -> None:
-        """Stop guarding a block that ended with ``kind``. Raises LeaseLostError if the lease loss cancelled it."""
+        """Stop guarding the block. Raises LeaseLostError if the block was cancelled because the lease was lost.
+
+        ``kind`` is the type of the exception that ended the block, if any.
+        """
         self._lease.on_lost.discard(self._cancel)
         if self._has_cancelled and self._task.uncancel() <= self._cancelling and kind is asyncio.CancelledError:
             self._lease.check()
@@ -150,12 +153,12 @@ class LeasedOwnership:
 
     @property
     def fencing_token(self) -> int:
-        """A number that is greater than that of every owner before."""
+        """The fencing token: a number greater than that of every previous owner."""
         return self.place.create_revision
 
     @property
     def is_held(self) -> Compare:
-        """A condition for transactions that must only happen while this is held."""
+        """A transaction condition that is true only while this lock or leadership is held."""
         return self.place.is_held
 
     async def _take(self) -> None:
@@ -194,7 +197,7 @@ class LeasedOwnership:
 
 
 class Lock(LeasedOwnership):
-    """A lock by name."""
+    """A named distributed lock, held under a lease."""
 
     _turn: asyncio.Lock | None = None
 
@@ -262,7 +265,7 @@ class Leadership(LeasedOwnership):
         await self._leave()
 
     async def campaign(self) -> Self:
-        """Return once this client leads."""
+        """Campaign in the election and wait until this client is the leader."""
         await self._take()
         return self
 

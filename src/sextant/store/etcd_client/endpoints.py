@@ -18,7 +18,7 @@ DEFAULT_PORT = 2379
 
 
 class Endpoint:
-    """One member and the connections to it."""
+    """An etcd member's endpoint and the client's connections to it."""
 
     def __init__(self, target: str, url: str, channel: GrpcChannel) -> None:
         self.target = target
@@ -94,7 +94,7 @@ class Endpoints:
         self.has_answered = True
 
     def choose(self, member: Endpoint) -> None:
-        """Use a member from now on."""
+        """Make ``member`` the current endpoint."""
         self.works(member)
         member.chosen_at = self._clock.monotonic()
         if member in self._members:

@@ -38,7 +38,7 @@ class Failover:
         return self._search is not None
 
     async def wait(self) -> None:
-        """Return when no search is under way."""
+        """Wait until the search for a healthy member, if one is running, has ended."""
         if self._search is not None:
             await self._search.wait()
 
@@ -66,7 +66,7 @@ class Failover:
             search.set()
 
     async def _ask_all(self) -> bool:
-        """Use the first member that answers; False if none does."""
+        """Probe all members concurrently and switch to the first that answers. Returns False if none does."""
         probes = [asyncio.ensure_future(self._ask(member)) for member in self._endpoints.members]
         try:
             for probe in asyncio.as_completed(probes):

@@ -1,4 +1,4 @@
-"""Reading and changing keys."""
+"""The etcd client's key-value operations."""
 
 from typing import TypeVar, overload
 
@@ -24,7 +24,7 @@ from sextant.wire.proto.codec import Fields
 
 
 def absent(key: bytes) -> Compare:
-    """Return the condition that there is no such key."""
+    """Return a transaction condition that is true if ``key`` does not exist."""
     return Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
 
 
@@ -73,7 +73,7 @@ class Keys:
         return found.kvs[0] if found.kvs else None
 
     async def get_prefix(self, prefix: bytes) -> list[KeyValue]:
-        """Return every key that starts with ``prefix``, in order, all as of one moment."""
+        """Return every key that starts with ``prefix``, in key order, read at a single revision."""
         return (await read_all(self, prefix)).kvs
 
     @overload

@@ -178,7 +178,10 @@ class Lease:
         self.on_lost: set[Callable[[], None]] = set()
         """Callbacks to run when the lease is lost."""
         self.turns: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
-        """Local locks by name. They serialize tasks that share this lease, which the server treats as one owner."""
+        """In-process locks, by the name of the distributed lock.
+
+        They serialize tasks that share this lease, since the server treats those tasks as one owner.
+        """
         self._renewing: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:

@@ -35,7 +35,7 @@ class Source(Readable, Protocol):
 
 
 async def read_all(source: Readable, prefix: bytes) -> RangeResponse:
-    """Return every key under ``prefix``, read in pages, as of the revision of the first."""
+    """Return every key under ``prefix``. All pages are read at the revision of the first page."""
     while True:
         try:
             return await _read_pages(source, RangeRequest(prefix or b"\0", prefix_end(prefix), limit=PAGE_KEYS))
@@ -118,7 +118,7 @@ class Mirror(Mapping[bytes, bytes]):
         return batch.events
 
     async def _read(self) -> list[Event]:
-        """Read everything and watch from there; return what has changed, as events."""
+        """Relist the keys and restart the watch. Returns the differences from the previous contents as events."""
         found = await read_all(self._source, self._prefix)
         old, self.kvs = self.kvs, {kv.key: kv for kv in found.kvs}
         self.revision = found.revision

@@ -48,7 +48,7 @@ _LOGGER = logging.getLogger("sextant.store.client")
 
 
 class ClientWatch:
-    """One open watch; read by one task, by ``next`` or ``async for``."""
+    """A watch opened by the etcd client. One task reads it, with ``next`` or ``async for``."""
 
     def __init__(self, session: "WatchSession", watch_id: int, request: WatchRequest) -> None:
         self._session = session
@@ -143,7 +143,7 @@ class ClientWatch:
         return self._queued_bytes <= MAX_QUEUED_BYTES
 
     def progressed(self, revision: int, *, is_asked: bool) -> None:
-        """Note that everything up to ``revision`` has come."""
+        """Handle a progress notification: all events up to ``revision`` have been received."""
         if is_asked and self.hears_all:
             if max(self.next_revision, FIRST_CHANGE) <= revision:
                 # told too early; it will be asked again
@@ -258,7 +258,7 @@ class WatchSession:
                 self._call.cancel()
 
     def resume(self, watch: ClientWatch) -> None:
-        """Open a watch again whose reader has caught up."""
+        """Reopen a watch that was cancelled for a slow reader, now that the reader has caught up."""
         watch.is_lagging = False
         watch.lost()
         self._watches.pop(watch.id, None)
@@ -346,7 +346,7 @@ class WatchSession:
         return is_transient(error) or self._calls.wants_token(error) or error.code in lost
 
     async def _serve(self, succeeded: Callable[[], None]) -> None:
-        """Open the stream and every watch, and deliver until it breaks."""
+        """Open the watch stream, create every watch on it, and dispatch responses until the stream breaks."""
         if not self._version:
             await self._learn_version()
         async with self._calls.stream(_METHOD) as call:
@@ -442,12 +442,12 @@ def tells_progress_early(version: str) -> bool:
 
 
 def _reason(fields: Fields) -> str:
-    """Return the server's text, without what some versions of etcd put around it."""
+    """Return a watch response's cancel reason, without the ``rpc error`` prefix that some etcd versions add."""
     return re.sub(r"^rpc error: code = \w+ desc = ", "", fields.get("cancel_reason", ""))
 
 
 def _refusal(fields: Fields) -> StoreError:
-    """Return why the server has ended a watch."""
+    """Convert the response with which the server cancelled a watch to a store error."""
     reason = _reason(fields)
     if fields.get("compact_revision") or reason == str(CompactedError(0)):
         return CompactedError(fields.get("compact_revision", 0))

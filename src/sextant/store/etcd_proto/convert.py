@@ -200,7 +200,7 @@ def event_of(fields: Fields) -> Event:
 
 
 def reply_fields(response: Reply, header: Fields) -> Fields:
-    """Return the reply to a request; ``header`` is the outer one."""
+    """Convert an engine response to the fields of its protobuf message. ``header`` is the top-level ResponseHeader."""
     if isinstance(response, RangeResponse):
         kvs = [kv_fields(kv) for kv in response.kvs]
         return {"header": header, "kvs": kvs, "more": response.more, "count": response.count}
@@ -219,7 +219,7 @@ def _inner_header(response: Reply) -> Fields:
 
 
 def reply_of(kind: str, fields: Fields) -> Reply:
-    """Convert the ``fields`` of a ``response_…`` message of this kind to an engine response."""
+    """Convert protobuf fields to an engine response. ``kind`` is the ResponseOp field, such as ``response_range``."""
     revision = fields.get("header", {}).get("revision", 0)
     if kind == "response_range":
         kvs = [kv_of(kv) for kv in fields.get("kvs", ())]

@@ -34,12 +34,12 @@ class Headers:
         self._after = b"\x20" + encode_varint(raft_term)
 
     def field(self, revision: int) -> bytes:
-        """Return the header as the first field of a reply."""
+        """Encode the ResponseHeader for ``revision`` as field 1 of a response message."""
         return length_delimited(b"\n", self._before + encode_varint(revision) + self._after)
 
 
 def revision_header(revision: int) -> bytes:
-    """Return the header of a reply within a transaction."""
+    """Encode the header of a response nested in a transaction, which holds only the revision."""
     return length_delimited(b"\n", b"\x18" + encode_varint(revision))
 
 
@@ -71,7 +71,7 @@ def _around_value(kv: KeyValue) -> tuple[bytes, bytes]:
 
 
 def event_field(event: Event) -> bytes:
-    """Return an event as a field of a watch's reply."""
+    """Encode an event as a protobuf field of a WatchResponse."""
     body = b"\x08\x01" if event.type is EventType.DELETE else b""
     body += length_delimited(b"\x12", kv_body(event.kv))
     if event.prev_kv is not None:
@@ -106,7 +106,7 @@ def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
 
 
 def _operation_fields(response: TxnResponse) -> list[bytes]:
-    """Return the replies within a transaction's; puts in a row mostly have the same, which is encoded once."""
+    """Encode the responses of a transaction's operations. Consecutive identical put responses are encoded only once."""
     fields: list[bytes] = []
     last: object = None
     for item in response.responses:
@@ -123,7 +123,7 @@ def reply(response: Reply, header: bytes) -> bytes:
 
 
 def long_reply(response: Reply, header: bytes) -> bytes | list[bytes]:
-    """Return a reply, in slices if it is long: each is copied once on its way to the transport."""
+    """Encode a response. A large one is returned as a list of slices, so that each is copied only once when sent."""
     pieces = reply_pieces(response, header)
     if len(pieces) <= SLICE_PIECES:
         return b"".join(pieces)

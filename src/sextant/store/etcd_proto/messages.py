@@ -1,7 +1,7 @@
-"""The messages of etcd's API and of its files: field numbers and types as in etcd's .proto files.
+"""The protobuf schemas of etcd's API and files, with the field numbers and types of etcd's .proto files.
 
-``HashedPassword`` fields exist between etcd's members only; so they are in messages of their own, which are in its log
-alone.
+``HashedPassword`` fields are used only between etcd's members, so they are in separate messages that appear only in
+etcd's WAL.
 """
 
 from collections.abc import Mapping
@@ -181,7 +181,7 @@ _RESPONSES = {
 
 
 def messages_of(path: str) -> tuple[Message, Message]:
-    """Return the types of a method's request and reply."""
+    """Return the request and response message types of the gRPC method ``path``."""
     service, _, name = path.rpartition("/")
     is_auth = service.endswith(".Auth") and not name.startswith("Auth")
     prefix = f"Auth{name}" if is_auth else name

@@ -151,7 +151,7 @@ def _changed(voters: Iterable[int], changes: Iterable[Fields]) -> set[int]:
 
 
 def _files_from(wal: Path, index: int) -> tuple[list[Path], int]:
-    """Return the files with all entries after ``index``, and the index of the first entry that they may hold."""
+    """Return the WAL files that hold all entries after ``index``, and the first entry index that they may hold."""
     files = sorted(_numbers(path) for path in wal.glob("*.wal"))
     if not files:
         raise CorruptLogError(f"{wal} holds no log")
@@ -166,7 +166,7 @@ def _files_from(wal: Path, index: int) -> tuple[list[Path], int]:
 
 
 def _numbers(path: Path) -> tuple[int, int, Path]:
-    """Return a file's number, the index of its first entry, and its path."""
+    """Parse a WAL file name into its sequence number and first entry index; return them with the path."""
     try:
         number, index = (int(part, 16) for part in path.stem.split("-"))
     except ValueError:

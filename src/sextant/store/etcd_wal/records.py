@@ -33,10 +33,10 @@ class Record(NamedTuple):
 
 
 def read_records(paths: Sequence[Path]) -> Iterator[tuple[Path, Record]]:
-    """Yield every record but the checksums, each verified, with the file that it is in.
+    """Yield every verified WAL record with the path of its file. CRC records are skipped.
 
     Raises:
-        CorruptLogError: a file is damaged, or one between them is missing.
+        CorruptLogError: a file is damaged, or one in the sequence is missing.
 
     """
     crc: int | None = None
@@ -87,11 +87,11 @@ class _File:
         return CorruptLogError(f"{self._path}: the record at byte {at} {what}{hint}")
 
     def is_torn(self, record: Record) -> bool:
-        """Whether a crash cut this record off: its last sector, and all that follows, was never written."""
+        """Whether the record is a torn write: its last sector and everything after it were never written."""
         return self._is_last and self._written < record.end
 
     def blocks(self) -> Iterator[list[Record]]:
-        """Yield the records, a checksum always alone."""
+        """Yield the file's records in batches. A CRC record is always in a batch of its own."""
         block: list[Record] = []
         size = 0
         for record in self._records():
@@ -113,7 +113,7 @@ class _File:
             at = record.end
 
     def _record(self, at: int) -> Record | None:
-        """Return the record at ``at``; None if it is one that a crash has cut off."""
+        """Return the record at offset ``at``, or None if it is a torn write."""
         length = int.from_bytes(self._data[at : at + _LENGTH_BYTES], "little")
         size, padding = length & (1 << 56) - 1, length >> 56 & 0x7F
         start = at + _LENGTH_BYTES
