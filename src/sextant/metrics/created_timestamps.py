@@ -1,4 +1,4 @@
-"""The feature ``created-timestamp-zero-ingestion``: a counter gets a sample of 0 at the time it began."""
+"""The ``created-timestamp-zero-ingestion`` feature: inserts a zero sample at a counter's created timestamp."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -13,7 +13,10 @@ _MOST_KNOWN: Final = 1_000_000
 
 
 class ZeroingStorage:
-    """Storage wrapper that inserts a zero sample at each counter's start time. The storage rejects late zeros."""
+    """A storage wrapper that inserts a zero sample at each counter's created timestamp.
+
+    The underlying storage rejects a zero that arrives out of order.
+    """
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage

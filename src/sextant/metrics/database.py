@@ -1,4 +1,4 @@
-"""Stored samples in a notebook or a script: PromQL on the files of a data directory, without a server."""
+"""Runs PromQL directly on a TSDB data directory, without a server, for notebooks and scripts."""
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
@@ -37,18 +37,18 @@ class Answer:
 
     @property
     def times(self) -> NDArray[np.datetime64]:
-        """The times, in UTC."""
+        """The timestamps of the result's columns, in UTC."""
         times: NDArray[np.datetime64] = self._result.times.astype("datetime64[ms]")
         return times
 
     @property
     def values(self) -> NDArray[np.float64]:
-        """The values, by series and time; NaN where there is none."""
+        """The sample values, with a row per series and a column per timestamp. Missing samples are NaN."""
         return np.where(self._result.present, self._result.values, np.nan)
 
     @property
     def histograms(self) -> Mapping[int, Mapping[int, Histogram]]:
-        """Native histograms, by the row, then by the column."""
+        """The native histogram samples, by series index and then by timestamp index."""
         return self._result.histograms
 
     @property

@@ -25,7 +25,7 @@ class Flag:
     default: str
     text: str
     has_effect: bool = True
-    """False for a flag that is accepted but only applies to Prometheus' own runtime or storage."""
+    """False for a flag that is accepted but ignored, as it tunes Prometheus' own runtime or storage."""
 
 
 def _nothing(name: str, kind: str, default: str, text: str) -> Flag:
@@ -150,7 +150,7 @@ class Flags:
     given: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     def text(self, name: str) -> str:
-        """Return a value as it was written."""
+        """Return a flag's value as unparsed text: the last one given, or the default."""
         found = self.given.get(name)
         return found[-1] if found else BY_NAME[name].default
 
@@ -162,7 +162,7 @@ class Flags:
         return _BOOLEANS[self.text(name).lower()]
 
     def number(self, name: str) -> int:
-        """Return a duration, a size or a number."""
+        """Return the value of a duration, size or number flag as an integer."""
         found: int = _READERS[BY_NAME[name].kind](self.text(name))
         return found
 

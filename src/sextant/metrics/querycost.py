@@ -21,7 +21,7 @@ class Budget:
     samples_read: int = 0
 
     def limits(self, clock: Clock) -> Limits:
-        """Return the limits of a query that begins now."""
+        """Return the engine limits for a query, with its timeout counted from now."""
         deadline = clock.monotonic() + self.seconds
         return Limits(
             self.samples, lambda: clock.monotonic() > deadline, max_series=self.series, max_read=self.samples_read

@@ -168,7 +168,10 @@ class MetricsServer:
         return HttpServer(handler, self._listeners, limits, host.clock, guard=self._host_guard())
 
     def _host_guard(self) -> HostGuard | None:
-        """Behind an external URL there is none. Prometheus' default of every origin means the local ones here."""
+        """Return the guard that checks requests' ``Host`` and ``Origin``, or None if ``--web.external-url`` is set.
+
+        Unless ``--web.cors.origin`` is given, only local origins are allowed, whereas Prometheus allows all.
+        """
         if self.flags.text("web.external-url"):
             return None
         is_given = "web.cors.origin" in self.flags.given

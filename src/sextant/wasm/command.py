@@ -1,8 +1,8 @@
-"""The process of a WebAssembly container: runs one WASI program and ends with its exit code.
+"""The main process of a WebAssembly container: runs one WASI program and exits with its exit code.
 
-Usage: ``command.py DIRECTORIES MODULE ARGUMENT...``. DIRECTORIES is JSON, from the guest's paths to this process's; the
-guest's environment is in the variables that begin with ``GUEST_``. Only this file and wasmtime are in the container, so
-it imports nothing of the package.
+Usage: ``command.py DIRECTORIES MODULE ARGUMENT...``. DIRECTORIES is a JSON object that maps guest paths to paths of
+this process. Variables that begin with ``GUEST_`` form the guest's environment. Only this file and wasmtime are in the
+container, so it imports nothing from Sextant.
 """
 
 import json

@@ -4,4 +4,4 @@ from sextant.foundation.errors import SextantError
 
 
 class WasmError(SextantError):
-    """A module cannot be loaded, has trapped, has passed a limit or has broken its interface."""
+    """A WebAssembly module failed to load, trapped, exceeded a limit or violated its ABI."""

@@ -1,6 +1,6 @@
-"""Modules and their instances.
+"""Compiled WebAssembly modules and their instances (guests).
 
-A guest has no files, sockets or environment: only the functions that its host gives it.
+A guest has no files, sockets or environment variables. It can only call the host functions it is given.
 """
 
 import math
@@ -20,7 +20,10 @@ MAX_TABLE_ELEMENTS = 1 << 20
 _U32 = 0xFFFFFFFF
 
 HostFunctions = Mapping[str, Mapping[str, Callable[..., int | None]]]
-"""By module and name. Each takes the guest, then its arguments as unsigned 32-bit numbers."""
+"""The host functions that a guest may import, by import module and name.
+
+Each takes the guest, then its arguments as unsigned 32-bit integers.
+"""
 
 _running = threading.local()
 _linking = threading.Lock()
@@ -28,7 +31,11 @@ _linking = threading.Lock()
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """A guest's limits. ``seconds`` and ``output_bytes`` (all that the host reads from it) apply per ``turn``."""
+    """The resource limits of a WebAssembly instance.
+
+    ``seconds`` and ``output_bytes`` (all bytes that the host reads from the instance) apply to each group of calls in a
+    ``Guest.turn()`` block.
+    """
 
     seconds: float = 2.0
     memory_bytes: int = 256 << 20
@@ -36,7 +43,10 @@ class Limits:
 
 
 class Module:
-    """Compiled code, from the binary or the text form, linked with its host. Compiling blocks."""
+    """A WebAssembly module, compiled from binary or text format and linked with its host functions.
+
+    The constructor blocks while it compiles.
+    """
 
     def __init__(self, code: bytes, host: HostFunctions) -> None:
         library, native = engine().library, engine().native
@@ -82,7 +92,7 @@ class Guest:
         self.module = module
         self.limits = limits
         self.printed = b""
-        """The tail of the guest's standard output and error in this turn."""
+        """The last bytes that the guest wrote to standard output and error in the current ``turn()`` block."""
         self._store = library.Store(engine().native)
         self._store.set_limits(limits.memory_bytes, MAX_TABLE_ELEMENTS, instances=1, tables=4, memories=1)
         system = library.WasiConfig()
@@ -96,13 +106,13 @@ class Guest:
                 self._guarded(name, partial(wasi.run_to_exit, self._exports[name]))
 
     def turn(self) -> AbstractContextManager[None]:
-        """The calls within share one limit on time and on output."""
+        """Return a context manager in which all calls to the guest share one time limit and one output limit."""
         self.printed = b""
         self.memory.bytes_read = 0
         return self._timed()
 
     def call(self, name: str, *arguments: int) -> int:
-        """Call an exported function within a turn; one without a result gives 0."""
+        """Call an exported WebAssembly function, inside a ``turn()`` block. A function without a result returns 0."""
         if name not in self.module.functions:
             raise WasmError(f"the module exports no function {name}")
         result = self._guarded(name, self._exports[name], *arguments) or 0

@@ -18,7 +18,7 @@ logger = logging.getLogger("sextant.wasm")
 async def load_module(
     location: str, host: HostFunctions, image_policy: str = "", *, egress: EgressPolicy | None = None
 ) -> Module:
-    """Fetch, verify and compile; see ``images.locations`` for the forms of ``location``."""
+    """Fetch, verify and compile a WebAssembly module. See ``images.locations`` for the forms of ``location``."""
     code = await fetch_file(location, MAX_MODULE_BYTES, image_policy, WASM_TYPES, egress=egress)
     logger.info("compiling %s, sha256:%s", location, hashlib.sha256(code).hexdigest())
     try:

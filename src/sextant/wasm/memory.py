@@ -23,14 +23,17 @@ class Memory:
         return ctypes.string_at(place, size)
 
     def text(self, address: int, size: int) -> str:
-        """Return a name or a message, cut to a length that suits a log."""
+        """Read a UTF-8 string from the guest's memory, truncated to a length that is suitable for logging."""
         return self.read(address, min(size, MAX_TEXT_BYTES)).decode(errors="replace")
 
     def write(self, address: int, data: bytes) -> None:
         ctypes.memmove(self._place(address, len(data)), data, len(data))
 
     def offer(self, data: bytes, address: int, room: int) -> int:
-        """Write ``data`` if it fits, and return its size either way. The guest can then retry with a larger buffer."""
+        """Write ``data`` to a guest buffer of ``room`` bytes if it fits, and return its size either way.
+
+        The guest can then retry with a larger buffer.
+        """
         if len(data) <= room:
             self.write(address, data)
         return len(data)

@@ -24,7 +24,7 @@ class _Caller(Protocol):
 
 
 def _buffers(memory: Memory, pieces: int, count: int) -> Iterator[tuple[int, int]]:
-    """Address and size of each piece that a read or a write names."""
+    """Yield the address and size of each buffer in the iovec array of a WASI read or write call."""
     return _PIECE.iter_unpack(memory.read(pieces, min(count, MAX_ENTRIES) * _PIECE.size))
 
 
@@ -68,7 +68,10 @@ REPLACED: dict[str, Callable[..., int | None]] = {
 
 
 def run_to_exit(main: Callable[[Any], object], store: Any) -> None:
-    """Run a start function; some toolchains end it with ``proc_exit(0)`` and expect to be called afterwards."""
+    """Run a module's start function, treating ``proc_exit(0)`` as a normal return.
+
+    Some toolchains exit that way and still expect their exports to be called afterwards.
+    """
     try:
         main(store)
     except engine().library.ExitTrap as exit_:

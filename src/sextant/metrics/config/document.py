@@ -1,4 +1,4 @@
-"""``prometheus.yml``: the whole document, from text or from a file."""
+"""Parsing and validation of the top-level ``prometheus.yml`` document, from text or from a file."""
 
 import re
 from collections.abc import Mapping

@@ -30,7 +30,7 @@ WRITE_2: Final = "io.prometheus.write.v2.Request"
 
 @dataclass(slots=True, kw_only=True)
 class Runtime(Settings):
-    """``runtime``. ``gogc`` is accepted but has no effect."""
+    """The ``runtime`` section of ``prometheus.yml``. ``gogc`` is accepted but has no effect."""
 
     gogc: int = 75
     log_level: str = "info"
@@ -98,7 +98,7 @@ class Alertmanager(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Alerting(Settings):
-    """``alerting``."""
+    """The ``alerting`` section of ``prometheus.yml``: the Alertmanagers and the alert relabeling rules."""
 
     alert_relabel_configs: list[Rule] = field(
         default_factory=list, metadata=without_empty("empty or null alert relabeling rule")
@@ -143,7 +143,7 @@ class ChunkEncoding(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Tsdb(Settings):
-    """``storage.tsdb``."""
+    """The ``storage.tsdb`` section of ``prometheus.yml``: settings of the time series database."""
 
     out_of_order_time_window: Duration = _NONE
     stale_series_compaction_threshold: float = 0.0
@@ -161,7 +161,7 @@ class Tsdb(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Exemplars(Settings):
-    """``storage.exemplars``."""
+    """The ``storage.exemplars`` section of ``prometheus.yml``: the size of the exemplar storage."""
 
     go_type: ClassVar[str] = "config.ExemplarsConfig"
 
@@ -170,7 +170,7 @@ class Exemplars(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Storage(Settings):
-    """``storage``."""
+    """The ``storage`` section of ``prometheus.yml``: TSDB and exemplar settings."""
 
     go_type: ClassVar[str] = "config.StorageConfig"
 
@@ -180,7 +180,7 @@ class Storage(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Tracing(Settings):
-    """``tracing``."""
+    """The ``tracing`` section of ``prometheus.yml``: settings of the trace exporter."""
 
     client_type: str = "grpc"
     endpoint: str = ""
@@ -234,7 +234,7 @@ class Queue(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class MetadataConfig(Settings):
-    """``metadata_config``."""
+    """The ``metadata_config`` section of a remote-write endpoint: settings for sending metric metadata."""
 
     go_type: ClassVar[str] = "config.MetadataConfig"
 
@@ -289,7 +289,7 @@ class AzureCertificate(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class AzureAD(Settings):
-    """``azuread``."""
+    """The ``azuread`` section of a remote-write endpoint: Azure AD authentication settings."""
 
     go_type: ClassVar[str] = "azuread.plain"
 
@@ -304,7 +304,7 @@ class AzureAD(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class GoogleIAM(Settings):
-    """``google_iam``."""
+    """The ``google_iam`` section of a remote-write endpoint: Google Cloud IAM authentication settings."""
 
     go_type: ClassVar[str] = "googleiam.Config"
 
@@ -317,7 +317,7 @@ def _no_http2() -> HttpClient:
 
 @dataclass(slots=True, kw_only=True)
 class RemoteWrite(Settings):
-    """One item of ``remote_write``."""
+    """The configuration of one remote-write endpoint: an item of ``remote_write`` in ``prometheus.yml``."""
 
     url: Url = field(default=NO_URL, metadata=ALWAYS)
     remote_timeout: Duration = field(default=Duration(30))
@@ -368,7 +368,7 @@ class RemoteWrite(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class RemoteRead(Settings):
-    """One item of ``remote_read``."""
+    """The configuration of one remote-read endpoint: an item of ``remote_read`` in ``prometheus.yml``."""
 
     url: Url = field(default=NO_URL, metadata=ALWAYS)
     remote_timeout: Duration = field(default=Duration(60))

@@ -1,4 +1,4 @@
-"""The file of ``--web.config.file``: TLS, basic authentication, headers.
+"""The web configuration file (``--web.config.file``): TLS, basic authentication and response headers.
 
 Upstream counterpart: exporter-toolkit's ``web``.
 """
@@ -26,7 +26,10 @@ _VERIFYING: Final = ("VerifyClientCertIfGiven", "RequireAndVerifyClientCert")
 
 @dataclass(slots=True, kw_only=True)
 class TLSServer(Settings):
-    """``tls_server_config``. A restriction that cannot be enforced here is refused, never ignored."""
+    """The ``tls_server_config`` section of the web configuration.
+
+    A TLS restriction that Sextant cannot enforce is rejected, never ignored.
+    """
 
     go_type: ClassVar[str] = "web.TLSConfig"
 
@@ -64,7 +67,7 @@ class TLSServer(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class HTTPServer(Settings):
-    """``http_server_config``."""
+    """The ``http_server_config`` section of the web configuration file."""
 
     go_type: ClassVar[str] = "web.HTTPConfig"
 
@@ -107,7 +110,7 @@ class WebConfig(Settings):
 
 
 def read_web_config(path: Path) -> tuple[WebConfig, ServerTLS | None]:
-    """Read the file, and check that the certificates that it names can be loaded.
+    """Read the web configuration file, and check that its TLS certificates can be loaded.
 
     Raises:
         SettingsError: it is unreadable or invalid.

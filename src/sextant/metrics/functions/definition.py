@@ -1,4 +1,4 @@
-"""The decorators that make a Python function a PromQL function, and how it is called."""
+"""The decorators that turn a Python function into a user-defined PromQL function, and the code that calls it."""
 
 import inspect
 from collections.abc import Callable
@@ -18,17 +18,20 @@ KIND: Final = "promql_function"
 
 @dataclass(frozen=True, slots=True)
 class UserFunction:
-    """A Python function with its signature in PromQL."""
+    """A user-defined PromQL function: the Python function and its PromQL signature."""
 
     signature: Function
     function: Callable[..., Any]
 
     def in_process(self) -> Function:
-        """Return the function for a ``Dialect``, evaluated by the thread that runs the query."""
+        """Return the function's definition for the PromQL parser.
+
+        It runs in the query's thread, not in a worker process.
+        """
         return replace(self.signature, body=lambda given, _check: self.evaluate(given))
 
     def evaluate(self, given: RangeInput | VectorInput) -> Floats:
-        """Return a value for each series and step, or NaN where there is none.
+        """Call the Python function, and return a matrix of series by steps with NaN for missing results.
 
         Raises:
             QueryError: the function raised an exception or returned an invalid result.
@@ -57,12 +60,18 @@ class UserFunction:
 
 
 def range_function(function: Callable[..., float | None]) -> UserFunction:
-    """Make ``f(times, values, *scalars)`` callable as ``f(metric[5m], ...)``: once for each window of each series."""
+    """Decorator that turns a Python function into a PromQL function of a range vector.
+
+    The query ``f(metric[5m], ...)`` calls ``f(times, values, *scalars)`` once for each window of each series.
+    """
     return _defined(function, ValueType.MATRIX)
 
 
 def vector_function(function: Callable[..., Floats]) -> UserFunction:
-    """Make ``f(labels, values, *scalars)`` callable as ``f(metric, ...)``: once, with an array of series by steps."""
+    """Decorator that turns a Python function into a PromQL function of an instant vector.
+
+    The query ``f(metric, ...)`` calls ``f(labels, values, *scalars)`` once, with a matrix of series by steps.
+    """
     return _defined(function, ValueType.VECTOR)
 
 

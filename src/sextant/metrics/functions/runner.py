@@ -19,7 +19,10 @@ _POLL_SECONDS: Final = 0.05
 
 
 class FunctionRunner:
-    """Runs the functions of ``sources`` (files or module names) and of the registry's plug-ins, one call at a time."""
+    """Runs user-defined PromQL functions in a worker process, one call at a time.
+
+    They are loaded from ``sources`` (files or module names) and from the registry's plug-ins.
+    """
 
     def __init__(self, sources: Sequence[str], registry: Registry) -> None:
         factories = [registry.get(KIND, name) for name in registry.types(KIND)]
@@ -29,7 +32,9 @@ class FunctionRunner:
         self._worker: tuple[subprocess.Popen[bytes], Connection] | None = None
 
     def functions(self) -> tuple[Function, ...]:
-        """Return the functions for a ``Dialect``. No process is left running until one of them is called.
+        """Load the user-defined functions, and return their definitions for the PromQL parser.
+
+        No worker process is left running until one of them is called.
 
         Raises:
             QueryError: a source cannot be loaded.
@@ -74,7 +79,10 @@ class FunctionRunner:
             self._turn.release()
 
     def _exchange(self, connection: Connection, request: object, check: Callable[[], None]) -> Any:
-        """Send a request, if any, and wait for the next message. The worker is killed when the query gives up."""
+        """Send a request, if any, to the worker and wait for its next message.
+
+        The worker is killed if the query times out or is cancelled.
+        """
         try:
             if request is not None:
                 connection.send(request)

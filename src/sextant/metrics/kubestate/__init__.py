@@ -1,4 +1,4 @@
-"""The state of a cluster's objects as metrics.
+"""Exports the state of Kubernetes objects as Prometheus metrics.
 
-Upstream counterpart: kube-state-metrics, whose names and labels these are.
+Upstream counterpart: kube-state-metrics, whose metric names and labels are used.
 """

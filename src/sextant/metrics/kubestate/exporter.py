@@ -75,7 +75,7 @@ class StateExporter:
 
 
 def exposition(objects: Mapping[ResourceType, Iterable[JSONObject]]) -> str:
-    """Return the metrics of objects in the text format."""
+    """Render the metrics of Kubernetes objects in the Prometheus text exposition format."""
     families: dict[str, dict[str, float]] = defaultdict(dict)
     for resource, members in objects.items():
         kind = resource.kind.lower()

@@ -1,4 +1,7 @@
-"""Ways to turn fields of an object into samples. A path is dotted: ``status.readyReplicas``."""
+"""Helpers that turn fields of a Kubernetes object into samples.
+
+Fields are named by dotted paths, such as ``status.readyReplicas``.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,7 +13,11 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class Point(NamedTuple):
-    """A sample; ``name`` is what follows ``kube_<kind>_``, ``labels`` are added to those that identify the object."""
+    """One kube-state-metrics sample of an object.
+
+    ``name`` is the metric name without the ``kube_<kind>_`` prefix. ``labels`` are added to the labels that identify
+    the object.
+    """
 
     name: str
     value: float = 1
@@ -27,30 +34,30 @@ def at(obj: JSONObject, path: str, default: Any = None) -> Any:
 
 
 def texts(obj: JSONObject, **paths: str) -> dict[str, str]:
-    """Return fields as label values."""
+    """Return labels whose values are read from the object. Each keyword maps a label name to a field path."""
     found = {label: at(obj, path, "") for label, path in paths.items()}
     return {label: str(value).lower() if isinstance(value, bool) else str(value) for label, value in found.items()}
 
 
 def counts(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield numbers and booleans that the API omits when they are zero."""
+    """Yield a sample for each numeric or boolean field. A missing field counts as 0, since the API omits zeros."""
     return (Point(name, at(obj, path, 0)) for name, path in paths.items())
 
 
 def optional(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield those numbers or quantities that are set."""
+    """Yield a sample for each numeric or quantity field that is set, and skip the others."""
     return (Point(name, amount(value)) for name, path in paths.items() if (value := at(obj, path)) is not None)
 
 
 def times(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield those timestamps that are set, in seconds since 1970."""
+    """Yield a sample for each timestamp field that is set, with its value in Unix seconds."""
     for name, path in paths.items():
         if text := at(obj, path):
             yield Point(name, datetime.fromisoformat(text).timestamp())
 
 
 def one_of(name: str, label: str, current: str, choices: str) -> Iterator[Point]:
-    """Yield a sample for each choice: 1 for the current one, 0 for the others."""
+    """Yield a state set: one sample per choice, with the value 1 for the current state and 0 for the others."""
     return (Point(name, choice == current, {label: choice}) for choice in choices.split())
 
 
@@ -68,7 +75,7 @@ def labelled(points: Iterable[Point], labels: Mapping[str, str]) -> Iterator[Poi
 
 
 def owners(obj: JSONObject) -> Iterator[Point]:
-    """Yield a sample for each owner, or one with empty labels."""
+    """Yield an ``owner`` sample for each owner reference, or one with empty labels if the object has no owner."""
     for owner in [{"controller": False, **reference} for reference in at(obj, "metadata.ownerReferences", ())] or [{}]:
         yield Point("owner", 1, texts(owner, owner_kind="kind", owner_name="name", owner_is_controller="controller"))
 

@@ -1,4 +1,4 @@
-"""``kube_pod_*``."""
+"""The ``kube_pod_*`` metrics of kube-state-metrics."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""Metrics of the objects that manage pods."""
+"""The kube-state-metrics of workloads: the objects that manage pods."""
 
 from collections.abc import Iterator
 

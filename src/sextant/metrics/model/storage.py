@@ -29,7 +29,10 @@ class Queryable(Protocol):
     """
 
     def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterable[SeriesGroup]:
-        """Return the series that have samples in the range; groups in no particular order."""
+        """Return the matching series that have samples in the time range, grouped by shared timestamps.
+
+        The groups are in no particular order.
+        """
         ...
 
     def series(

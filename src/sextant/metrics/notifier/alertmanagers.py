@@ -46,7 +46,7 @@ def alertmanager_url(settings: Alertmanager, group: TargetGroup, target: Mapping
 
 
 class AlertmanagerSet:
-    """Sends alerts to every Alertmanager that is found."""
+    """The Alertmanagers discovered for one ``alertmanagers`` configuration item. Alerts are sent to all of them."""
 
     def __init__(self, place: int, settings: Alertmanager, registry: Registry, clock: Clock, capacity: int) -> None:
         self.settings = settings

@@ -28,7 +28,10 @@ class NotifierOptions:
 
 
 class Notifier:
-    """Implements ``rules.alerts.Notify``. ``apply`` may be called before the start and at any time after it."""
+    """The component that sends the rules' alerts to all Alertmanagers.
+
+    It implements ``rules.alerts.Notify``. The configuration may be set with ``apply`` before or after the start.
+    """
 
     def __init__(self, registry: Registry | None = None, options: NotifierOptions | None = None) -> None:
         self.sets: list[AlertmanagerSet] = []
@@ -54,7 +57,7 @@ class Notifier:
 
     @property
     def active(self) -> list[str]:
-        """The URLs to which alerts are sent."""
+        """The URLs of the active Alertmanagers, to which alerts are sent."""
         return sorted({url for group in self.sets for url in group.queues})
 
     @property

@@ -63,7 +63,7 @@ class SendQueue:
         self._wake.set()
 
     async def run(self) -> None:
-        """Send until cancelled."""
+        """Run the send loop: deliver queued alerts until the task is cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()

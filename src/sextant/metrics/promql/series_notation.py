@@ -146,7 +146,7 @@ def parse_values(text: str, start: int = 0) -> list[Value]:
 
 
 def _repeated(item: re.Match[str]) -> Iterator[Value]:
-    """Expand one item. ``ax3`` gives four values, as the first is the one at time zero."""
+    """Expand one item of the series notation into values. ``ax3`` gives four: the initial value and three more."""
     times = int(item["times"] or 0)
     if item["gap"]:
         yield from [Value(None)] * (times if item["times"] else 1)
@@ -276,7 +276,7 @@ def _signed_duration(text: str) -> int:
 
 
 def describe_values(value: float | Histogram | None) -> str:
-    """Return a sample in the notation."""
+    """Format a sample in the series notation of tests. A missing sample is ``_``."""
     if value is None:
         return "_"
     if not isinstance(value, Histogram):

@@ -38,7 +38,7 @@ def check_config(
     finds_long_intervals: bool = False,
     lookback: float = 300.0,
 ) -> int:
-    """Check configurations with the rules that they name, and return the exit code."""
+    """Run ``promtool check config`` on configuration files and their rule files, and return the exit code."""
     code = SUCCESS
     for name in files:
         output.write(f"Checking {name}\n")
@@ -119,7 +119,7 @@ def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
 
 
 def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extended: bool, has_lint: bool) -> int:
-    """Lint an exposition, and return the exit code."""
+    """Run ``promtool check metrics``: lint metrics in the text exposition format, and return the exit code."""
     try:
         found = families(source.read())
     except SextantError as error:
@@ -145,7 +145,10 @@ def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extend
 def check_discovery(
     file: str, job_name: str, seconds: float, registry: Registry, output: TextIO, errors: TextIO
 ) -> int:
-    """Show the targets that a job finds within some time, before and after relabelling."""
+    """Run ``promtool check service-discovery``, and return the exit code.
+
+    It prints the targets that a job discovers within ``seconds``, with their labels before and after relabeling.
+    """
     try:
         jobs = all_scrape_configs(read(Path(file), registry, os.environ), registry)
     except (SettingsError, OSError) as error:

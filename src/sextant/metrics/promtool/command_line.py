@@ -66,7 +66,7 @@ class ParsedArguments:
         return [(name.strip(), value.strip()) for name, value in found]
 
     def words(self, flag: str) -> set[str]:
-        """Return the values of a flag that takes lists with commas."""
+        """Return the set of values of a flag that takes comma-separated lists."""
         return {word for text in self.texts(flag) or [self.text(flag)] for word in text.split(",")}
 
     def choice(self, flag: str, allowed: Collection[str]) -> str:
@@ -84,7 +84,7 @@ class ParsedArguments:
 
 
 def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping[str, str | bool]) -> ParsedArguments:
-    """Find the command and read its flags and arguments.
+    """Parse promtool's command line into the subcommand, its flags and its arguments.
 
     Raises:
         UsageError: there is no such command or flag, or an argument is missing.

@@ -55,7 +55,7 @@ _PARTS: Final = {"histogram": ("_bucket", "_count", "_sum"), "summary": ("_count
 
 @dataclass(slots=True)
 class Family:
-    """A metric family as the linter sees it."""
+    """A metric family to be linted: its name, type and series, and whether it has a help text."""
 
     name: str
     type: str = "untyped"
@@ -86,7 +86,7 @@ def families(text: bytes) -> list[Family]:
 
 
 def _whole(found: dict[str, Family], name: str) -> Family | None:
-    """Return the histogram or the summary of which ``name`` is a part."""
+    """Return the histogram or summary family that a ``_bucket``, ``_count`` or ``_sum`` series belongs to, if any."""
     for suffix in ("_bucket", "_count", "_sum"):
         family = found.get(name.removesuffix(suffix)) if name.endswith(suffix) else None
         if family is not None and suffix in _PARTS.get(family.type, ()):

@@ -1,4 +1,4 @@
-"""``promtool push metrics``: an exposition in the text format, sent by remote write."""
+"""``promtool push metrics``: sends metrics in the text exposition format to a remote-write endpoint."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -38,7 +38,10 @@ FORMS: Final = {"prometheus.WriteRequest": ("0.1.0", _first), "io.prometheus.wri
 
 
 def push(server: Server, text: bytes, labels: Mapping[str, str], message: str, now: int) -> None:
-    """Send the samples of ``text``; ``labels`` are added, and ``now`` is the time of those without one."""
+    """Send the samples of a text exposition by remote write.
+
+    ``labels`` are added to each series, and samples without a timestamp get ``now``.
+    """
     columns = read(TextReader(TEXT), text)
     version, encode = FORMS[message]
     request = encode(

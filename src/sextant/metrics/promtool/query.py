@@ -94,7 +94,7 @@ def braced(labels: Mapping[str, str]) -> str:
 
 
 def shown(metric: Mapping[str, str]) -> str:
-    """Return a series as PromQL writes it."""
+    """Format a series' labels in PromQL notation: ``name{label="value"}``."""
     labels = dict(metric)
     name = labels.pop(NAME, "")
     return name + braced(labels) if labels or not name else name

@@ -52,7 +52,7 @@ def exit_code(work: Callable[[], None]) -> int:
 
 
 def list_blocks(path: str = DEFAULT_PATH, *, is_readable: bool = False, out: TextIO | None = None) -> int:
-    """``promtool tsdb list [--human-readable] [db path]``"""
+    """Print the blocks of a data directory: ``promtool tsdb list [--human-readable] [db path]``."""
 
     def work() -> None:
         view = open_view(path)
@@ -85,7 +85,10 @@ def dump(
     form: str = "prom",
     out: TextIO | None = None,
 ) -> int:
-    """``promtool tsdb dump [--min-time] [--max-time] [--match...] [--format prom|seriesjson] [db path]``"""
+    """Print the samples of a data directory.
+
+    This is ``promtool tsdb dump [--min-time] [--max-time] [--match...] [--format prom|seriesjson] [db path]``.
+    """
     write = _write_json if form == "seriesjson" else _write_samples
     return exit_code(lambda: write(_selected(path, min_time, max_time, match), out or sys.stdout))
 
@@ -98,7 +101,10 @@ def dump_openmetrics(
     match: Sequence[str] = EVERYTHING,
     out: TextIO | None = None,
 ) -> int:
-    """``promtool tsdb dump-openmetrics [--min-time] [--max-time] [--match...] [db path]``"""
+    """Print the samples of a data directory in the OpenMetrics format.
+
+    This is ``promtool tsdb dump-openmetrics [--min-time] [--max-time] [--match...] [db path]``.
+    """
     return exit_code(lambda: _write_openmetrics(_selected(path, min_time, max_time, match), out or sys.stdout))
 
 

@@ -30,7 +30,10 @@ def analyze(
     match: str = "",
     out: TextIO | None = None,
 ) -> int:
-    """``promtool tsdb analyze [--limit] [--extended] [--match] [db path] [block id]``"""
+    """Report a block's label cardinality and series churn.
+
+    This is ``promtool tsdb analyze [--limit] [--extended] [--match] [db path] [block id]``.
+    """
 
     def work() -> None:
         view = open_view(path)

@@ -28,7 +28,10 @@ T = TypeVar("T")
 def bench_write(
     file: str, *, output: str = "benchout", metrics: int = 10_000, scrapes: int = 3000, out: TextIO | None = None
 ) -> int:
-    """``promtool tsdb bench write [--out] [--metrics] [--scrapes] [file]``; the file has a JSON series per line."""
+    """Benchmark TSDB writes with the series in ``file``, which has one JSON label set per line.
+
+    This is ``promtool tsdb bench write [--out] [--metrics] [--scrapes] [file]``.
+    """
 
     def work() -> None:
         asyncio.run(_Bench(Path(output), out or sys.stdout, SystemClock()).run(Path(file), metrics, scrapes))

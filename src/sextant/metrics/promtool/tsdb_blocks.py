@@ -31,7 +31,7 @@ DEFAULT_DURATION: Final = 2 * HOUR
 PART_LINES: Final = 100_000
 
 Columns = tuple[Sequence[Labels], Sequence[int], Sequence[float]]
-"""Labels, milliseconds and value of each sample."""
+"""Samples as three parallel sequences: label sets, timestamps in milliseconds, and values."""
 QueryRange = Callable[[str, float, float, float], Iterable[tuple[Labels, Iterable[tuple[float, float]]]]]
 """Runs a range query (expression, start, end, step, in seconds) and returns series with timestamps and values."""
 
@@ -56,7 +56,10 @@ def create_blocks_from_openmetrics(
     out: TextIO | None = None,
     clock: Clock | None = None,
 ) -> int:
-    """``promtool tsdb create-blocks-from openmetrics [--label...] <input file> [output directory]``"""
+    """Backfill Prometheus blocks from an OpenMetrics file.
+
+    This is ``promtool tsdb create-blocks-from openmetrics [--label...] <input file> [output directory]``.
+    """
 
     def work() -> None:
         body = Path(file).read_bytes()
@@ -158,7 +161,7 @@ class _Printer:
             self.write_span([head], start, duration, clock)
 
     def write_span(self, sources: Sequence[Source], start: int, duration: int, clock: Clock) -> None:
-        """Write the sources' samples in a time range, unless there are none."""
+        """Write the sources' samples in one time range as a Prometheus block. Nothing is written if there are none."""
         make_dir(self._directory)
         path = self._directory / new_ulid(int(clock.now() * 1000))
         meta = write_prometheus_block(path, sources, start, start + duration)
@@ -183,9 +186,10 @@ def create_blocks_from_rules(
     duration: int = DEFAULT_DURATION,
     clock: Clock | None = None,
 ) -> int:
-    """``promtool tsdb create-blocks-from rules --start=... [--end] [--output-dir] [--eval-interval] <rule files>...``
+    """Backfill Prometheus blocks by evaluating recording rules over a past time range.
 
-    Times are seconds since 1970. ``query_range`` asks the server that ``--url`` names.
+    This is ``promtool tsdb create-blocks-from rules --start=... [--end] [--output-dir] [--eval-interval] <rule
+    files>...``. Times are Unix seconds. ``query_range`` queries the server given by ``--url``.
     """
     clock = clock or SystemClock()
     last = clock.now() - 3 * 3600 if end is None else end

@@ -11,7 +11,7 @@ _LEAST_WIDTH: Final = 13
 
 
 def table(rows: Sequence[Sequence[object]]) -> str:
-    """Return rows with columns of equal width, 2 apart, each line with its newline."""
+    """Format rows as a text table with aligned columns, two spaces apart. Every line ends in a newline."""
     texts = [[str(cell) for cell in row] for row in rows]
     widths = [max(_LEAST_WIDTH, *(len(cell) + 2 for cell in column)) for column in zip(*texts, strict=True)]
     lines = []
@@ -28,7 +28,7 @@ def shown_time(milliseconds: int, *, is_readable: bool) -> str:
 
 
 def shown_bytes(count: int, *, is_readable: bool) -> str:
-    """Return the bytes, or what they are in each unit: ``1MiB20KiB3B``."""
+    """Format a byte count as a plain number, or like ``1MiB20KiB3B`` if ``is_readable``."""
     if not is_readable:
         return str(count)
     parts = []
@@ -42,5 +42,5 @@ def shown_bytes(count: int, *, is_readable: bool) -> str:
 
 
 def shown_duration(milliseconds: int) -> str:
-    """Return a duration as Go does: ``1h59m45.5s``."""
+    """Format milliseconds as a Go duration string, such as ``1h59m45.5s``."""
     return format_nanoseconds(milliseconds * 10**6)

@@ -6,9 +6,9 @@ from typing import Any, Final
 from sextant.prometheus.model.batch import Batch
 
 SLICE_MILLISECONDS: Final = 60_000
-"""The time range read from the storage per catch-up slice."""
+"""The length of each time range that is reread from the storage while remote write catches up."""
 NEAR_MILLISECONDS: Final = 5_000
-"""A slice that ends this close to the present is the last one."""
+"""Catching up ends with the first time range that ends this close to the present."""
 LAG_MILLISECONDS: Final = 3_600_000
 """How far before its scrape a sample with an explicit timestamp is searched for in the storage."""
 
@@ -21,14 +21,17 @@ class Backlog:
 
     def __init__(self, since: int, limit: int) -> None:
         self.is_read = False
-        """Whether the last slice was taken. From then on, all new batches are buffered."""
+        """Whether the last missed time range has been taken for rereading.
+
+        From then on, all new batches are buffered.
+        """
         self._since = self._newest = since
         self._limit = limit
         self._held: list[tuple[Hashable, Batch]] = []
         self._size = 0
 
     def add(self, source: Hashable, batch: Batch) -> None:
-        """Record a batch that was stored but not queued."""
+        """Record a scrape batch that was stored locally but not queued for remote write."""
         self._newest = max([self._newest, batch.time, *batch.times.values()])
         if not self.is_read:
             if _oldest(batch) >= self._since:
@@ -41,12 +44,15 @@ class Backlog:
             self._since, self.is_read = min(self._since, oldest), False
 
     def take_held(self) -> list[tuple[Hashable, Batch]]:
-        """Take the buffered batches, which must be sent before the next slice."""
+        """Remove and return the buffered batches.
+
+        They must be sent before the next time range is reread from storage.
+        """
         held, self._held, self._size = self._held, [], 0
         return held
 
     def take_slice(self, now: int) -> tuple[int, int]:
-        """Return the range of time, both ends included, that is to be read next."""
+        """Return the next inclusive time range to reread from the storage, and advance past it."""
         start, end = self._since, self._since + SLICE_MILLISECONDS
         if end + NEAR_MILLISECONDS >= min(now, self._newest):
             end, self.is_read = self._newest, True

@@ -9,7 +9,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 class Listener(Protocol):
-    """Is notified of samples right after they are stored. It must not block."""
+    """A listener that is notified of samples right after they are stored. It must not block."""
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
         """Receive a scrape batch from ``source``."""

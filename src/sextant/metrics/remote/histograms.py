@@ -16,11 +16,14 @@ _RANGES: Final = range(-53, 53)
 
 
 class HistogramError(ValueError):
-    """The message is no valid histogram."""
+    """A remote write message does not describe a valid native histogram."""
 
 
 def to_message(histogram: Histogram, time: int, message: Any) -> None:
-    """Fill in ``message``. Counts are written as floats, which every receiver must take."""
+    """Encode a native histogram into a remote write ``Histogram`` message.
+
+    Counts are written as floats, which every receiver must accept.
+    """
     message.count_float = histogram.count
     message.sum = histogram.sum
     message.schema = histogram.schema
@@ -34,7 +37,7 @@ def to_message(histogram: Histogram, time: int, message: Any) -> None:
 
 
 def fill_spans(buckets: Mapping[int, float], spans: Any, counts: Any) -> None:
-    """Write the buckets of one side to the two repeated fields of a message."""
+    """Encode a histogram's positive or negative buckets into the protobuf span and count fields."""
     end = 0
     for index in sorted(buckets):
         if not spans or index != end:

@@ -63,7 +63,7 @@ class QueueManager:
     # what it hears
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
-        """Queue a batch."""
+        """Queue a scrape batch for remote write."""
         if self._backlog is None and self._shards.samples > self._limit:
             # all up to the latest time is queued, or will be held
             self._backlog = Backlog(min(self.latest, self._now()) + 1, self._limit)
@@ -78,7 +78,7 @@ class QueueManager:
             self._backlog.add(source, batch)
 
     def hear_samples(self, samples: Sequence[Sample]) -> None:
-        """Queue samples of rules and others."""
+        """Queue individually appended samples, such as rule results, for remote write."""
         for time, found in groupby(sorted(samples, key=lambda sample: sample.time), key=lambda sample: sample.time):
             unique = {sample.labels: sample for sample in found}
             items = list(unique.values())
@@ -143,7 +143,10 @@ class QueueManager:
         self._tasks.spawn(work, name="remote write")
 
     async def _send_always(self) -> None:
-        """Send batches until idle for long. Start another sender if enough samples remain queued."""
+        """Run one sender: send queued batches, and exit after a long idle time.
+
+        Another sender is started if enough samples remain queued.
+        """
         is_needed = self._senders <= self._queue.min_shards
         idle_since = self._clock.monotonic()
         while True:
@@ -189,7 +192,10 @@ class QueueManager:
     # the past
 
     async def _catch_up(self, backlog: Backlog) -> None:
-        """Send the missed samples slice by slice until close to the present, then resume normal queueing."""
+        """Reread the missed samples from the storage and send them, one time range after another.
+
+        Normal queueing resumes once the ranges are close to the present.
+        """
         try:
             await self._send_all(())
             while self._past is not None and not backlog.is_read:

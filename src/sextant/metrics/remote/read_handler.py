@@ -50,7 +50,7 @@ class ReadHandler:
         self._gate = asyncio.Semaphore(max_concurrency)
 
     async def __call__(self, request: Request) -> Response:
-        """Answer one request."""
+        """Handle one remote read request."""
         try:
             message = V1["ReadRequest"].FromString(unpack(await request.body(LARGEST_BODY)))
             form = _form(message.accepted_response_types)

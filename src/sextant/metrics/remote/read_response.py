@@ -27,7 +27,7 @@ LARGEST_FRAME: Final = 1 << 20
 _WIDEST_TIME: Final = 10
 
 Chunk = tuple[int, int, int, bytes]
-"""The first and the last time, the encoding, the data."""
+"""A chunk as its first timestamp, last timestamp, encoding and data."""
 
 
 class TooManySamplesError(ValueError):
@@ -65,7 +65,7 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], ma
 
 
 def _records(times: NDArray[np.int64]) -> NDArray[np.uint8]:
-    """Return a ``Sample`` for each time, its value still to be filled in."""
+    """Encode a protobuf ``Sample`` message for each timestamp, with a placeholder for the value."""
     is_usual = not len(times) or (times[0] >= 0 and times[-1] < LATEST_TIME)
     width = TIME_WIDTH if is_usual else _WIDEST_TIME
     shifts = (np.arange(width) * 7).astype(np.uint64)
@@ -79,7 +79,7 @@ def _records(times: NDArray[np.int64]) -> NDArray[np.uint8]:
 
 
 def chunks_of(group: SeriesGroup) -> list[list[Chunk]]:
-    """Return the chunks of each series of a group, in the order of time."""
+    """Encode each series of a group as Prometheus chunks, in time order."""
     found: list[list[Chunk]] = [[] for _ in group.labels]
     rows, columns = np.nonzero(~is_absent(group.values))
     runs = np.zeros(len(rows), np.int64)
@@ -155,11 +155,11 @@ def read_result(data: bytes) -> list[SeriesGroup]:
 
 
 def read_stream(data: bytes, largest_frame: int, start: int, end: int) -> list[SeriesGroup]:
-    """Return the series of a stream of chunks, as far as their samples are in the range.
+    """Decode a streamed remote read response, keeping only the samples from ``start`` to ``end``.
 
     Raises:
-        ValueError: a frame or a chunk is damaged.
-        DecodeError: a frame holds no such message.
+        ValueError: a frame or a chunk is corrupt.
+        DecodeError: a frame is not a ``ChunkedReadResponse``.
 
     """
     numbers: dict[Labels, int] = {}

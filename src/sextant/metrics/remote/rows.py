@@ -14,7 +14,10 @@ from sextant.prometheus.model.labels import Labels
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The samples of one series. Where a time has a histogram its value is ``ABSENT``."""
+    """The samples of one series in remote read.
+
+    At the timestamp of a native histogram, the float value is the ``ABSENT`` marker.
+    """
 
     times: NDArray[np.int64]
     """Strictly ascending timestamps."""
@@ -32,7 +35,7 @@ class Row:
 
 
 def row_of(group: SeriesGroup, place: int) -> Row:
-    """Return one series of a group, without the times at which it has no sample."""
+    """Extract the series at index ``place`` of a group, omitting the timestamps at which it has no sample."""
     own = group.histograms.get(place, {})
     is_present = ~is_absent(group.values[place])
     is_present[list(own)] = True
@@ -44,7 +47,7 @@ def row_of(group: SeriesGroup, place: int) -> Row:
 
 
 def grouped(rows: Mapping[Labels, Row]) -> list[SeriesGroup]:
-    """Put the series together that have the same times."""
+    """Group the series that have identical timestamps into ``SeriesGroup`` matrices."""
     by_times: dict[bytes, list[Labels]] = {}
     for labels, row in rows.items():
         if len(row.times):

@@ -15,7 +15,7 @@ class _Shard:
 
 @dataclass(slots=True)
 class ShardBatch:
-    """The content of one request, and the shards it was taken from."""
+    """The samples of one remote-write request, and the shards they were taken from."""
 
     parts: list[Part]
     shards: list[Hashable]
@@ -25,7 +25,10 @@ class ShardBatch:
 
 
 class Shards:
-    """One queue per source. A shard with a request in flight is blocked until that request completes."""
+    """The remote-write shards: one queue per sample source, such as a scrape target.
+
+    A shard with a request in flight is blocked until that request completes.
+    """
 
     def __init__(self) -> None:
         self._shards: dict[Hashable, _Shard] = {}
@@ -34,7 +37,7 @@ class Shards:
         """The number of queued samples."""
 
     def add(self, source: Hashable, parts: Sequence[Part], now: float) -> None:
-        """Queue request parts on a source's shard."""
+        """Append batches of samples to the shard of their source."""
         shard = self._shards.setdefault(source, _Shard())
         if not shard.waiting and not shard.is_taken and parts:
             self._ready.append(source)
@@ -47,7 +50,10 @@ class Shards:
         return self._shards[self._ready[0]].waiting[0][1] if self._ready else None
 
     def take(self, limit: int) -> ShardBatch | None:
-        """Take at least one part, and more up to the sample limit. Return None if no shard is ready."""
+        """Dequeue the samples for one request, and block their shards.
+
+        Take at least one batch, and more up to ``limit`` samples. Return None if no shard is ready.
+        """
         load = ShardBatch([], [])
         size = 0
         while self._ready:

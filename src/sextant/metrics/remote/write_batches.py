@@ -1,4 +1,4 @@
-"""Splits stored batches into remote-write request parts of bounded size."""
+"""Splits stored samples into *parts*: batches of bounded size from which remote-write requests are built."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -31,7 +31,10 @@ _SUFFIXES: Final = ("_bucket", "_sum", "_count", "_total", "_created", "_info", 
 
 @dataclass(frozen=True, slots=True)
 class UntemplatedSeries:
-    """A series that cannot use a request template, because it has a histogram, exemplars or a very old timestamp."""
+    """A series that is encoded individually for remote write, instead of from a pre-encoded template.
+
+    That is needed if it has a histogram, exemplars or a very old timestamp.
+    """
 
     labels: Labels
     time: int
@@ -43,7 +46,7 @@ class UntemplatedSeries:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Samples for one request or a part of it."""
+    """A batch of samples that is queued for remote write. A request consists of one or more of these parts."""
 
     latest: int
     """The highest timestamp in the part."""
@@ -62,12 +65,15 @@ class _View:
     series: Sequence[Labels]
     sent: list[Labels | None]
     special: frozenset[int]
-    """Indexes of the series that cannot use a template."""
+    """Indexes of the series that must be encoded individually, instead of from a pre-encoded template."""
     templates: list[tuple[Template, Sequence[int]]]
 
 
 class PartBuilder:
-    """Builds the request parts of one source (a target, or the rules), caching what repeats between batches."""
+    """Splits the samples of one source (a scrape target, or the rules) into batches for remote write.
+
+    Whatever repeats from one scrape to the next is cached.
+    """
 
     def __init__(
         self, settings: RemoteWrite, external_labels: Mapping[str, str], metadata: Mapping[str, Metadata]
@@ -79,7 +85,7 @@ class PartBuilder:
         self._view: _View | None = None
 
     def parts(self, batch: Batch) -> Iterator[Part]:
-        """Yield the request parts for a batch."""
+        """Split a scrape batch into parts of bounded size for remote-write requests."""
         if batch.vanished:
             ended = self._make_view(batch.vanished, None, frozenset(), has_starts=False)
             yield from self._columns(ended, np.full(len(batch.vanished), STALE), batch.time, {}, {})
@@ -163,7 +169,7 @@ class PartBuilder:
 
 
 def request_body(parts: Sequence[Part], *, is_second: bool) -> bytes:
-    """Return a packed request with all samples of the parts."""
+    """Encode samples as a Snappy-compressed remote-write request. ``is_second`` selects protocol 2.0 instead of 1.0."""
     return pack(_second(parts) if is_second else _first(parts))
 
 
@@ -211,7 +217,7 @@ def _second(parts: Sequence[Part]) -> bytes:
 
 
 def _fill(message: Any, single: UntemplatedSeries, labelled: Callable[[Labels], dict[str, Any]]) -> None:
-    """Put the sample and its exemplars into a message."""
+    """Write a series' sample or histogram, and its exemplars, into a protobuf ``TimeSeries`` message."""
     if isinstance(single.value, Histogram):
         target = message.histograms.add()
         to_message(single.value, single.time, target)

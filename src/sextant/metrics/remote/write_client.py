@@ -43,7 +43,7 @@ class UnsupportedSignatureError(SextantError):
 
 
 class WriteClient:
-    """Sends parts to one URL."""
+    """The HTTP client that sends remote-write requests to one endpoint, with retries."""
 
     def __init__(self, settings: RemoteWrite, clock: Clock) -> None:
         for name in ("sigv4", "azuread", "google_iam"):

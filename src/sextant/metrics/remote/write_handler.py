@@ -113,7 +113,7 @@ def read_v2(body: bytes) -> DecodedRequest:
 
 
 def _family(name: str, kind: str) -> str:
-    """Return the metric that a series belongs to."""
+    """Return the metric family name of a series, removing histogram and summary suffixes such as ``_bucket``."""
     if kind in {"histogram", "summary"}:
         return next((name.removesuffix(end) for end in ("_bucket", "_sum", "_count") if name.endswith(end)), name)
     return name
@@ -142,7 +142,7 @@ def _checked(pairs: list[tuple[str, str]], received: DecodedRequest) -> Labels |
 
 
 def _add(labels: Labels, series: Any, received: DecodedRequest) -> None:
-    """Add the samples of a series."""
+    """Add the samples and histograms of a protobuf ``TimeSeries`` to the decoded request."""
     received.samples += [
         Sample(labels, item.timestamp, item.value, getattr(item, "start_timestamp", 0)) for item in series.samples
     ]
@@ -172,7 +172,7 @@ class WriteReceiver:
         self._logger = logging.getLogger("sextant.metrics.remote")
 
     async def __call__(self, request: Request) -> Response:
-        """Answer one request."""
+        """Handle one remote write request."""
         encoding = request.headers.get("content-encoding")
         if encoding not in {"", "snappy"}:
             text = f"{encoding} encoding (compression) is not accepted by this server; only snappy is acceptable"

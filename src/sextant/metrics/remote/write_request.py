@@ -22,12 +22,12 @@ Places = NDArray[np.int64]
 TIME_WIDTH: Final = 6
 LATEST_TIME: Final = 1 << 7 * TIME_WIDTH
 REFERENCE_WIDTH: Final = 4
-"""Room for 2**28 symbols, more than a request can hold."""
+"""The fixed byte width of a symbol reference varint. It allows 2**28 symbols, more than a request can hold."""
 _VALUE_WIDTH: Final = 8
 _ZERO_TIME: Final = bytes(TIME_WIDTH)
 _ZERO_VALUE: Final = bytes(_VALUE_WIDTH)
 _SAMPLE: Final = b"\x09" + _ZERO_VALUE + b"\x10" + _ZERO_TIME
-"""Field 1 is a double, field 2 a number."""
+"""A protobuf ``Sample`` with placeholders for its value (field 1, a double) and timestamp (field 2, a varint)."""
 _VALUE_OFFSET: Final = 1
 _TIME_OFFSET: Final = 2 + _VALUE_WIDTH
 _START: Final = b"\x18" + _ZERO_TIME
@@ -58,7 +58,7 @@ class Template:
     value_places: Places
     symbols: tuple[str, ...] = ()
     references: Places | None = None
-    """Which symbol each reference means."""
+    """The symbol table index of each symbol reference in the encoded series."""
     reference_places: Places | None = None
     has_start_times: bool = False
 
@@ -66,7 +66,10 @@ class Template:
         return len(self.value_places)
 
     def fill(self, columns: Columns, first_symbol: int = 0) -> bytes:
-        """Return the series with these samples; their symbols begin at number ``first_symbol`` of the request."""
+        """Return the encoded series with these values and timestamps patched in.
+
+        Symbol references are offset by ``first_symbol``, the index of the template's first symbol in the request.
+        """
         data = self.data.copy()
         values = np.ascontiguousarray(columns.values, dtype="<f8").view(np.uint8).reshape(-1, _VALUE_WIDTH)
         data[self.value_places[:, None] + np.arange(_VALUE_WIDTH)] = values
@@ -82,7 +85,7 @@ class Template:
 
 
 def encode_labels(labels: Labels) -> bytes:
-    """Return labels as fields of a ``TimeSeries`` of remote write 1.0."""
+    """Encode labels as the protobuf ``labels`` field of a remote write 1.0 ``TimeSeries``."""
     return b"".join(
         length_delimited(b"\x0a", length_delimited(b"\x0a", name.encode()) + length_delimited(b"\x12", value.encode()))
         for name, value in labels
@@ -90,7 +93,10 @@ def encode_labels(labels: Labels) -> bytes:
 
 
 def template_v1(series: Sequence[bytes]) -> Template:
-    """Return a template for series whose labels are encoded."""
+    """Pre-encode series for remote write 1.0, with a placeholder for one sample each.
+
+    ``series`` holds the already encoded labels.
+    """
     sample = length_delimited(b"\x12", _SAMPLE)
     pieces = [length_delimited(b"\x0a", labels + sample) for labels in series]
     ends = np.fromiter(accumulate(map(len, pieces)), dtype=np.int64, count=len(pieces))
@@ -100,7 +106,10 @@ def template_v1(series: Sequence[bytes]) -> Template:
 def template_v2(
     series: Sequence[Labels], metadata: Sequence[Metadata], types: Sequence[str], *, has_start_times: bool
 ) -> Template:
-    """Return a template for series with their metadata; ``types`` are their names in the order of their numbers."""
+    """Pre-encode series and their metadata for remote write 2.0, with a placeholder for one sample each.
+
+    ``types`` lists the metric type names in the order of their protobuf enum values.
+    """
     symbols: dict[str, int] = {}
     references: list[int] = []
     reference_places: list[int] = []
@@ -139,5 +148,5 @@ def template_v2(
 
 
 def encode_symbols(symbols: Sequence[str]) -> bytes:
-    """Return the symbols of a request of remote write 2.0."""
+    """Encode the symbol table of a remote write 2.0 request."""
     return b"".join(length_delimited(b"\x22", symbol.encode()) for symbol in symbols)

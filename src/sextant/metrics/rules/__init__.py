@@ -1,1 +1,1 @@
-"""Recording and alerting rules: files, evaluation, alerts, and tests of rules."""
+"""Recording and alerting rules: rule files, evaluation, alert state and rule unit tests."""

@@ -22,7 +22,7 @@ class AlertState(IntEnum):
 
 @dataclass(slots=True)
 class Alert:
-    """One instance of an alerting rule. Times are seconds since 1970, 0 for never."""
+    """One alert of an alerting rule, for one label set. Times are Unix seconds, with 0 for never."""
 
     labels: Labels
     annotations: Mapping[str, str]
@@ -37,7 +37,10 @@ class Alert:
     keep_firing_since: float = 0.0
 
     def is_due(self, now: float, resend_delay: float) -> bool:
-        """Whether the alert is to be sent (again)."""
+        """Whether the alert must be sent: it was resolved since the last send, or ``resend_delay`` has passed.
+
+        Pending alerts are never sent.
+        """
         if self.state is AlertState.PENDING:
             return False
         return self.resolved_at > self.last_sent_at or self.last_sent_at + resend_delay < now
@@ -47,5 +50,5 @@ class Notify(Protocol):
     """Accepts alerts for delivery to Alertmanager. It must not block."""
 
     def __call__(self, expr: str, alerts: Sequence[Alert]) -> None:
-        """Take copies of alerts that fire or have been resolved; ``expr`` is their rule's expression."""
+        """Accept copies of firing or resolved alerts for delivery. ``expr`` is the expression of their rule."""
         ...

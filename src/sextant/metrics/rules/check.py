@@ -61,7 +61,7 @@ def check_rules(files: Sequence[str], options: CheckOptions, source: TextIO, out
 
 
 def _duplicates(groups: Sequence[Group]) -> list[tuple[str, Labels]]:
-    """Return names and labels that more than one rule has."""
+    """Find duplicate rules: return each name and label set that is shared by several rules."""
     rules = sorted((rule.name, labels_of({**group.labels, **rule.labels})) for group in groups for rule in group.rules)
     return sorted({rule for rule, following in pairwise(rules) if rule == following})
 

@@ -15,12 +15,12 @@ from sextant.prometheus.model.labels import NAME, Labels, labels_of
 
 Vector: TypeAlias = list[tuple[Labels, float | Histogram]]
 Query: TypeAlias = Callable[[str | Expr, float], Vector]
-"""Evaluates an expression at a time in seconds since 1970."""
+"""The rules' query function: runs a PromQL instant query at a time in Unix seconds."""
 
 ALERTS: Final = "ALERTS"
 ALERTS_FOR_STATE: Final = "ALERTS_FOR_STATE"
 RESOLVED_RETENTION: Final = 15 * 60.0
-"""How long a resolved alert is kept, and sent again."""
+"""Seconds for which a resolved alert is kept and resent to Alertmanager."""
 _DUPLICATE_ALERT: Final = "vector contains metrics with the same labelset after applying alert labels"
 _DUPLICATE_RECORD: Final = "vector contains metrics with the same labelset after applying rule labels"
 
@@ -41,14 +41,14 @@ class RuleStatus:
 
 @dataclass(slots=True)
 class RecordingRule:
-    """Writes the result of an expression under another name."""
+    """A recording rule, which stores the result of an expression under a new metric name."""
 
     name: str
     expr: Expr
     labels: Mapping[str, str]
     status: RuleStatus = field(default_factory=RuleStatus)
     reported: set[Labels] = field(default_factory=set)
-    """The series of the last evaluation."""
+    """The series written by the last evaluation. Those missing from the next one get a stale marker."""
 
     def ask(self, query: Query, time: float, offset: float) -> list[Sample]:
         """Run the rule's query and return its samples. This changes no state and may run in another thread.
@@ -89,7 +89,7 @@ class AlertContext:
 
 @dataclass(slots=True)
 class AlertingRule:
-    """Turns each series of an expression's result into an alert."""
+    """An alerting rule, which turns each series of its expression's result into an alert."""
 
     name: str
     expr: Expr
@@ -101,7 +101,7 @@ class AlertingRule:
     surroundings: AlertContext = field(default_factory=AlertContext)
     status: RuleStatus = field(default_factory=RuleStatus)
     reported: set[Labels] = field(default_factory=set)
-    """The series of the last evaluation."""
+    """The series written by the last evaluation. Those missing from the next one get a stale marker."""
     active: dict[Labels, Alert] = field(default_factory=dict)
     """Alerts that are pending or firing, and those resolved a short time ago."""
     is_restored: bool = True
@@ -186,7 +186,7 @@ class AlertingRule:
         return False
 
     def _step(self, alert: Alert, time: float) -> None:
-        """Let an alert fire when it was pending long enough."""
+        """Move an alert between pending and firing, depending on whether its ``for`` duration has elapsed."""
         is_ripe = time - alert.active_at >= self.hold
         if alert.state is AlertState.PENDING and is_ripe:
             alert.state, alert.fired_at = AlertState.FIRING, time

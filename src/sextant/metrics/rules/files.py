@@ -98,7 +98,7 @@ def parse_rules(
     *,
     is_strict: bool = True,
 ) -> ParsedRules:
-    """Read and check the text of a file."""
+    """Parse and validate the text of a rule file."""
     try:
         file = load(text, RuleFile, is_strict=is_strict)
     except SettingsError as error:

@@ -72,7 +72,10 @@ class Group:
             return RuleError(f"unexpected error: {error}")
 
     def settle(self, rule: Rule, found: Any, time: float, outlet: RuleOutputs) -> str:
-        """Write the result of ``ask`` and send alerts. Return an error message if there is one to log."""
+        """Finish a rule's evaluation: store the query result from ``ask`` and send alerts.
+
+        Return an error message if there is one to log.
+        """
         if isinstance(found, Exception):
             return self._failed(rule, found)
         try:
@@ -89,7 +92,7 @@ class Group:
         return "" if isinstance(error, QueryCanceledError) else str(error)
 
     def _write(self, rule: Rule, samples: Sequence[Sample], time: float, storage: Appendable) -> str:
-        """Write samples, and stale markers for the series that a rule no longer has."""
+        """Append a rule's samples, and stale markers for the series that have disappeared from its result."""
         written = {sample.labels for sample in samples}
         try:
             refused = storage.append(samples)
@@ -118,7 +121,7 @@ class Group:
             self.ended = set()
 
     def evaluate(self, query: Query, time: float, outlet: RuleOutputs) -> None:
-        """Evaluate all rules at once, in the caller's thread."""
+        """Evaluate all rules of the group in order, synchronously in the caller's thread."""
         for rule in self.rules:
             self.settle(rule, self.ask(rule, query, time), time, outlet)
             rule.status.evaluated_at = time

@@ -27,7 +27,7 @@ class Suite:
         return any(case.failures or case.error for case in self.cases)
 
     def abort(self, problem: str) -> None:
-        """Note that the file could not be run to its end."""
+        """Record an error that aborted the test file, on its last test case."""
         if not self.cases:
             self.cases.append(Case("unknown"))
         self.cases[-1].error = problem

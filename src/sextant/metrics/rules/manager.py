@@ -25,7 +25,7 @@ _CLEANUP_INTERVALS: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class ManagerOptions:
-    """How rules are evaluated; times are seconds."""
+    """Options of the rule manager. Durations are in seconds."""
 
     resend_delay: float = 60.0
     budget: Callable[[], Budget] = Budget
@@ -68,7 +68,11 @@ class RuleManager:
         query_log: QueryLog | None = None,
         local: Queryable | None = None,
     ) -> None:
-        """Alert state is restored from ``local``, by default ``source``. That happens on the event loop's thread."""
+        """Create the rule manager.
+
+        The alerts' ``for`` state is restored from the storage ``local``, by default ``source``. That happens on the
+        event loop's thread.
+        """
         self._local = source if local is None else local
         self.meter = Meter()
         count = self.meter.counter
@@ -89,7 +93,7 @@ class RuleManager:
 
     @property
     def groups(self) -> list[Group]:
-        """The groups in order of their files."""
+        """The loaded rule groups, in the order of the rule files."""
         return [running.group for running in self._running.values()] or list(self._waiting)
 
     async def start(self, host: Host) -> None:

@@ -40,7 +40,7 @@ def restore(rule: AlertingRule, storage: Queryable, now: float, tolerance: Toler
 def _last_samples(
     storage: Queryable, matchers: list[Matcher], start: int, end: int
 ) -> dict[Labels, tuple[float, float]]:
-    """Return the time and value of each series' last sample; series that ended are left out."""
+    """Return the timestamp and value of each matching series' last sample, omitting series that are stale."""
     found: dict[Labels, tuple[float, float]] = {}
     for group in storage.select(matchers, start, end):
         is_present = ~is_absent(group.values)

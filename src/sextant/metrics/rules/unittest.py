@@ -52,7 +52,7 @@ class Settings:
 
 
 class _Told(NamedTuple):
-    """An alert in comparable form."""
+    """An alert, normalized so that expected and actual alerts can be compared."""
 
     labels: Labels
     annotations: Labels
@@ -62,7 +62,7 @@ class _Told(NamedTuple):
 
 
 class _Found(NamedTuple):
-    """A sample in comparable form. Histograms are compared as text."""
+    """A sample, normalized so that expected and actual samples can be compared. Histograms are compared as text."""
 
     labels: Labels
     value: float
@@ -73,7 +73,7 @@ class _Found(NamedTuple):
 
 
 def _exponent(value: float) -> str:
-    """Return a float as Go's format ``E`` does."""
+    """Format a float in scientific notation, like Go's ``E`` format."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
     digits = max(len(repr(value).partition("e")[0].replace(".", "").lstrip("-0").rstrip("0")) - 1, 0)
@@ -86,7 +86,7 @@ def ignore(expr: str, alerts: Sequence[Alert]) -> None:
 
 
 class UnitTestRunner:
-    """Runs one group of tests."""
+    """Runs one test group of a ``promtool test rules`` file."""
 
     def __init__(self, group: UnitTestGroup, settings: Settings) -> None:
         self._group = group
@@ -119,7 +119,7 @@ class UnitTestRunner:
         return problems
 
     def dump(self) -> Iterator[str]:
-        """Yield the lines that show all samples of the input and of the rules."""
+        """Yield the lines of the debug dump: all samples of the input series and of the rules."""
         span = math.floor(self._group.last_time) + 1
         yield f"DEBUG: Dump of all data (input_series and rules) at {format_seconds(span)}:"
         found = Engine().instant(f'{{__name__=~".+"}}[{span + 1}]', self.storage, round((self._start + span) * 1000))

@@ -25,7 +25,7 @@ class RunOptions:
     """Options of ``promtool test rules``."""
 
     run: Sequence[str] = ()
-    """Patterns of which the name of a test group has to match one."""
+    """The ``--run`` patterns. Only test groups whose name matches one of them are run."""
     dialect: Dialect = field(default_factory=Dialect)
     removes_names_late: bool = False
     started: str = ""
@@ -37,7 +37,7 @@ class RunOptions:
 
 
 class _AbortError(Exception):
-    """A file cannot be run at all."""
+    """An error that prevents a whole test file from running."""
 
 
 def run_tests(

@@ -11,7 +11,7 @@ _NONE: Final = Duration(0)
 
 
 class StartTime(float):
-    """Seconds since 1970, written as such or as a date."""
+    """The start timestamp of a rule unit test in Unix seconds, written as a number or as a date."""
 
     __slots__ = ()
 

@@ -8,4 +8,4 @@ class TemplateError(SextantError, ValueError):
 
 
 class CallError(ValueError):
-    """A function of a template refuses its arguments."""
+    """A template function was called with invalid arguments."""

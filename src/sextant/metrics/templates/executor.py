@@ -34,7 +34,7 @@ MAX_STEPS: Final = 1_000_000
 MAX_OUTPUT: Final = 1 << 22
 """Maximum output length, in characters."""
 MAX_DEPTH: Final = 60
-"""How deep templates may include each other."""
+"""Maximum nesting depth of ``template`` calls."""
 _NOTHING: Final = object()
 
 

@@ -1,4 +1,4 @@
-"""The functions that a template may call: Go's own ones and Prometheus'."""
+"""Template functions: Go's built-in ones, and those that Prometheus adds."""
 
 import html
 import math
@@ -26,12 +26,12 @@ _SMALL: Final = ("m", "u", "n", "p", "f", "a", "z", "y")
 _BINARY: Final = ("ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi")
 _WORD: Final = re.compile(r"[^\W\d_](?:['\u2019.:]?\w)*")
 _LONGEST: Final = 9.2e9
-"""Seconds whose nanoseconds fit into 64 bits."""
+"""The longest duration, in seconds, that fits into a Go ``time.Duration`` (64-bit nanoseconds)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One result of a query, as templates see it."""
+    """One sample of the result of the ``query`` template function."""
 
     Labels: Mapping[str, str]
     Value: float | Histogram
@@ -273,7 +273,7 @@ def _length(value: Any) -> int:
 
 
 def _print(*values: Any) -> str:
-    """Join texts; a space stands between two values that are no strings."""
+    """Concatenate values like Go's ``print``, adding a space between two operands if neither is a string."""
     pieces: list[str] = []
     for place, value in enumerate(values):
         if place and not isinstance(value, str) and not isinstance(values[place - 1], str):
@@ -309,7 +309,7 @@ BUILTIN: Final[dict[str, Function]] = {
     "urlquery": lambda *values: quote_plus(_print(*values)),
 }
 SHORT_CIRCUIT: Final = frozenset(("and", "or"))
-"""Functions that look at an argument only if it matters."""
+"""The template functions that short-circuit: they evaluate an argument only if the result depends on it."""
 NAMES: Final = frozenset(
     {*PROMETHEUS, *BUILTIN, *SHORT_CIRCUIT, "externalURL", "now", "pathPrefix", "query", "call", "tmpl"}
     - {"call", "tmpl"}

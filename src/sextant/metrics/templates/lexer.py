@@ -27,7 +27,11 @@ _TOKEN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``kind`` is ``text``, ``open``, ``close``, ``eof``, a sign, a keyword, or one of the groups above."""
+    """A template token.
+
+    ``kind`` is ``text``, ``open``, ``close``, ``eof``, a punctuation mark, a keyword, or the name of the group of the
+    lexer's regular expression that matched.
+    """
 
     kind: str
     text: str
@@ -99,7 +103,7 @@ def _skip_comment(name: str, text: str, at: int) -> tuple[int, bool]:
 
 
 def _action(name: str, text: str, at: int) -> Generator[Token, None, int]:
-    """Yield the tokens of an action and return where it closes."""
+    """Yield the tokens of one ``{{ ... }}`` action, and return the position where it closes."""
     depth = 0
     while True:
         if text.startswith("}}", at) or (text[at : at + 3] == "-}}" and text[at - 1 : at].isspace()):

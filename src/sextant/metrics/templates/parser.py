@@ -1,4 +1,4 @@
-"""The grammar of Go's templates."""
+"""The parser for Go ``text/template`` syntax."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -50,7 +50,7 @@ def parse(name: str, text: str, functions: Collection[str]) -> Template:
 
 @dataclass(slots=True)
 class _Scope:
-    """The variables that are known, innermost last."""
+    """The template variables that are in scope during parsing, innermost last."""
 
     names: list[str] = field(default_factory=lambda: ["$"])
 
@@ -75,7 +75,7 @@ class _Parser:
         return token
 
     def _skip(self) -> Token:
-        """Go to the next token that is no space and return it."""
+        """Skip whitespace, and return the next token without consuming it."""
         while self._peek.kind == "space":
             self._take()
         return self._peek
@@ -99,7 +99,10 @@ class _Parser:
         return body
 
     def _nodes(self) -> tuple[tuple[Node, ...], str]:
-        """Parse until ``end``, ``else`` or the end of the text; return the nodes and which it was."""
+        """Parse nodes up to ``end``, ``else`` or the end of the text.
+
+        Return them, and which of the three ended them.
+        """
         nodes: list[Node] = []
         while True:
             token = self._take()
@@ -208,7 +211,10 @@ class _Parser:
         return Pipeline(tuple(commands), variables, is_assignment, start)
 
     def _variables(self, context: str) -> tuple[tuple[str, ...], bool]:
-        """Parse ``$a :=``, ``$a =`` and ``$i, $v :=``; go back if it is none of them."""
+        """Parse a variable declaration or assignment: ``$a :=``, ``$a =`` or ``$i, $v :=``.
+
+        Backtrack if there is none.
+        """
         start = self._at
         names: list[str] = []
         while self._skip().kind == "variable":

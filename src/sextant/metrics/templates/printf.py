@@ -1,4 +1,4 @@
-"""Values as Go prints them, and its ``printf``."""
+"""Go-compatible value formatting and ``printf``, for templates."""
 
 import math
 import re
@@ -23,7 +23,7 @@ _MAX_WIDTH: Final = 1_000_000
 
 
 def text_of(value: Any) -> str:
-    """Return a value as ``%v`` does."""
+    """Format a value like Go's ``%v`` verb."""
     if value is None:
         return "<nil>"
     if isinstance(value, bool):
@@ -115,14 +115,14 @@ def _verb_text(verb: str, precision: int | None, value: Any, flags: str) -> str 
 
 
 def go_float(value: float, verb: str, precision: int | None) -> str:
-    """Return a float as ``%f``, ``%e`` and ``%g`` do."""
+    """Format a float like Go's ``%f``, ``%e`` or ``%g`` verb."""
     if not math.isfinite(value) or (verb in "gG" and precision is None):
         return format_general(value)
     return format(value, f".{6 if precision is None else precision}{verb}")
 
 
 def type_name(value: Any) -> str:
-    """Return how Go calls the type of a value."""
+    """Return the Go type name of a value, such as ``float64``."""
     names = {str: "string", bool: "bool", int: "int", float: "float64", type(None): "<nil>", datetime: "*time.Time"}
     if type(value) in names:
         return names[type(value)]

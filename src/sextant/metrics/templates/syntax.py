@@ -16,7 +16,7 @@ class Dot:
 
 @dataclass(frozen=True, slots=True)
 class Literal:
-    """A constant; ``text`` is how it was written."""
+    """A constant in a template. ``text`` is its source text."""
 
     value: str | float | int | bool | None
     text: str
@@ -28,7 +28,7 @@ class Literal:
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """Fields of the dot: ``.Labels.job``."""
+    """A chain of field accesses on the template's current value (dot), such as ``.Labels.job``."""
 
     names: tuple[str, ...]
     at: int
@@ -39,7 +39,7 @@ class Field:
 
 @dataclass(frozen=True, slots=True)
 class Variable:
-    """A variable and fields of it: ``$labels.job``."""
+    """A template variable with optional field accesses, such as ``$labels.job``."""
 
     name: str
     names: tuple[str, ...]
@@ -60,7 +60,7 @@ class Function:
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """A pipeline in parentheses and fields of its value."""
+    """A parenthesized pipeline followed by field accesses, such as ``(pipeline).Field``."""
 
     pipeline: "Pipeline"
     names: tuple[str, ...]
@@ -75,7 +75,7 @@ Operand: TypeAlias = Dot | Literal | Field | Variable | Function | Chain
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """An operand with its arguments."""
+    """One command of a template pipeline: a function or value, and its arguments."""
 
     operands: tuple[Operand, ...]
     at: int
@@ -111,7 +111,7 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """``if``, ``with`` and ``range``."""
+    """An ``if``, ``with`` or ``range`` action of a template."""
 
     kind: str
     pipeline: Pipeline
@@ -121,7 +121,7 @@ class Branch:
 
 @dataclass(frozen=True, slots=True)
 class Include:
-    """``template``."""
+    """A ``{{template "name"}}`` action, which executes another template."""
 
     name: str
     pipeline: Pipeline | None
@@ -133,7 +133,7 @@ class Include:
 
 @dataclass(frozen=True, slots=True)
 class Jump:
-    """``break`` and ``continue``."""
+    """A ``{{break}}`` or ``{{continue}}`` action in a ``range`` loop."""
 
     kind: str
 
@@ -143,7 +143,7 @@ Node: TypeAlias = Text | Action | Branch | Include | Jump
 
 @dataclass(slots=True)
 class Template:
-    """A parsed text, with the templates that it defines."""
+    """A parsed template, with the named templates that it defines."""
 
     name: str
     text: str
@@ -154,6 +154,6 @@ class Template:
         return self.text.count("\n", 0, at) + 1
 
     def place(self, at: int) -> str:
-        """Return a position as messages have it: the column counts bytes from zero."""
+        """Format a position as ``name:line:column`` for error messages. The column counts bytes from zero."""
         start = self.text.rfind("\n", 0, at) + 1
         return f"{self.name}:{self.line(at)}:{len(self.text[start:at].encode('utf-8', 'replace'))}"

@@ -10,7 +10,10 @@ from sextant.prometheus.model.histogram import Histogram
 
 
 def append(writer: Writer, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
-    """See ``metrics.model.storage.Appendable``."""
+    """Validate and append samples to the TSDB, and return the rejected ones with the reason.
+
+    This implements ``metrics.model.storage.Appendable``.
+    """
     invalid = [
         (sample, Refusal.HISTOGRAM)
         for sample in samples

@@ -32,7 +32,10 @@ SPARE_PARTS: Final = 4
 """How many times the head is flushed within one block duration."""
 
 CHURN_SERIES: Final = 100_000
-"""The head is flushed, dropping ended series, once it has this many more than twice its initial series."""
+"""The series churn threshold.
+
+The head is flushed, which drops ended series, once its series count exceeds twice the initial count plus this number.
+"""
 SETTLED_SECONDS: Final = 120.0
 """Time after which every target is assumed to have been scraped into a new head."""
 MAX_WAITING: Final = 4
@@ -41,7 +44,7 @@ MAX_WAITING: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class SealedHead:
-    """A sealed head and its WAL file, which is deleted once the head is flushed to blocks."""
+    """A head that no longer takes samples, and its WAL file, which is deleted once the head is flushed to blocks."""
 
     head: Head
     log: Path

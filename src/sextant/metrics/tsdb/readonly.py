@@ -37,14 +37,14 @@ class ReadOnlyStorage(Querier):
         return sorted(found, key=lambda meta: (meta.start, meta.end, meta.ulid))
 
     def sizes(self) -> dict[str, int]:
-        """Return the bytes of each block, by its ULID."""
+        """Return the size of each block in bytes, by ULID."""
         sizes = {block.meta.ulid: block.size for block in self.blocks}
         for path, one in self._foreign.items():
             sizes[one.meta.ulid] = sum(file.stat().st_size for file in path.rglob("*") if file.is_file())
         return sizes
 
     def of_block(self, ulid: str) -> list[Source]:
-        """Return the sources of the block with this ULID, or an empty list if there is none."""
+        """Return the readers for the block with this ULID, or an empty list if there is no such block."""
         found: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
         for foreign in self._foreign.values():
             found += foreign.heads() if foreign.meta.ulid == ulid else []

@@ -1,4 +1,4 @@
-"""The scrape appender: each scrape becomes one row of the target's column block."""
+"""The scrape appender, which stores each scrape as one row of the target's sample matrix in the head."""
 
 from collections.abc import Sequence
 
@@ -32,7 +32,7 @@ class ScrapeAppender:
         """References of pre-registered series, by the ``id`` of their labels."""
 
     def expect(self, series: Sequence[Labels]) -> None:
-        """Register series that the next batch will contain."""
+        """Create in advance the head series that the next scrape batch will contain."""
         if self._expected is None or self._expected[0] is not self._writer.head:
             self._expected = self._writer.head, {}
         refs = self._writer.register(series, keeps_objects=True)
@@ -87,7 +87,10 @@ class ScrapeAppender:
         self._writer.add_samples(refs, times, values, histograms)
 
     def _enter(self, series: Sequence[Labels]) -> int:
-        """Handle a change of series or a new head. Return the number of new series."""
+        """Register a target's series after they have changed or the head was replaced.
+
+        Return the number of new series.
+        """
         limit = self._writer.options.max_target_series
         if len(series) > limit:
             raise LimitError(
@@ -125,7 +128,7 @@ class ScrapeAppender:
         return refs
 
     def _places_of(self, refs: Refs) -> NDArray[np.intp]:
-        """Return the columns of series, and add those that are missing."""
+        """Return the column index of each series in the target's sample matrix, adding columns for new series."""
         order = np.argsort(self._panel.refs)
         at = np.searchsorted(self._panel.refs, refs, sorter=order)
         at[at == len(order)] = 0

@@ -239,7 +239,7 @@ class Storage(Querier):
         await self._compactor.run_once(is_forced=True)
 
     async def delete(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int) -> None:
-        """Delete the samples from ``start`` to ``end``, both included, of series that fulfil one of the sets."""
+        """Delete the samples from ``start`` to ``end`` inclusive of the series that match any matcher set."""
         await self._replayed.wait()
 
         def delete() -> None:
@@ -259,7 +259,10 @@ class Storage(Querier):
         await self._compactor.clean()
 
     async def snapshot(self, *, has_head: bool = True) -> str:
-        """Copy the storage to a directory of its own below ``snapshots``, and return its name."""
+        """Create a TSDB snapshot in a new directory under ``snapshots``, and return its name.
+
+        With ``has_head``, the head is flushed first, so that its samples are included.
+        """
         if has_head:
             await self.write_blocks()
         name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{token_hex(8)}"

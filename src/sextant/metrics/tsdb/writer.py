@@ -102,7 +102,9 @@ class Writer:
     # samples
 
     def add_row(self, panel: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Append a row to a column block. It must be later than all its other rows.
+        """Append one scrape to the WAL and to ``panel``, the target's sample matrix in the head.
+
+        ``time`` must be later than all its other rows.
 
         Raises:
             OSError: nothing was appended.
@@ -157,7 +159,10 @@ class Writer:
         return refusals
 
     def _newest(self, refs: Refs, since: int) -> tuple[Times, Values]:
-        """Return the newest sample of each series; outside the head, only those from ``since`` on are looked for."""
+        """Return the timestamp and value of each series' newest sample.
+
+        Older heads and blocks are searched only from ``since`` on.
+        """
         times, values = self.head.newest(refs)
         new = np.flatnonzero(times == NEVER)
         if len(new):

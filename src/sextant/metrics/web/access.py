@@ -1,4 +1,4 @@
-"""Enforces ``--web.config.file`` in front of every path."""
+"""HTTP middleware that enforces the web configuration (``--web.config.file``) on every request."""
 
 import logging
 from collections.abc import Sequence
@@ -19,9 +19,9 @@ logger = logging.getLogger(__name__)
 
 
 class Access:
-    """Applies the web configuration's users and headers, reloading on change.
+    """Middleware that applies the web configuration's basic authentication and response headers.
 
-    While it is invalid, all requests fail.
+    The file is reloaded when it changes. While it is invalid, all requests fail.
     """
 
     def __init__(self, path: Path) -> None:

@@ -100,7 +100,7 @@ def _family_of(sample: _Sample) -> tuple[str, int]:
 
 
 def _cumulative(histogram: Histogram) -> Iterator[tuple[float, float]]:
-    """Yield the finite bounds of custom buckets, each with the count up to it."""
+    """Convert a custom-bucket native histogram to classic buckets: yield each finite bound and its cumulative count."""
     bounds = histogram.custom_values
     return zip(bounds, accumulate(histogram.positive.get(place, 0.0) for place in range(len(bounds))), strict=True)
 

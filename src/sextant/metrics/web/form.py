@@ -16,14 +16,14 @@ from sextant.prometheus.model.labels import Matcher
 from sextant.wire.http.messages import Request
 
 FIRST: Final = -9223309901257974
-"""The earliest and the latest time that a request may name, in milliseconds; the default of most ranges."""
+"""The earliest timestamp that a request may give, in milliseconds, and the default start of most time ranges."""
 LAST: Final = 9223309901257974
 LARGEST_FORM: Final = 10 << 20
 _SHORT_FORM: Final = 16 << 10
 """Larger forms are decoded in a worker thread."""
 _SHORT_SELECTORS: Final = 2000
 _LARGEST_FIELD: Final = 3 << 20
-"""The longest query with every byte escaped."""
+"""Maximum size of a form field: that of the longest allowed query with every byte percent-encoded."""
 _MOST_FIELDS: Final = 100_000
 _FIRST_TEXT: Final = "-292273086-05-16T16:47:06Z"
 _LAST_TEXT: Final = "+292277025-08-18T07:12:54.999999999Z"

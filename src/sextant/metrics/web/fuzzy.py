@@ -1,4 +1,4 @@
-"""How well a text matches a search term, as Prometheus scores it: up to 1, or None for no match."""
+"""Fuzzy matching of search terms, scored as in Prometheus: at most 1, or None for no match."""
 
 from itertools import groupby, takewhile
 
@@ -28,7 +28,10 @@ def _places(term: str, text: str, start: int) -> list[int]:
 
 
 def jaro_winkler(term: str, text: str, threshold: float) -> float | None:
-    """A substring scores by its position; other texts by their similarity, if there is a threshold."""
+    """Score a fuzzy match by Jaro-Winkler similarity.
+
+    A substring match is scored by its position instead. Without a ``threshold``, only substrings match.
+    """
     if (place := text.find(term)) >= 0:
         return 1 - 0.9 * place / max(len(text) - len(term), 1)
     if not threshold:

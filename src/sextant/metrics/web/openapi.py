@@ -1,4 +1,4 @@
-"""``openapi.yaml``, made from the table of routes so that it lists exactly what is served."""
+"""Generates ``openapi.yaml`` from the route table, so that it lists exactly the endpoints that are served."""
 
 from typing import Final
 

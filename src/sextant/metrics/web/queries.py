@@ -65,7 +65,7 @@ class QueryEndpoints:
         self._log = log
         self._budget = budget
         self._estimate = estimate
-        """None without the feature ``query-cost``."""
+        """The query cost estimator, or None unless the ``query-cost`` feature is enabled."""
         self._gate = asyncio.Semaphore(max_concurrency)
         # Not the loop's own pool: slow queries must not hold up the syncs of the log, or rules.
         self._threads = ThreadPoolExecutor(max_concurrency, "query")
@@ -201,7 +201,7 @@ class QueryEndpoints:
             raise invalid("query", error) from error
 
     def _engine_for(self, form: Form) -> Engine:
-        """Return the engine; another one for a request with a ``lookback_delta`` of its own."""
+        """Return the PromQL engine for a request. A request that sets ``lookback_delta`` gets its own engine."""
         engine = self._engine()
         if not form.text("lookback_delta") or form.duration("lookback_delta") <= 0:
             return engine
@@ -218,7 +218,7 @@ async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _
 
 
 def _lowered(budget: Budget, form: Form) -> Budget:
-    """Apply a request's limit parameters to the budget. They can only lower it."""
+    """Lower the server's query limits to those given in a request's parameters. A request cannot raise them."""
 
     def lower(name: str, ceiling: int, read: Callable[[str], int] = form.limit, unit: str = "") -> int:
         wished = read(name) if form.text(name) else 0
@@ -251,7 +251,7 @@ def _selectors_of(query: str) -> list[tuple[Matcher, ...]]:
 
 
 class Exemplars:
-    """``query_exemplars``."""
+    """The handler of the ``/api/v1/query_exemplars`` endpoint."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage

@@ -50,7 +50,10 @@ def _add(buckets: list[list[Any]], bucket: Bucket, rule: int) -> None:
 
 
 def render(result: Result, limit: int = 0) -> tuple[bytes, bool]:
-    """Return the ``data`` of an answer as JSON, and whether series were left out."""
+    """Encode a query result as the JSON ``data`` of an API response.
+
+    Also return whether ``limit`` truncated the series.
+    """
     if result.type is ValueType.STRING:
         text = orjson.dumps(_valid(result.text)).decode()
         return f'{{"resultType":"string","result":[{seconds(int(result.times[0]))},{text}]}}'.encode(), False
@@ -88,7 +91,10 @@ def _vector(result: Result, rows: range, times: list[str]) -> Iterable[str]:
 
 
 def value_texts(values: Floats) -> list[str]:
-    """Return ``value_text`` of each. orjson writes the same shortest digits; only its exponents differ."""
+    """Format many sample values for the API, like ``value_text``.
+
+    This uses orjson, which writes the same shortest digits and differs only in its exponents.
+    """
     written = orjson.dumps(values, option=orjson.OPT_SERIALIZE_NUMPY).decode()
     texts = f"{written[1:-1]},".replace(".0,", ",").split(",")
     texts.pop()
@@ -100,7 +106,10 @@ def value_texts(values: Floats) -> list[str]:
 
 
 def _points(openings: list[str], values: Floats) -> str:
-    """Return points as a JSON list; each of ``openings`` closes the point before it and has the time of the next."""
+    """Encode samples as a JSON list of ``[timestamp, "value"]`` pairs.
+
+    Each of ``openings`` is the text before a value: it closes the previous pair and holds the next timestamp.
+    """
     pieces = openings * 2
     pieces[::2], pieces[1::2] = openings, value_texts(values)
     pieces[0] = pieces[0].removeprefix('"],')

@@ -46,7 +46,7 @@ class WebRouter:
     handlers: dict[str, tuple[tuple[str, ...], Handler]] = field(default_factory=dict)
     always: set[str] = field(default_factory=set)
     fallback: Handler | None = None
-    """Answers every other path."""
+    """The handler for paths that match no route."""
     _origin: Regex = field(init=False)
 
     def __post_init__(self) -> None:

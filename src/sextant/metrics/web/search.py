@@ -1,4 +1,4 @@
-"""``search/*``: metric names, label names and label values by fuzzy terms, as lines of JSON."""
+"""The ``search/*`` endpoints: fuzzy search for metric names, label names and label values, with JSON Lines output."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -32,7 +32,10 @@ _SUFFIXES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """The search endpoint for one of ``SUBJECTS``. ``metadata`` is the metadata endpoint."""
+    """The handler of one fuzzy search endpoint: for metric names, label names or label values.
+
+    ``metadata`` is the handler of the metric metadata endpoint.
+    """
 
     subject: str
     source: Queryable

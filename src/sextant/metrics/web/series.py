@@ -14,7 +14,7 @@ _ESCAPED: Final = re.compile(r"_([0-9a-fA-F]{1,6})_|__")
 
 
 class Series:
-    """``series``, ``labels`` and ``label/NAME/values``."""
+    """The handlers of the ``series``, ``labels`` and ``label/NAME/values`` API endpoints."""
 
     def __init__(self, source: Queryable) -> None:
         self._source = source

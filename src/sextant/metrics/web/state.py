@@ -151,7 +151,7 @@ def _count(form: Form, name: str) -> int:
 
 
 class Alerting:
-    """``rules``, ``alerts`` and ``alertmanagers``."""
+    """The handlers of the ``rules``, ``alerts`` and ``alertmanagers`` API endpoints."""
 
     def __init__(self, rules: RuleManager, notifier: Notifier) -> None:
         self._rules = rules
@@ -274,7 +274,7 @@ def _alert(alert: Alert) -> dict[str, Any]:
 
 
 def _scientific(value: float) -> str:
-    """Return a value as Go's ``%e`` with the fewest digits: ``1.5e+01``."""
+    """Format a float in scientific notation like Go's ``%e``, with the fewest digits: ``1.5e+01``."""
     text = format_general(value)
     if "N" in text or "I" in text:
         return text

@@ -42,7 +42,7 @@ def build_info() -> dict[str, str]:
 
 
 class Status:
-    """The endpoints below ``status``."""
+    """The handlers of the ``/api/v1/status/*`` endpoints."""
 
     def __init__(
         self, storage: Storage, runtime: Runtime, flags: Mapping[str, str], config: Callable[[], str], clock: Clock

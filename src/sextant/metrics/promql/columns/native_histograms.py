@@ -11,7 +11,7 @@ from sextant.metrics.promql.values.samples import MixedSeries
 from sextant.prometheus.model.histogram import Histogram, ResetHint
 
 _TOTALS: Final = 3
-"""The columns of the count, the sum and the zero bucket."""
+"""The number of matrix columns that are not regular buckets: the count, the sum and the zero bucket."""
 _MOST_EMPTY: Final = 8
 """Maximum ratio of table cells to populated buckets."""
 
@@ -30,7 +30,7 @@ class Table:
 
     @classmethod
     def of(cls, series: MixedSeries) -> "Table | None":
-        """Build the table, or return None if the samples' bucket layouts are not comparable."""
+        """Convert a native histogram series to a matrix, or return None if its bucket layouts are not comparable."""
         histograms = [value for value in series.values if isinstance(value, Histogram)]
         if len(histograms) < 2 or len(histograms) < len(series.values) or series.start_times:
             return None
@@ -63,7 +63,10 @@ class Table:
         return cls(model, np.array(series.times), numbers, positive, negative, resets)
 
     def increases(self, moments: Ints, length: int, *, is_rate: bool) -> tuple[dict[int, Histogram], Bools]:
-        """Return the result of each window, and a mask of the windows skipped because they contain a counter reset."""
+        """Compute ``increase`` or ``rate`` for each range window.
+
+        Also return a mask of the windows that were skipped because they contain a counter reset.
+        """
         first = np.searchsorted(self.times, moments - length, side="right")
         last = np.searchsorted(self.times, moments, side="right") - 1
         is_long = last > first

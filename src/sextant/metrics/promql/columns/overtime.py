@@ -15,7 +15,7 @@ from sextant.metrics.promql.windows.overtime import float_mean
 _ACCURACY: Final = 1e-12
 """Relative error above which a sum is recomputed sample by sample."""
 _EXACT: Final = 2.0**53
-"""Sums of whole numbers below this one are exact."""
+"""The limit below which sums of integers are exact in float64."""
 _EPSILON: Final = float(np.finfo(np.longdouble).eps)
 
 
@@ -40,7 +40,7 @@ def _sums(windows: ColumnWindows) -> Floats:
 
 
 def _some(windows: ColumnWindows, rows: NDArray[np.int64]) -> ColumnWindows:
-    """Return the windows of some series."""
+    """Return the range windows of only the series at the indexes ``rows``."""
     first, sizes = (part if windows.block.is_shared else part[rows] for part in (windows.first, windows.counts))
     return ColumnWindows(rows_of(windows.block, rows), windows.moments, windows.length, windows.times, first, sizes)
 
@@ -193,7 +193,10 @@ def _neighbours(windows: ColumnWindows, is_counted: Bools) -> tuple[Floats, Bool
 
 
 def _regression(windows: ColumnWindows) -> tuple[Floats, Floats, Floats, Floats]:
-    """Return slope, mean time and mean value (both relative to the first sample), and the first value."""
+    """Fit a least-squares line to each range window.
+
+    Return the slope, the mean time and mean value (both relative to the first sample), and the first value.
+    """
     start = windows.at(windows.block.values, windows.first)
     sum_x, sum_y, sum_xy, sum_xx = (np.zeros(windows.shape) for _ in range(4))
     with np.errstate(all="ignore"):

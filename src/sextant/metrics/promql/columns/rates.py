@@ -6,7 +6,10 @@ from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats
 
 _FEW_RESETS = 16
-"""Up to this many resets per window are summed directly, as prefix sums lose precision to old large values."""
+"""The most counter resets per window that are summed directly.
+
+Prefix sums, the alternative, lose precision to large earlier values.
+"""
 
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:

@@ -9,11 +9,14 @@ from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
 
 FEW_SAMPLES: Final = 512
-"""Up to this many samples of an instant are added in Prometheus' order, as rule tests compare to the last bit."""
+"""The most samples of an instant query that are summed one by one, in Prometheus' order.
+
+Rule unit tests compare results to the last bit, so the rounding must match.
+"""
 
 
 class Groups:
-    """Row indexes sorted by aggregation group."""
+    """The groups of an aggregation: the series' row indexes, sorted by group."""
 
     def __init__(self, ids: Ints, count: int) -> None:
         self.count = count
@@ -35,7 +38,7 @@ class Groups:
         return counts
 
     def members(self) -> Iterator[tuple[Ints, Ints]]:
-        """Yield the first row of every group, then the second of those that have two, and so on: groups and rows."""
+        """For each n, yield the aggregation groups that have an n-th series, and the row indexes of those series."""
         by_size = np.argsort(-self.sizes, kind="stable")
         largest = int(self.sizes.max(initial=0))
         for position in range(largest):
@@ -109,7 +112,10 @@ def _rows(groups: Groups, group: int) -> Ints:
 
 
 def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) -> Floats:
-    """Return the largest or smallest of each group; NaN only where there is nothing else."""
+    """Return the maximum or minimum of each aggregation group at each step.
+
+    The result is NaN only if the group has no other value.
+    """
     if not present.all():
         values = np.where(present, values, np.nan)
     function = np.fmax if is_max else np.fmin
@@ -118,7 +124,7 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
 
 
 def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
-    """Return the variance of each group; that of equal values is exactly zero."""
+    """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
     if _is_small(values):
         return _one_by_one(groups, values, present, _running_variance)
     with np.errstate(all="ignore"):
@@ -138,7 +144,7 @@ def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floa
 
 
 def column_quantiles(values: Floats, present: Bools, q: Floats) -> Floats:
-    """Return a quantile of every column."""
+    """Return the ``q``-quantile across series at each step (column), using only the samples that are present."""
     is_nan = np.isnan(values) & present
     ordered = np.sort(np.where(present, np.where(is_nan, -np.inf, values), np.inf), axis=0)
     counts, nans = present.sum(axis=0), is_nan.sum(axis=0)

@@ -13,7 +13,11 @@ from sextant.metrics.promql.values.samples import Block
 
 @dataclass(slots=True)
 class ColumnWindows:
-    """Windows by series and step; where times are shared, ``first`` and ``counts`` have one row for all series."""
+    """The range vector windows of many series at every step, for vectorized range functions.
+
+    ``first`` is the index of each window's first sample, and ``counts`` its number of samples. If the series share
+    their timestamps, both have a single row.
+    """
 
     block: Block
     moments: Ints
@@ -51,7 +55,10 @@ class ColumnWindows:
         return np.take_along_axis(source, positions, axis=1)
 
     def walk(self) -> Iterator[tuple[Bools, Floats, Floats]]:
-        """Yield the n-th sample of every window for each n: a presence mask, the times in seconds, and the values."""
+        """Iterate over all windows in lockstep, yielding the n-th sample of each.
+
+        Each item is a presence mask, the seconds since the window's first sample, and the values.
+        """
         start = self.at(self.block.times, self.first)
         for place in range(int(self.counts.max(initial=0))):
             positions = self.first + place

@@ -49,7 +49,7 @@ def _given(parameter: Floats | None) -> Floats:
 
 
 def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:
-    """Reduce each group to one series."""
+    """Evaluate an aggregation such as ``sum`` or ``avg``, reducing each group to one series."""
     key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
     if node.op == "quantile":
         _check_quantile(node, _given(parameter), notes)
@@ -129,7 +129,7 @@ def _combined(node: Aggregation, parts: list[Histogram], labels: list[Labels], n
 
 
 def count_values(node: Aggregation, frame: Frame) -> Frame:
-    """Return a series for each value, with how many series of a group have it."""
+    """Evaluate ``count_values``: one series per group and distinct value, counting the series with that value."""
     assert isinstance(node.parameter, StringLiteral)
     name = node.parameter.value
     if not is_label_name(name):

@@ -14,7 +14,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 class VectorInput(NamedTuple):
-    """An instant vector at every step."""
+    """The input of a user-defined function of an instant vector: labels, values by series and step, and scalars."""
 
     labels: list[Labels]
     values: Floats
@@ -22,7 +22,10 @@ class VectorInput(NamedTuple):
 
 
 class RangeInput(NamedTuple):
-    """A range vector argument: each series' timestamps and values, and the windows over them."""
+    """The input of a user-defined function of a range vector.
+
+    ``series`` has each series' timestamps and values. The windows end at ``ends`` and have the duration ``length``.
+    """
 
     series: list[tuple[Ints, Floats]]
     ends: Ints

@@ -22,7 +22,7 @@ class _Date(NamedTuple):
 
 
 def _clock(values: Floats) -> tuple[Ints, Ints]:
-    """Return the day since 1970 and the second of that day."""
+    """Split Unix times into days since 1970 and seconds within the day."""
     is_valid = (values >= -(2.0**63)) & (values < 2.0**63)
     seconds = np.where(is_valid, values, 0.0).astype(np.int64)
     is_valid &= seconds != np.iinfo(np.int64).min

@@ -51,7 +51,7 @@ from sextant.metrics.promql.values.source import Reader
 from sextant.prometheus.model.labels import Matcher
 
 Value: TypeAlias = Frame | Floats
-"""A vector, or the numbers of a scalar."""
+"""The value of an expression at all steps: a ``Frame`` for an instant vector, or an array for a scalar."""
 KEEPS_NAME: Final = ("first_over_time", "last_over_time")
 COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
 
@@ -61,7 +61,10 @@ _UNPLACED: Final = (0, 0)
 
 
 class Evaluator:
-    """Evaluates expressions on one grid of steps. Subqueries and step-invariant parts get their own evaluators."""
+    """Evaluates PromQL expressions at evenly spaced timestamps.
+
+    Subqueries and step-invariant subexpressions get their own evaluators.
+    """
 
     def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: StepInvariance) -> None:
         self._grid = grid
@@ -332,7 +335,7 @@ class Evaluator:
         return frame if name in KEEPS_NAME else self._without_name(frame)
 
     def _range(self, expr: Expr, function: str) -> tuple[Iterable[Samples], Range]:
-        """Return the samples of a range vector and the windows on them."""
+        """Evaluate a range vector argument, and return its samples and the time window of each step."""
         lookback, check = self._options.lookback, self._reader.guard.check
         if isinstance(expr, Subquery):
             moments = self._moments(expr.shift)
@@ -354,7 +357,7 @@ class Evaluator:
         return batches, Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
 
     def subquery(self, expr: Subquery) -> tuple[Frame, Grid]:
-        """Evaluate a subquery on its own grid, whose times are multiples of its step."""
+        """Evaluate a subquery at timestamps that are multiples of its step. Return the result and those timestamps."""
         moments = self._moments(expr.shift)
         assert isinstance(expr.range, int)
         assert expr.step is None or isinstance(expr.step, int)

@@ -21,7 +21,7 @@ BUCKET: Final = "le"
 TOLERANCE: Final = 1e-12
 """Relative difference between adjacent bucket counts that is treated as a rounding error."""
 _NativeFunction = Callable[[Histogram, int], Quantile]
-"""Takes a histogram and the step it belongs to."""
+"""A function that computes a quantile or fraction from a native histogram and its step index."""
 _RESULT_IS_NAN: Final = "input to histogram_quantile has NaN observations, result is NaN"
 _IS_SKEWED: Final = "input to histogram_quantile has NaN observations, result is skewed higher"
 _IS_EXCLUDED: Final = "input to histogram_fraction has NaN observations, which are excluded from all fractions"
@@ -50,7 +50,7 @@ class SplitHistograms:
 
 
 class HistogramFunctions:
-    """Evaluates the functions of histograms for one argument."""
+    """Evaluates ``histogram_quantile`` and ``histogram_fraction`` for one vector argument."""
 
     def __init__(self, span: Span, notes: Annotations, times: Ints, *, removes_names_late: bool) -> None:
         self._span = span
@@ -182,7 +182,7 @@ class HistogramFunctions:
 
 
 def _same_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> list[ClassicHistograms]:
-    """Put histograms with the same bounds into one array; series of the same bound are added up."""
+    """Batch classic histograms that have the same bucket bounds. Series with the same ``le`` bound are summed."""
     by_bounds: dict[tuple[float, ...], list[tuple[Labels, dict[float, list[int]]]]] = {}
     for labels, rows in by_labels.items():
         by_bounds.setdefault(tuple(sorted(rows)), []).append((labels, rows))
@@ -237,7 +237,7 @@ def bucket_quantiles(q: Floats, bounds: Floats, counts: Floats, present: Bools) 
 
 
 def _between_bounds(bounds: Floats, levels: Floats, present: Bools, place: Ints, rank: Floats) -> Floats:
-    """Return the value at ``rank`` inside the bucket at ``place``."""
+    """Interpolate the value of the observation at ``rank`` within the bucket at index ``place``."""
     size = len(bounds)
     places = np.where(present, np.arange(size)[np.newaxis, :, np.newaxis], -1)
     last_before = np.full_like(places, -1)
@@ -263,7 +263,7 @@ def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Float
 
 
 def _ranks(value: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:
-    """Return how many observations lie below ``value``."""
+    """Estimate how many observations of each classic histogram are below ``value``, at each step."""
     shape = counts[:, 0].shape
     start, before, result = np.full(shape, np.nan), np.zeros(shape), counts[:, -1].copy()
     is_open = np.ones(shape, dtype=np.bool_)

@@ -54,7 +54,7 @@ def _root(value: float) -> float:
 
 
 def of_each_float(frame: Frame, function: _Float1) -> Frame:
-    """Return what ``function`` gives for each float; histograms are left out."""
+    """Apply ``function`` to every float sample of a vector. Histogram samples are dropped."""
     floats = frame.floats_only()
     with np.errstate(all="ignore"):
         values = np.asarray(function(floats.values), dtype=np.float64)
@@ -73,7 +73,7 @@ def clamped(frame: Frame, lowest: Floats, highest: Floats) -> Frame:
 
 
 def rounded(frame: Frame, nearest: Floats) -> Frame:
-    """Return floats rounded to multiples of ``nearest``, halves upwards."""
+    """Evaluate ``round``: round floats to the nearest multiple of ``nearest``. Ties are rounded up."""
 
     def round_up(values: Floats) -> Floats:
         inverse = 1.0 / nearest
@@ -84,7 +84,7 @@ def rounded(frame: Frame, nearest: Floats) -> Frame:
 
 
 def as_scalar(frame: Frame) -> Floats:
-    """Return the only float of each step, or NaN."""
+    """Evaluate ``scalar``: the value of the single float sample at each step, or NaN if there is not exactly one."""
     present = frame.floats_only().present
     only = np.where(present, frame.values, -np.inf).max(axis=0, initial=-np.inf)
     return np.where(present.sum(axis=0) == 1, only, np.nan)
@@ -99,7 +99,7 @@ def sorted_by_value(frame: Frame, *, is_descending: bool) -> Frame:
 
 
 def absent(frames: Sequence[Frame], count: int) -> NDArray[np.bool_]:
-    """Return at which steps no series has a sample."""
+    """Return a mask of the steps at which no series has a sample, as needed by ``absent``."""
     found = np.zeros(count, dtype=np.bool_)
     for frame in frames:
         found |= frame.present.any(axis=0)

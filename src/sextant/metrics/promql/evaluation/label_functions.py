@@ -1,4 +1,4 @@
-"""Functions that change or order series by their labels."""
+"""PromQL's label functions, such as ``label_replace``, ``label_join`` and ``sort_by_label``."""
 
 import re
 from functools import cmp_to_key
@@ -64,7 +64,10 @@ def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Fra
 
 
 def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> Frame:
-    """Return the series in natural order of some labels (``a2`` before ``a10``), then of all."""
+    """Evaluate ``sort_by_label``: sort series by the given labels in natural order (``a2`` before ``a10``).
+
+    Ties are broken by the full label set.
+    """
 
     def compare(left: int, right: int) -> int:
         one, other = dict(frame.labels[left]), dict(frame.labels[right])

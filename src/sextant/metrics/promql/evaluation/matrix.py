@@ -18,7 +18,7 @@ from sextant.prometheus.model.labels import Labels
 
 
 def samples_in(batches: Iterable[Samples], windows: Range, notes: Annotations) -> tuple[Frame, Ints]:
-    """Return the samples of the only window as a frame over all their times."""
+    """Return the raw samples of a range vector in an instant query, as a matrix and the timestamps of its columns."""
     (end,) = windows.moments.tolist()
     before = windows.lookback if windows.extension else 0
     behind = windows.lookback if windows.extension == "smoothed" else 0
@@ -35,7 +35,10 @@ def samples_in(batches: Iterable[Samples], windows: Range, notes: Annotations) -
 
 
 def _points(window: Window, windows: Range) -> list[tuple[int, Sample]]:
-    """Return the samples of a window; an extended one has values at its borders too."""
+    """Return the samples of a range window.
+
+    An ``anchored`` or ``smoothed`` window also gets values at its boundaries.
+    """
     if not windows.extension:
         return [(time, value) for time, _, value in points_of(window)]
     if window.histograms.values:

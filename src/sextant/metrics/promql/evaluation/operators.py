@@ -69,7 +69,7 @@ class Outcome(NamedTuple):
     notes: Mapping[int, Note] = MappingProxyType({})
     """The last annotation of each step."""
     failed: Bools | None = None
-    """Where the operator is not defined for the two samples."""
+    """A mask of the sample pairs for which the operator is not defined."""
 
 
 def greater(left: Floats, right: Floats) -> Floats:
@@ -92,7 +92,10 @@ def of_scalars(op: str, left: Floats, right: Floats) -> Floats:
 
 
 def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
-    """Apply an operator to floats; a comparison gives the left side."""
+    """Apply a binary operator to two float arrays.
+
+    A comparison returns the left values and a mask of where it holds.
+    """
     left, right = np.broadcast_arrays(left, right)
     if op in TRIMS:
         return Outcome(np.zeros_like(left), np.zeros(left.shape, dtype=np.bool_), None)
@@ -131,7 +134,7 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
 
 @dataclass(slots=True)
 class Operand:
-    """One side of an operation, with the shape of its result."""
+    """One operand of a binary operation, as arrays of series by steps that have the shape of the result."""
 
     values: Floats
     present: Bools

@@ -203,7 +203,7 @@ class StepInvariance:
                 return function.name not in TIME_DEPENDENT and all(map(self.is_constant, arguments))
 
     def is_worth_hoisting(self, expr: Expr) -> bool:
-        """Whether the expression is to be evaluated once for all steps."""
+        """Whether the expression is step-invariant and worth evaluating once for all steps."""
         return not isinstance(expr, NumberLiteral | StringLiteral | MatrixSelector | Subquery) and self.is_constant(
             expr
         )
@@ -218,7 +218,10 @@ def common_shift(expr: Expr) -> TimeShift | None:
 
 
 def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[bool, int], TimeShift]) -> bool:
-    """Collect modifiers by effective time. Return False if part of the vector has no selector."""
+    """Add the selectors' ``@`` and ``offset`` modifiers to ``found``, keyed by their effective time.
+
+    Return False if part of the expression has no selector.
+    """
     if isinstance(expr, VectorSelector):
         at, offset = expr.shift.at, expr.shift.offset
         for shift in reversed(outer):

@@ -39,7 +39,10 @@ _AT_ONCE: Final = 1 << 17
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """The windows of a range vector. Each ends at one of ``moments``, is ``length`` long and is left-open."""
+    """The time windows of a range vector, one per step.
+
+    Each covers ``(end - length, end]``, where ``end`` is an item of ``moments``.
+    """
 
     moments: Ints
     length: int
@@ -104,7 +107,10 @@ def _by_column(name: str, block: Block, windows: Range, notes: Annotations) -> F
 
 
 def _quick_histograms(name: str, series: MixedSeries, windows: Range) -> tuple[dict[int, Histogram], Sequence[int]]:
-    """Return the results of the vectorized histogram path, and the windows left for the per-window path."""
+    """Compute ``rate`` or ``increase`` of a native histogram series in vectorized form where possible.
+
+    Return the results by window index, and the indexes of the windows that must be evaluated one by one.
+    """
     every = range(len(windows.moments))
     if name not in ("rate", "increase") or windows.extension:
         return {}, every

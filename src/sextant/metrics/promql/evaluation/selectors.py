@@ -37,7 +37,7 @@ def last_samples(samples: Samples, moments: Ints, lookback: int) -> Lookup:
 
 
 def joined_lookups(lookups: list[Lookup]) -> Lookup:
-    """Return several lookups of the same moments as one."""
+    """Concatenate the series of several instant selector results that have the same evaluation timestamps."""
     if len(lookups) == 1:
         return lookups[0]
     count = lookups[0].times.shape[1]
@@ -145,7 +145,7 @@ def _forgetful(histogram: Histogram) -> Histogram:
 
 
 def series_of(block: Block) -> list[MixedSeries]:
-    """Return the series of a block one by one."""
+    """Split a sample matrix into individual series, for per-sample evaluation."""
     shared = block.times[0].tolist() if block.is_shared else None
     found: list[MixedSeries] = []
     for row, labels in enumerate(block.labels):

@@ -70,7 +70,7 @@ class _Pairs:
 
 
 class VectorOperation:
-    """One arithmetic operation or comparison between vectors."""
+    """Evaluates one arithmetic or comparison operator between two instant vectors, with vector matching."""
 
     def __init__(self, node: Binary, notes: Annotations, *, removes_names_late: bool) -> None:
         assert node.matching is not None
@@ -83,7 +83,7 @@ class VectorOperation:
         self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
         self._last_notes: dict[int, Note] = {}
         self._served: Bools = np.zeros((0, 0), dtype=np.bool_)
-        """By group and step: whether an operation was defined for a pair."""
+        """A mask by match group and step of where a matched pair had a defined result, and so needs no fill value."""
 
     def evaluate(self, left: Frame, right: Frame) -> Frame:
         """Evaluate the operation.
@@ -241,7 +241,7 @@ def _has_double(ids: Ints, present: Bools) -> bool:
 
 
 def labels_text(labels: Labels) -> str:
-    """Return labels as Prometheus prints a series without its name in front."""
+    """Format a label set as Prometheus does in messages: ``{a="b", c="d"}``, with no metric name before the braces."""
     return "{" + ", ".join(f"{label_text(name)}={quote(value)}" for name, value in labels) + "}"
 
 
@@ -253,7 +253,7 @@ def _tell(found: Mapping[int, Note], notes: Annotations, node: Binary) -> None:
 def operate_with_scalar(
     node: Binary, frame: Frame, scalar: Floats, notes: Annotations, *, is_left: bool, removes_names_late: bool
 ) -> Frame:
-    """Evaluate an operation of a vector and a number, which is on the left if ``is_left``."""
+    """Evaluate a binary operation between a vector and a scalar. The scalar is the left operand if ``is_left``."""
     side = Operand(frame.values, frame.present, frame.histograms)
     number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
     outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))

@@ -15,7 +15,7 @@ class IncompatibleHistogramsError(ValueError):
 
 
 class Combined(NamedTuple):
-    """The result of combining histograms, with flags for the annotations it needs."""
+    """The result of adding or subtracting native histograms, with flags that trigger query annotations."""
 
     histogram: Histogram
     has_conflict: bool
@@ -169,7 +169,7 @@ def with_wider_zero(histogram: Histogram, threshold: float) -> Histogram:
 
 
 def with_schema(histogram: Histogram, schema: int) -> Histogram:
-    """Return the histogram with the resolution of a lower schema."""
+    """Reduce a native histogram's resolution to a lower ``schema`` by merging adjacent buckets."""
     steps = histogram.schema - schema
     if steps == 0:
         return histogram
@@ -236,7 +236,7 @@ def has_overflow(histogram: Histogram) -> bool:
 
 
 def compensated(increment: float, total: float, rest: float) -> tuple[float, float]:
-    """Add to a sum whose rounding errors are kept in ``rest`` (Kahan's method with Neumaier's improvement)."""
+    """Do one step of Kahan-Neumaier summation. Return the new total and the new compensation term, ``rest``."""
     new = total + increment
     if math.isinf(new):
         return new, 0.0
@@ -247,7 +247,7 @@ def compensated(increment: float, total: float, rest: float) -> tuple[float, flo
 
 @dataclass(slots=True)
 class HistogramSum:
-    """A running Kahan sum of histograms, with flags for the annotations it needs."""
+    """A running Kahan sum of native histograms, with flags that trigger query annotations."""
 
     total: Histogram
     rest: Histogram | None = None
@@ -331,7 +331,7 @@ def mean(histograms: list[Histogram]) -> HistogramSum:
 
 
 def replace_sum(running: HistogramSum) -> HistogramSum:
-    """Return a copy that further additions leave alone."""
+    """Return a copy of a running histogram sum that later additions do not affect."""
     return HistogramSum(running.total, running.rest, running.has_conflict, running.is_reconciled)
 
 

@@ -15,7 +15,7 @@ _LARGEST_EXPONENT: Final = 1024
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """An interval and how many observations fell into it."""
+    """A histogram bucket: its lower and upper bound, and its observation count."""
 
     lower: float
     upper: float
@@ -41,10 +41,10 @@ _ROUNDING: Final = (
 _FRACTIONS: Final = tuple(
     2.0 ** (place / 256 - 1) + (int(units) - 4) * math.ldexp(1, -53) for place, units in enumerate(_ROUNDING)
 )
-"""The bounds from 0.5 to 1 of the finest schema.
+"""The bucket bounds between 0.5 and 1 of the highest-resolution exponential schema.
 
-Clients see bounds as texts, so they are Prometheus' own to the last bit: ``_ROUNDING`` says by how many units, less
-four, these differ from the nearest floats.
+Clients see bounds as text, so they must equal Prometheus' bit for bit. Each digit of ``_ROUNDING``, minus four, is the
+offset of a bound from the nearest float, in units in the last place.
 """
 
 

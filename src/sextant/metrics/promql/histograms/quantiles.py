@@ -123,7 +123,7 @@ def _with_natural_bounds(histogram: Histogram, bucket: Bucket) -> Bucket:
 def rank_of(
     value: float, buckets: list[Bucket], below: Callable[[Bucket, float, float], float], beyond: float
 ) -> float:
-    """Return how many observations lie below ``value``; ``beyond`` if it is above all buckets."""
+    """Estimate how many observations are below ``value``. Return ``beyond`` if it is above all buckets."""
     before = 0.0
     for bucket in buckets:
         if bucket.lower >= value:

@@ -1,4 +1,4 @@
-"""The operators ``</`` and ``>/``: a histogram without the observations above or below a value."""
+"""The histogram trim operators ``</`` and ``>/``, which remove the observations above or below a value."""
 
 import math
 from dataclasses import replace

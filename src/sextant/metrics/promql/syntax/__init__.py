@@ -1,1 +1,1 @@
-"""The language: lexer, parser, syntax tree and printers."""
+"""PromQL syntax: lexer, parser, syntax tree and printers."""

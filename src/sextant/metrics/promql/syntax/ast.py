@@ -28,7 +28,7 @@ class Cardinality(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NumberLiteral:
-    """A number, or a duration as its seconds."""
+    """A number literal, or a duration literal converted to seconds."""
 
     value: float
     span: Span
@@ -40,7 +40,7 @@ class NumberLiteral:
 
 @dataclass(frozen=True, slots=True)
 class DurationExpr:
-    """Arithmetic of durations: an operator with one or two sides, ``step``, ``range``, ``min_of`` or ``max_of``."""
+    """A duration expression: a unary or binary operator, ``step()``, ``range()``, ``min_of`` or ``max_of``."""
 
     op: str
     left: "DurationOperand | None"
@@ -71,7 +71,10 @@ def duration_text(duration: Duration) -> str:
 
 @dataclass(frozen=True, slots=True)
 class TimeShift:
-    """The modifiers ``@`` and ``offset``: ``at`` is milliseconds, ``start`` or ``end``."""
+    """The ``@`` and ``offset`` modifiers of a selector or subquery.
+
+    ``at`` is a timestamp in milliseconds, ``start`` or ``end``.
+    """
 
     at: int | str | None = None
     offset: Duration = 0
@@ -105,12 +108,12 @@ class VectorSelector:
     span: Span
     shift: TimeShift = field(default_factory=TimeShift)
     extension: str = ""
-    """``anchored``, ``smoothed`` or nothing."""
+    """The extended range modifier: ``anchored``, ``smoothed``, or empty for none."""
     may_match_all: bool = False
 
     @property
     def bare(self) -> str:
-        """The text without modifiers."""
+        """The selector as PromQL text, with its name and matchers but without modifiers such as ``offset``."""
         texts = sorted(map(matcher_text, filter(self._is_shown, self.matchers)))
         return self.name + (f"{{{','.join(texts)}}}" if texts else "")
 
@@ -143,7 +146,7 @@ class MatrixSelector:
 
 @dataclass(frozen=True, slots=True)
 class Subquery:
-    """An expression evaluated at every ``step`` in a range; ``step`` None is the engine's default."""
+    """A subquery, ``expr[range:step]``. If ``step`` is None, the engine's default step is used."""
 
     expr: "Expr"
     range: Duration
@@ -305,7 +308,10 @@ def children(expr: Expr) -> "tuple[Expr, ...]":
 
 
 def left_chain(expr: Binary) -> tuple[Expr, list[Binary]]:
-    """Return a chain such as ``a + b + c`` as its first operand and the operations on it, to avoid recursion."""
+    """Flatten a left-nested chain such as ``a + b + c`` into its first operand and a list of operations.
+
+    This lets callers avoid recursion.
+    """
     operations: list[Binary] = []
     first: Expr = expr
     while isinstance(first, Binary):
@@ -315,7 +321,7 @@ def left_chain(expr: Binary) -> tuple[Expr, list[Binary]]:
 
 
 def walk(expr: Expr) -> Iterator[Expr]:
-    """Yield the expression and all below it, parents first, in the order of the text."""
+    """Yield the expression and all its subexpressions in pre-order, from left to right."""
     waiting = [expr]
     while waiting:
         node = waiting.pop()
@@ -331,7 +337,7 @@ def unwrap(expr: Expr) -> Expr:
 
 
 def is_legacy_name(name: str) -> bool:
-    """Whether a label's name needs no quotes."""
+    """Whether a label name is valid in the legacy (pre-UTF-8) naming scheme, and so needs no quotes."""
     return name.isascii() and name.isidentifier()
 
 

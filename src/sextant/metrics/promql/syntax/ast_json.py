@@ -1,4 +1,4 @@
-"""The syntax tree as the JSON document that ``/api/v1/parse_query`` answers with."""
+"""Converts the PromQL syntax tree to the JSON returned by ``/api/v1/parse_query``."""
 
 from typing import Any
 

@@ -1,4 +1,7 @@
-"""Durations in brackets and after ``offset``: literals, arithmetic, and their values once step and range are known."""
+"""Parsing of PromQL duration expressions, in range brackets and after ``offset``.
+
+Arithmetic is evaluated once the query's step and range are known.
+"""
 
 import math
 from typing import Final
@@ -23,7 +26,7 @@ class DurationParser:
         self._parts = 0
 
     def literal(self) -> NumberLiteral:
-        """Parse a number or a duration, which counts as its seconds."""
+        """Parse a number or duration literal. A duration is converted to seconds."""
         token = self._reader.take()
         if token.kind == lexer.DURATION:
             try:
@@ -132,5 +135,8 @@ def _number(text: str) -> float:
 
 
 def milliseconds(operand: DurationOperand) -> Duration:
-    """Return the milliseconds of a literal; arithmetic stays as it is until the query's times are known."""
+    """Convert a duration literal to milliseconds.
+
+    A duration expression is returned unchanged, to be resolved once the query's times are known.
+    """
     return math.trunc(round(operand.value * 1e9) / 1e6) if isinstance(operand, NumberLiteral) else operand

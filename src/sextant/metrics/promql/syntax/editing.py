@@ -8,7 +8,7 @@ from sextant.prometheus.model.labels import Matcher, MatchOp
 
 
 def with_matcher(expr: Expr, name: str, op: MatchOp, value: str) -> Expr:
-    """Return the expression whose selectors have this matcher in place of those of the same label."""
+    """Set a label matcher on every selector of the expression, replacing existing matchers for that label."""
 
     def change(selector: VectorSelector) -> VectorSelector:
         matcher = Matcher(name, op, value)
@@ -21,7 +21,7 @@ def with_matcher(expr: Expr, name: str, op: MatchOp, value: str) -> Expr:
 
 
 def without_matcher(expr: Expr, name: str) -> Expr:
-    """Return the expression whose selectors have no matcher of this label."""
+    """Remove the matchers for a label from every selector of the expression."""
 
     def change(selector: VectorSelector) -> VectorSelector:
         return replace(selector, matchers=tuple(known for known in selector.matchers if known.name != name))

@@ -23,11 +23,11 @@ class TooManySamplesError(QueryError):
 
 
 class CostLimitError(QueryError):
-    """The query reads more series or samples than it may."""
+    """The query exceeded its limit on the series or samples read from the storage."""
 
 
 class QueryTimeoutError(QueryError):
-    """The query took longer than it may."""
+    """The query exceeded its timeout."""
 
 
 class QueryCanceledError(QueryError):
@@ -35,7 +35,7 @@ class QueryCanceledError(QueryError):
 
 
 def place(query: str, index: int) -> str:
-    """Return a position as ``line:column``; columns count the bytes of UTF-8, as the original does."""
+    """Format an index into the query as ``line:column``. Columns count UTF-8 bytes, as in Prometheus."""
     if not query:
         return "unknown position"
     if not 0 <= index <= len(query):

@@ -6,7 +6,10 @@ from enum import StrEnum
 from typing import Any, Final, TypeAlias
 
 Body: TypeAlias = Callable[[Any, Callable[[], None]], Any]
-"""Evaluates a user's function on an input of ``custom``; the second argument raises when the query has to end."""
+"""The implementation of a user-defined PromQL function.
+
+It takes a ``VectorInput`` or ``RangeInput``, and a callback that raises if the query must stop.
+"""
 
 
 class ValueType(StrEnum):
@@ -20,7 +23,7 @@ class ValueType(StrEnum):
 
     @property
     def documented(self) -> str:
-        """The name in the manual and in messages."""
+        """The type's name in the PromQL documentation and in error messages, such as ``instant vector``."""
         return {ValueType.VECTOR: "instant vector", ValueType.MATRIX: "range vector"}.get(self, str(self))
 
 
@@ -40,7 +43,10 @@ _TYPES: Final = {"v": ValueType.VECTOR, "s": ValueType.SCALAR, "m": ValueType.MA
 
 
 def _functions(signature: str, names: str, *, variadic: int = 0, experimental: bool = False) -> list[Function]:
-    """Return the functions of one signature, such as ``sv>v``: a scalar and a vector give a vector."""
+    """Build function definitions that share a signature.
+
+    For example, ``sv>v`` takes a scalar and a vector, and returns a vector.
+    """
     arguments, _, returns = signature.partition(">")
     types = tuple(_TYPES[letter] for letter in arguments)
     return [Function(name, types, _TYPES[returns], variadic, experimental) for name in names.split()]

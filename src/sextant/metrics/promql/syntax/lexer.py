@@ -78,7 +78,10 @@ _ANY_WORD: Final = re.compile(r"(?:[_:]|(?!\d)\w)(?:[A-Za-z0-9_:.]|(?![\x00-\x7f
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``kind`` is one of the kinds above, or the symbol or keyword itself in lower case."""
+    """A PromQL token.
+
+    ``kind`` is one of this module's token kind constants, or the symbol or lower-case keyword itself.
+    """
 
     kind: str
     text: str
@@ -89,7 +92,7 @@ class Token:
         return self.start, self.start + len(self.text)
 
     def __str__(self) -> str:
-        """How a message names the token."""
+        """Describe the token for a parse error message."""
         if self.kind == END:
             return END
         if self.kind in KEYWORDS:
@@ -130,7 +133,7 @@ class Lexer:
         return self.tokens
 
     def scan_more(self) -> bool:
-        """Add up to a batch of tokens; return whether more follow."""
+        """Scan the next batch of tokens into ``tokens``. Return whether more input remains."""
         wanted = len(self.tokens) + _BATCH
         try:
             while self._next():
@@ -273,7 +276,7 @@ class Lexer:
             raise _LexError(f"unexpected character inside braces: {_rune(char)}")
 
     def _duration_token(self, char: str) -> None:
-        """Take a token between a bracket and the first number."""
+        """Scan a token inside range brackets, before the first number."""
         if _is_digit(char) or (char == "." and _is_digit(self._following)):
             self._is_before_number = False
             self._number()

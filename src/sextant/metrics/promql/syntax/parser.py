@@ -44,7 +44,7 @@ from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 MAX_QUERY: Final = 1 << 20
 """Maximum query length in characters. Longer queries are rejected without parsing."""
 MAX_DEPTH: Final = 100
-"""How deep expressions may nest."""
+"""Maximum nesting depth of an expression."""
 _PRECEDENCE: Final = {
     **dict.fromkeys(("or",), 1),
     **dict.fromkeys(("and", "unless"), 2),
@@ -122,7 +122,7 @@ class _Parser(TokenReader):
         return self._binary(0)
 
     def _binary(self, floor: int) -> Expr:
-        """Parse operands joined by operators that bind closer than ``floor``."""
+        """Parse a binary expression whose operators have a higher precedence than ``floor``."""
         self._depth += 1
         if self._depth > MAX_DEPTH:
             self.fail(self.peek.span, f"expression nests deeper than {MAX_DEPTH} levels")
@@ -200,7 +200,7 @@ class _Parser(TokenReader):
         return -value if sign and sign.kind == "-" else value
 
     def _grouping(self) -> tuple[str, ...]:
-        """Parse the labels of ``by``, ``on`` and their like."""
+        """Parse the parenthesized label list of a clause such as ``by`` or ``on``."""
         context = "grouping opts"
         self.expect("(", context, '"("')
         names: list[str] = []

@@ -37,7 +37,10 @@ def _lay_out(expr: Expr, level: int) -> str:
 
 
 def _chain(expr: Binary, level: int) -> str:
-    """Lay out a chain of operations: each left side stands one level deeper, until one fits into a line."""
+    """Pretty-print a chain of binary operations.
+
+    Each left operand is indented one level deeper, until one fits on a line.
+    """
     first, operations = left_chain(expr)
     lines: list[str] = []
     while operations and (operations[-1] is expr or len(str(operations[-1]).encode()) > LINE_LENGTH):

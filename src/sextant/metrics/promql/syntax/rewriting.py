@@ -1,4 +1,4 @@
-"""Changes selectors inside an expression."""
+"""Rewriting of PromQL syntax trees, such as replacing their selectors."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -19,7 +19,7 @@ from sextant.metrics.promql.syntax.ast import (
 
 
 def each_selector(expr: Expr, change: Callable[[VectorSelector], VectorSelector]) -> Expr:
-    """Return the expression with every selector changed."""
+    """Return a copy of the expression with ``change`` applied to every vector selector."""
 
     def selector(node: Expr) -> Expr | None:
         if isinstance(node, VectorSelector):
@@ -32,7 +32,7 @@ def each_selector(expr: Expr, change: Callable[[VectorSelector], VectorSelector]
 
 
 def with_selectors(expr: Expr, change: Callable[[TimeShift], TimeShift]) -> Expr:
-    """Return the expression with other modifiers on its outermost selectors and subqueries."""
+    """Apply ``change`` to the ``@`` and ``offset`` modifiers of the outermost selectors and subqueries."""
 
     def shifted(node: Expr) -> Expr | None:
         if isinstance(node, VectorSelector | Subquery):

@@ -40,7 +40,7 @@ def unquote(literal: str) -> str:
 
 
 def unescape(body: str, at: int, mark: str) -> tuple[bytes, int]:
-    """Return the bytes of the escape sequence whose letter is at ``at``, and the position behind it."""
+    """Decode the escape sequence that follows a backslash, at index ``at``. Return its bytes and the index after it."""
     if at >= len(body):
         raise ValueError("escape sequence not terminated")
     letter = body[at]

@@ -16,7 +16,10 @@ class TokenReader:
     """A cursor in a list of tokens. The first recorded error is the one reported."""
 
     def __init__(self, query: str, tokens: list[Token], scan_more: Callable[[], bool] | None = None) -> None:
-        """``scan_more`` extends ``tokens`` on demand, so that what follows an error is never scanned."""
+        """Create a token cursor.
+
+        ``scan_more`` extends ``tokens`` on demand, so the input after an error is never scanned.
+        """
         self.query = query
         self.tokens = tokens
         self._scan_more = scan_more if scan_more is not None and scan_more() else None

@@ -127,7 +127,7 @@ class Checker:
         return node
 
     def selectors(self, expr_selectors: list[VectorSelector]) -> None:
-        """Check the selectors of a whole expression, in the order of the text."""
+        """Validate all vector selectors of an expression, in source order."""
         for selector in expr_selectors:
             self._selector(selector)
 

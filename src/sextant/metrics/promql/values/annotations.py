@@ -17,7 +17,7 @@ _MONOTONICITY: Final = (
 
 @dataclass(slots=True)
 class Monotonicity:
-    """Where classic histogram bucket counts were forced to be monotonic."""
+    """The details of the annotation that classic histogram bucket counts had to be forced to be monotonic."""
 
     first_time: int
     last_time: int

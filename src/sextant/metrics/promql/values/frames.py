@@ -23,7 +23,7 @@ SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
 
 @dataclass(frozen=True, slots=True)
 class Grid:
-    """The times at which an expression is evaluated, in milliseconds."""
+    """The evenly spaced evaluation timestamps of an expression: start, step and count. Times are in milliseconds."""
 
     start: int
     step: int
@@ -48,7 +48,10 @@ class Grid:
 
 @dataclass(slots=True)
 class Frame:
-    """A matrix with a row per series and a column per step. Values are undefined where ``present`` is false."""
+    """An instant vector at every step of a query: a matrix with a row per series and a column per step.
+
+    Values are undefined where ``present`` is false.
+    """
 
     labels: list[Labels]
     values: Floats
@@ -68,7 +71,7 @@ class Frame:
 
     @property
     def is_used(self) -> Bools:
-        """By series: whether it has a sample at any step."""
+        """A mask of the series that have a sample at any step."""
         return np.asarray(self.present.any(axis=1))
 
     def rows(self, chosen: Ints | Bools) -> "Frame":
@@ -87,7 +90,7 @@ class Frame:
         return self if used.all() else self.rows(used)
 
     def repeated(self, count: int) -> "Frame":
-        """Return a frame of one column as one of ``count`` equal columns."""
+        """Repeat a result that was evaluated at a single step for ``count`` steps."""
         histograms = None if self.histograms is None else np.repeat(self.histograms, count, axis=1)
         values, present = np.repeat(self.values, count, axis=1), np.repeat(self.present, count, axis=1)
         return Frame(self.labels, values, present, histograms, self.drops_name)
@@ -171,7 +174,7 @@ def _is_distinct(all_labels: list[Labels]) -> bool:
 
 
 def map_histograms(frame: Frame, function: Callable[[Histogram], float]) -> Frame:
-    """Return what ``function`` gives for each histogram; floats are left out."""
+    """Apply ``function`` to every native histogram sample, giving floats. Float samples are dropped."""
     found = frame.is_histogram
     values = np.zeros_like(frame.values)
     if frame.histograms is not None:

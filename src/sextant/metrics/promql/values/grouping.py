@@ -1,4 +1,4 @@
-"""Puts series into groups by their labels."""
+"""Grouping of series by labels, for aggregation and vector matching."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias
@@ -31,7 +31,7 @@ def dropping(names: Iterable[str]) -> Key:
 def grouped(
     all_labels: Sequence[Labels], key: Key, known: dict[Labels, int] | None = None
 ) -> tuple[Ints, list[Labels]]:
-    """Return for each series the number of its group, and the labels of the groups in order of appearance."""
+    """Group series by ``key``. Return each series' group index, and the groups' labels in order of first appearance."""
     groups: dict[Labels, int] = {} if known is None else known
     ids = np.fromiter((groups.setdefault(key(labels), len(groups)) for labels in all_labels), np.int64, len(all_labels))
     return ids, list(groups)

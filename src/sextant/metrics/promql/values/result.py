@@ -24,7 +24,7 @@ class Result:
 
     type: ValueType
     labels: Sequence[Labels]
-    """Sorted in a matrix; in the order of the expression in a vector."""
+    """The label set of each series. A matrix is sorted by labels; a vector keeps the order that the expression gave."""
     times: NDArray[np.int64]
     """Milliseconds since 1970, ascending."""
     values: NDArray[np.float64]
@@ -44,7 +44,10 @@ class Result:
     """How many series were read."""
 
     def notes(self, limit: int = 10) -> tuple[list[str], list[str]]:
-        """Return warnings and infos as the HTTP API lists them: the first ones, and how many more there are."""
+        """Return the warnings and infos for the HTTP API.
+
+        Each list is cut to ``limit`` entries, plus a count of those omitted.
+        """
         return _first(self.warnings, limit, "warning"), _first(self.infos, limit, "info")
 
 

@@ -51,7 +51,7 @@ class Block:
 
 
 def rows_of(block: Block, rows: Ints) -> Block:
-    """Return some series of a block."""
+    """Return a copy of a sample matrix with only the series at the indexes ``rows``."""
     return Block(
         [block.labels[row] for row in rows.tolist()],
         block.times if block.is_shared else block.times[rows],
@@ -62,7 +62,7 @@ def rows_of(block: Block, rows: Ints) -> Block:
 
 
 def part_of(block: Block, rows: slice) -> Block:
-    """Return neighbouring series of a block without copying them."""
+    """Return a slice of consecutive series of a sample matrix, without copying the samples."""
     return Block(
         block.labels[rows],
         block.times if block.is_shared else block.times[rows],
@@ -80,7 +80,7 @@ class MixedSeries:
     times: list[int]
     values: list[float | Histogram]
     start_times: list[int] = field(default_factory=list)
-    """Empty when unknown."""
+    """The start timestamp of each sample, or an empty list if they are unknown."""
     drops_name: bool = False
 
 
@@ -114,7 +114,10 @@ def read(groups: Iterable[SeriesGroup], *, keeps_stale: bool, uses_start_times: 
 
 
 def _sort_floats(group: SeriesGroup, rows: Bools, blocks: list[Block], loose: "_Loose", *, keeps_stale: bool) -> None:
-    """Put series without gaps into a block with shared timestamps, and the others into ``loose``."""
+    """Add a group's gapless float series to ``blocks`` as one matrix with shared timestamps.
+
+    Series with gaps are added to ``loose``, which keeps timestamps per series.
+    """
     values = group.values
     is_missing = np.isnan(values)
     if is_missing.any():

@@ -108,14 +108,14 @@ class Reader:
     options: Options
     guard: Guard
     of_totals: frozenset[Span] = frozenset()
-    """The selectors that need no buckets of native histograms."""
+    """The query positions of the selectors that need only the count and sum of native histograms, not the buckets."""
     warnings: set[str] = field(default_factory=set)
     """Storage warnings that explain why samples may be missing."""
 
     def batches(
         self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
     ) -> Iterator[Samples]:
-        """Yield the samples between two times, both included, some series at a time."""
+        """Select series from the storage, and yield their samples from ``first`` to ``last`` inclusive, in batches."""
         waiting: list[SeriesGroup] = []
         size = rows = 0
         groups = self.source.select(matchers, first, last)

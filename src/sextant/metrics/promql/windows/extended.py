@@ -94,7 +94,10 @@ def _lost(window: Window, left: Edge, right: Edge, inner: range) -> float:
 
 
 def left_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
-    """Return the value at the start of the window from the sample at or before it, or from the first one after it."""
+    """Return the value at the start of an anchored or smoothed window.
+
+    It is derived from the sample at or before the start, or else from the first sample after it.
+    """
     points, at = window.floats, window.start
     is_smoothed = window.extension == "smoothed"
     value, time, start = points.values[index], points.times[index], points.start(index)
@@ -117,7 +120,10 @@ def left_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
 
 
 def right_edge(window: Window, index: int, *, is_counter: bool) -> Edge:
-    """Return the value at the end of the window from the sample at or before it, or between those around it."""
+    """Return the value at the end of an anchored or smoothed window.
+
+    It is taken from the sample at or before the end, or interpolated between the samples around it.
+    """
     points, at = window.floats, window.end
     is_smoothed = window.extension == "smoothed"
     value, time, start = points.values[index], points.times[index], points.start(index)

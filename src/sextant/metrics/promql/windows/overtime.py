@@ -32,7 +32,7 @@ Point = tuple[int, int, Sample]
 
 
 def points_of(window: Window) -> list[Point]:
-    """Return all samples in order of time."""
+    """Return a window's float and histogram samples in one list, in time order."""
     floats, histograms = window.floats, window.histograms
     points: list[Point] = [
         (time, kind.start(index), kind.values[index])
@@ -133,7 +133,7 @@ def _of_floats(function: Callable[[Window], float]) -> Callable[[Window], Sample
 
 
 def _extreme(window: Window, *, is_max: bool, is_last: bool = False) -> int:
-    """Return the index of the largest or smallest float; NaN gives way to any number."""
+    """Return the index of a window's maximum or minimum float. NaN is chosen only if there is no other value."""
     values = window.floats.values
     best = 0
     for index, value in enumerate(values):
@@ -173,7 +173,10 @@ def _quantile_over_time(window: Window) -> float:
 
 
 def _integral(window: Window) -> float:
-    """Return the area below the floats: of rectangles from the left (0), from the right (1), or of trapezoids (2)."""
+    """Return the integral of a window's float samples over time.
+
+    The function's parameter selects the rule: left rectangles (0), right rectangles (1) or trapezoids (2, the default).
+    """
     strategy = 2.0
     if window.parameters:
         if window.parameters[0] in (0, 1, 2):

@@ -14,7 +14,7 @@ from sextant.prometheus.otlptranslator.values import texts
 
 
 def exemplars_of(messages: Iterable[Any]) -> list[Exemplar]:
-    """Return exemplars in the order in which they came."""
+    """Convert OTLP exemplars to Prometheus exemplars, keeping their order."""
     return [_exemplar(message) for message in messages]
 
 

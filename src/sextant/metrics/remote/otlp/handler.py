@@ -39,7 +39,7 @@ class OtlpReceiver:
         self._settings = settings
 
     async def __call__(self, request: Request) -> Response:
-        """Answer one request."""
+        """Handle one OTLP/HTTP metrics export request."""
         kind = request.headers.get("content-type").partition(";")[0].strip()
         encoding = request.headers.get("content-encoding")
         if kind not in {PROTOBUF, JSON}:

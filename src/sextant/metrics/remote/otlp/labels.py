@@ -24,12 +24,12 @@ class Resource:
 
     attributes: Mapping[str, str]
     identity: Mapping[str, str]
-    """``job`` and ``instance``."""
+    """The ``job`` and ``instance`` labels that identify the resource."""
     promoted: Mapping[str, str] = field(default_factory=dict)
 
 
 class LabelMaker:
-    """Makes the labels of one request."""
+    """Translates the OTLP attributes of one request into Prometheus labels."""
 
     def __init__(self, settings: Otlp) -> None:
         strategy = settings.translation_strategy or "UnderscoreEscapingWithSuffixes"
@@ -80,7 +80,7 @@ class LabelMaker:
         }
 
     def point(self, attributes: Iterable[Any], resource: Resource, scope: Mapping[str, str]) -> dict[str, str]:
-        """Return the labels of a data point, without a metric's name."""
+        """Return the labels of an OTLP data point, without ``__name__``."""
         labels = self._translated(texts(attributes))
         for name, value in resource.promoted.items():
             if not labels.get(name):
@@ -100,7 +100,7 @@ class LabelMaker:
         return labels_of({**labels, NAME: "target_info"}) if any(map(labels.get, resource.identity)) else None
 
     def _translated(self, attributes: Mapping[str, str]) -> dict[str, str]:
-        """Return attributes as labels; values of attributes that get the same name are joined."""
+        """Translate OTLP attributes to labels. If several translate to the same label name, their values are joined."""
         if not self.names.escapes:
             return {name: value for name, value in attributes.items() if name != NAME}
         labels: dict[str, str] = {}

@@ -49,7 +49,7 @@ class LastHistograms:
         return last is not None and replace(histogram, reset_hint=last.reset_hint) == last
 
     def remember(self, ref: int, histogram: Histogram) -> None:
-        """Note the newest histogram of a series that is stored elsewhere."""
+        """Record a series' latest histogram from outside this head, to compare the next one with."""
         self._last[ref] = histogram
 
     def forget(self, refs: Refs) -> None:

@@ -22,7 +22,10 @@ MAX_LABELS: Final = 1 << 16
 
 @dataclass(frozen=True, slots=True)
 class MergedGroup:
-    """Merged series that share their timestamps. ``numbers`` identifies them within the merged series set."""
+    """Series merged from several heads and blocks that share their timestamps.
+
+    ``numbers`` holds their IDs in the ``MergedSeriesSet``.
+    """
 
     numbers: NDArray[np.intp]
     times: Times
@@ -31,7 +34,10 @@ class MergedGroup:
 
 
 class MergedSeriesSet:
-    """The union of the series that match in several sources (newest first), with one number per distinct series."""
+    """The union of the matching series of several heads and blocks, given newest first.
+
+    Each distinct label set gets one number as its ID.
+    """
 
     def __init__(self, sources: Sequence[Source], matcher_sets: Sequence[Sequence[Matcher]] = ((),)) -> None:
         selected = [(source, _selected(source, matcher_sets)) for source in sources]
@@ -55,7 +61,11 @@ class MergedSeriesSet:
         self._place_of = first[order] - np.append(0, ends)[self._source_of]
 
     def origins(self, numbers: NDArray[np.intp]) -> Iterator[tuple[Source, NDArray[np.intp], Refs]]:
-        """Yield each source with the indexes in ``numbers`` whose labels it provides, and their references."""
+        """Locate the labels of the merged series with the IDs ``numbers``.
+
+        Yield each head or block, the indexes into ``numbers`` of the series whose labels it provides, and their series
+        references in it.
+        """
         source_of = self._source_of[numbers]
         for number in np.unique(source_of).tolist():
             at = np.flatnonzero(source_of == number)
@@ -105,7 +115,7 @@ def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, e
 def in_order(
     found: MergedSeriesSet, start: int, end: int, part_series: int = 4096
 ) -> Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]:
-    """Return the samples series by series, in the order of their labels."""
+    """Yield each series with its samples in a time range, sorted by labels."""
     everyone = np.arange(found.count)
     labels = found.labels(everyone) if found.count else []
     order = sorted(everyone.tolist(), key=labels.__getitem__)
@@ -141,7 +151,7 @@ def fingerprints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """A piece with the numbers of its series, in ascending order."""
+    """Series with shared timestamps from one head or block, and their IDs in the merged set, in ascending order."""
 
     piece: Piece
     numbers: NDArray[np.intp]
@@ -153,7 +163,7 @@ class _Part:
 
 
 def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], NDArray[np.intp]]]:
-    """Group the series that occur in the same set of parts."""
+    """Group the merged series whose samples come from the same set of parts, so that they can be read together."""
     numbers = np.concatenate([part.numbers for part in parts])
     places = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
     signs = np.zeros(count, np.uint64)
@@ -170,7 +180,7 @@ def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], ND
 
 
 def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
-    """Read ``numbers`` of all parts, which come newest first."""
+    """Read the series with the IDs ``numbers`` from all parts, given newest first, and merge them into one group."""
     if len(parts) == 1:
         return _without_empty(MergedGroup(numbers, parts[0].piece.times, *parts[0].read(numbers)))
     in_order = sorted(parts, key=lambda part: int(part.piece.times[0]))
@@ -216,7 +226,7 @@ def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
 
 
 def _without_empty(joined: MergedGroup) -> MergedGroup:
-    """Leave out the series that have no sample."""
+    """Remove the series that have no samples from a merged group."""
     suspects = np.flatnonzero(is_absent(np.ascontiguousarray(joined.values[:, 0])))
     if not len(suspects):
         return joined

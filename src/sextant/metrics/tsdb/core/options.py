@@ -13,21 +13,21 @@ class Options:
     """TSDB options. Durations are in milliseconds and sizes in bytes; 0 means unlimited or off unless stated."""
 
     retention_time: int = 15 * DAY
-    """``--storage.tsdb.retention.time``; 0 keeps everything unless ``retention_size`` says otherwise."""
+    """How long samples are kept (``--storage.tsdb.retention.time``). With 0, only ``retention_size`` limits them."""
     retention_size: int = 0
     """``--storage.tsdb.retention.size``, which covers blocks and WAL together."""
     retention_percentage: float = 0.0
     """``storage.tsdb.retention.percentage`` in the configuration file: a share of the data disk."""
     out_of_order_window: int = 0
-    """``storage.tsdb.out_of_order_time_window`` of the configuration file."""
+    """How late an out-of-order sample may be: ``storage.tsdb.out_of_order_time_window`` in the configuration file."""
     min_block_duration: int = 2 * HOUR
-    """``--storage.tsdb.min-block-duration``"""
+    """The time range of the smallest blocks (``--storage.tsdb.min-block-duration``)."""
     max_block_duration: int = 0
     """``--storage.tsdb.max-block-duration``; 0 is a tenth of the retention time, at most 31 days."""
     max_exemplars: int = 100_000
-    """``storage.exemplars.max_exemplars``; 0 keeps none."""
+    """The capacity of the exemplar storage (``storage.exemplars.max_exemplars``). With 0, no exemplars are kept."""
     has_lock_file: bool = True
-    """The opposite of ``--storage.tsdb.no-lockfile``."""
+    """Whether the data directory is locked. False with ``--storage.tsdb.no-lockfile``."""
     max_series: int = 10_000_000
     """Maximum number of series in one head."""
     max_target_series: int = 500_000

@@ -21,7 +21,7 @@ _NO: Final = 2
 
 
 class ShapeView(Protocol):
-    """The interface that selection needs of a shape (the series with the same label names)."""
+    """The read interface of a *shape*, the index table of all series with the same label names, for label matching."""
 
     @property
     def names(self) -> tuple[str, ...]: ...
@@ -93,7 +93,7 @@ def _among(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_wanted
 
 
 def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
-    """Return the series that fulfil all ``matchers``, in ascending order."""
+    """Return the sorted references of the series that satisfy all label matchers."""
     found = [refs for shape in shapes if len(refs := _select_in(shape, verdicts, matchers))]
     if not found:
         return np.zeros(0, np.int32)
@@ -101,7 +101,7 @@ def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequen
 
 
 def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> set[str]:
-    """Return the names of the labels of all series that fulfil ``matchers``."""
+    """Return the label names of the series that satisfy all label matchers."""
     found: set[str] = set()
     for shape in shapes:
         if len(_places_in(shape, verdicts, matchers)):

@@ -29,12 +29,12 @@ class Piece(Protocol):
     def times(self) -> Times: ...
 
     def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        """Read the samples of the ``members`` at these indexes, one row per series."""
+        """Read the samples of the series at the indexes ``places`` of ``members``. The result has a row per series."""
         ...
 
 
 class Source(Protocol):
-    """A head or a block. Series references are local to each source."""
+    """The read interface of a head or a block. Series references are valid only within one of them."""
 
     @property
     def first_time(self) -> int: ...
@@ -46,7 +46,7 @@ class Source(Protocol):
     def symbols(self) -> SymbolTable: ...
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
-        """Return the series that fulfil all ``matchers``, in ascending order."""
+        """Return the sorted references of the series that satisfy all label matchers."""
         ...
 
     def label_names(self, matchers: Sequence[Matcher]) -> set[str]: ...
@@ -60,5 +60,8 @@ class Source(Protocol):
         ...
 
     def pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        """Yield the pieces that hold the series' samples between ``start`` and ``end``, inclusive."""
+        """Yield lazy readers for the series' samples, one per group of series with shared timestamps.
+
+        The range from ``start`` to ``end`` is inclusive.
+        """
         ...

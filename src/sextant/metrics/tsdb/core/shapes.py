@@ -50,7 +50,7 @@ class Shape:
         self._factors = np.random.default_rng().integers(1, 1 << 63, len(names), np.uint64) | np.uint64(1)
 
     def view(self) -> tuple[Ids, Refs]:
-        """Return the rows and their series references."""
+        """Return the table's label value symbols, one row per series, and the series references of the rows."""
         count = self.count
         return self._rows[:count], self._refs[:count]
 
@@ -59,7 +59,10 @@ class Shape:
         return values
 
     def find(self, rows: Ids) -> Refs:
-        """Return the place of each row in this table, -1 for those that are not in it."""
+        """Look up series by their label value symbols.
+
+        Return each one's row index in this table, or -1 if it is missing.
+        """
         found: Refs = np.full(len(rows), _EMPTY, np.int32)
         mask = len(self._slots) - 1
         slots = self._hash(rows) & np.uint64(mask)
@@ -75,7 +78,7 @@ class Shape:
         return found
 
     def add(self, rows: Ids, refs: Refs) -> None:
-        """Add rows, none of which is in the table or given twice."""
+        """Add series, as rows of label value symbols with their references. The rows must be new and distinct."""
         first = self.count
         count = first + len(rows)
         if count > len(self._refs):

@@ -14,7 +14,7 @@ def hash_text(text: str) -> int:
 
 
 class SymbolTable(Protocol):
-    """The interface that selection needs of a symbol table."""
+    """The read interface of a symbol table, which maps label names and values to integer IDs."""
 
     def __len__(self) -> int: ...
 
@@ -64,7 +64,10 @@ class Symbols:
         return list(map(ids.__getitem__, texts))
 
     def skip(self, count: int) -> None:
-        """Reserve ``count`` IDs for lost symbols. They read as ``""``, which is never a label value."""
+        """Reserve ``count`` IDs for symbols lost to WAL corruption.
+
+        They read as ``""``, which is never a label value.
+        """
         for _ in range(count):
             self._append("")
 

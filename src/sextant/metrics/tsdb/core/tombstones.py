@@ -23,11 +23,11 @@ class Tombstone:
 
 @dataclass(frozen=True, slots=True)
 class MaskedPiece:
-    """A piece with its tombstoned samples masked."""
+    """A reader for series with shared timestamps that hides the samples deleted by tombstones."""
 
     piece: Piece
     refs: Refs
-    """The series references of the members."""
+    """The series reference of each series that this reader covers."""
     deletions: Sequence[Tombstone]
 
     @property
@@ -53,7 +53,10 @@ class MaskedPiece:
 
 
 def masked(piece: Piece, refs: Refs, deletions: Sequence[Tombstone]) -> Piece:
-    """Apply tombstones to ``piece``, whose members are indexes into ``refs``."""
+    """Wrap a sample reader so that it hides the samples deleted by tombstones.
+
+    ``piece.members`` are indexes into ``refs``.
+    """
     if not deletions:
         return piece
     mine = refs[piece.members]

@@ -1,1 +1,1 @@
-"""Immutable columnar blocks: written, read, compacted and deleted."""
+"""Immutable columnar TSDB blocks on disk: writing, reading, compaction and deletion."""

@@ -31,7 +31,7 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
 MAX_TIMES: Final = 4096
-"""Maximum number of column blocks per block whose timestamps are cached."""
+"""The size of a block's timestamp cache, in column blocks (groups of series with shared timestamps)."""
 
 _FIRST_TIME, _LAST_TIME, _ROWS, _SIZE, _OFFSET = map(
     list(PANEL.fields or ()).index, ("first_time", "last_time", "rows", "size", "offset")
@@ -76,7 +76,7 @@ class BlockShape:
 
 @dataclass(frozen=True, slots=True)
 class BlockPiece:
-    """Selected series of one column block on disk."""
+    """A lazy reader for selected series of one on-disk column block (series stored with shared timestamps)."""
 
     members: NDArray[np.intp]
     times: Times
@@ -134,7 +134,10 @@ class Block:
 
     @cached_property
     def _places(self) -> tuple[Refs, Refs]:
-        """The shape number and row of each series."""
+        """The location of each series in the block's index.
+
+        It is the number of its table (one per set of label names) and its row there.
+        """
         shape_of, row_of = np.zeros(self.count, np.int32), np.zeros(self.count, np.int32)
         for number, shape in enumerate(self._shapes):
             shape_of[shape.members] = number
@@ -215,7 +218,7 @@ class Block:
         return times
 
     def read(self, rows: int, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
-        """Read ``columns`` of a column block, from row ``first`` up to but excluding ``last``.
+        """Read series (``columns``) of a column block, from timestamp index ``first`` up to but excluding ``last``.
 
         Corrupt samples read as absent.
         """
@@ -258,7 +261,10 @@ class Block:
                 yield place, mine
 
     def _page(self, offset: int, size: int) -> memoryview | None:
-        """Return a page's content; None if it is damaged, which is reported once."""
+        """Read a page of the samples file and verify its checksum.
+
+        Return None if it is corrupt, which is reported once.
+        """
         data = self._samples[offset : offset + size]
         if len(data) == size and crc32(data[4:]) == int.from_bytes(data[:4], "little"):
             return data[4:]

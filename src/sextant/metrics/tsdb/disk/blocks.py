@@ -28,7 +28,7 @@ class Blocks:
     def __init__(self, directory: Path, options: Options, report: Callable[[Damage], None]) -> None:
         self.directory = directory
         self.all: tuple[Block, ...] = ()
-        """Newest first."""
+        """The loaded blocks, newest first."""
         self.is_stopping = False
         """Set to abort the block being written. It is written again after the next start."""
         self._options = options

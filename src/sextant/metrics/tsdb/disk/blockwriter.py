@@ -35,7 +35,10 @@ PANEL: Final = np.dtype(
         ("offset", "<u8"),
     ]
 )
-"""A column block's directory entry. ``offset`` and ``size`` locate its page of timestamps."""
+"""The directory entry of a column block: series stored with shared timestamps.
+
+``offset`` and ``size`` locate its page of timestamps.
+"""
 PAGE: Final = np.dtype(
     [
         ("offset", "<u8"),
@@ -204,7 +207,7 @@ def _series(found: MergedSeriesSet, samples: _Samples) -> tuple[dict[str, bytes]
 def _tables(
     found: MergedSeriesSet, numbers: NDArray[np.intp]
 ) -> Iterator[tuple[NDArray[np.uint64], NDArray[np.intp], NDArray[np.uint64]]]:
-    """Yield the series grouped by label names, with symbols given as hashes."""
+    """Yield the series grouped by label names: the name hashes, the indexes into ``numbers``, and the value hashes."""
     for source, places, refs in found.origins(numbers):
         hashes = source.symbols.hashes()
         for names, members, rows in source.rows(refs):
@@ -212,7 +215,7 @@ def _tables(
 
 
 def _texts(found: MergedSeriesSet, hashes: NDArray[np.uint64]) -> list[bytes]:
-    """Return the symbols that have these sorted hashes."""
+    """Look up the label names and values that have these sorted hashes in the sources' symbol tables."""
     texts = [b""] * len(hashes)
     is_missing = np.ones(len(hashes), np.bool_)
     for source in found.sources:

@@ -28,7 +28,7 @@ class Compaction:
 
     level: int = 0
     sources: Sequence[str] = ()
-    """The blocks that the samples were first written to."""
+    """The ULIDs of the original blocks that the samples were first written to."""
     parents: Sequence[str] = field(default_factory=tuple)
     """The blocks that this one replaces. Any that survive a crash are deleted."""
 

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from sextant.metrics.tsdb.core.errors import DamagedError
 
 HEAD: Final = struct.Struct("<8sII")
-"""Magic, version, 0."""
+"""The file header: magic bytes, format version, and a field that is always 0."""
 TAIL: Final = struct.Struct("<QII")
 """The trailer: the directory's offset, size and CRC-32."""
 
@@ -26,7 +26,7 @@ TAIL: Final = struct.Struct("<QII")
 def write_sections(
     path: Path, magic: bytes, version: int, sections: Mapping[str, bytes], facts: Mapping[str, Any]
 ) -> None:
-    """Write a file and make it durable."""
+    """Write a file of named, checksummed sections, and sync it to disk."""
     directory = {}
     with create_file(path) as file:
         file.write(HEAD.pack(magic, version, 0))
@@ -86,7 +86,7 @@ class Sections:
 
 
 def check_head(data: memoryview, path: Path, magic: bytes, version: int) -> None:
-    """Refuse a file that is not of this kind, or of another version."""
+    """Check a file's header, and raise ``DamagedError`` if its magic bytes or format version are wrong."""
     if len(data) < HEAD.size or data[:8] != magic:
         raise DamagedError(f"{path} is not what its name says: it begins with {bytes(data[:8])!r}, not {magic!r}")
     found = HEAD.unpack_from(data)[1]

@@ -12,7 +12,10 @@ from sextant.metrics.tsdb.core.shapes import Refs, grown
 from sextant.prometheus.model.histogram import Histogram
 
 KEY_ROWS: Final = 16
-"""Every n-th row is written to the WAL in full, and the others XORed with it."""
+"""The interval between key rows.
+
+A key row is a scrape written to the WAL in full; the scrapes after it are XORed with it.
+"""
 
 _FIRST_ROWS: Final = 16
 
@@ -59,7 +62,7 @@ class ColumnBlock:
         self.refs = np.concatenate((self.refs, refs))
 
     def append(self, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add a row; ``time`` is later than all before, and there is a value for each column."""
+        """Append one scrape as a row, with a value for each series. ``time`` must be later than all previous rows."""
         row = self.count
         if row == len(self._times):
             self._times = grown(self._times, 2 * row)
@@ -96,12 +99,15 @@ class ColumnBlock:
         return None if key == self.count else self._values[key, : len(self.refs)]
 
     def between(self, start: int, end: int) -> tuple[int, int]:
-        """Return the first row in the range and the one after it."""
+        """Return the half-open range of row indexes whose timestamps are from ``start`` to ``end`` inclusive."""
         times = self.times
         return int(np.searchsorted(times, start)), int(np.searchsorted(times, end, side="right"))
 
     def read(self, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
-        """Return the samples of ``columns`` in the rows from ``first`` to before ``last``, a row for each column."""
+        """Read the series at ``columns``, from row ``first`` up to but excluding ``last``.
+
+        The result is transposed: it has one row per series.
+        """
         if len(columns) * 2 > len(self.refs):
             values = np.ascontiguousarray(self._values[first:last].T)[columns]
         else:

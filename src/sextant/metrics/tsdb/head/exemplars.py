@@ -44,7 +44,10 @@ class Exemplars:
     def select(
         self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int
     ) -> list[tuple[Labels, list[Exemplar]]]:
-        """Return the exemplars of the series that fulfil one of the sets, by series, in the order of time."""
+        """Return the exemplars in a time range for the series that match any matcher set.
+
+        They are grouped by series, in time order.
+        """
         found: dict[Labels, list[Exemplar]] = {}
         for series, exemplar in self._kept.copy():
             if start <= exemplar.time <= end:

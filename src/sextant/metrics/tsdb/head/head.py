@@ -24,7 +24,7 @@ _NO_PANEL: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class ColumnBlockPiece:
-    """Selected series of one column block in the head."""
+    """A lazy reader for selected series of one in-memory column block (series stored with shared timestamps)."""
 
     members: NDArray[np.intp]
     times: Times
@@ -88,7 +88,7 @@ class Head:
         self._cover(time, time)
 
     def add_loose(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add single samples, in any order."""
+        """Add individual samples, in any time order, to the head's sample buffer."""
         self._reserve()
         np.maximum.at(self._loose_times, refs, times)
         is_newest = times == self._loose_times[refs]
@@ -105,7 +105,7 @@ class Head:
         self.last_time = max(self.last_time, last)
 
     def _reserve(self) -> None:
-        """Make room for all series of the index."""
+        """Grow the per-series arrays to cover all series in the head's index."""
         missing = self.index.count - len(self._panel_of)
         if missing > 0:
             more = missing + len(self._panel_of) // 2
@@ -115,14 +115,14 @@ class Head:
             self._loose_times = np.append(self._loose_times, np.full(more, NEVER, np.int64))
 
     def spans(self, length: int) -> list[int]:
-        """Return the start times of the ranges of this length that contain samples."""
+        """Divide time into aligned ranges of ``length``, and return the start of each range that contains samples."""
         times = [panel.times for panel in self.panels] + self.loose.times()
         found = [np.unique(part // length) for part in times]
         return [int(number) * length for number in np.unique(np.concatenate(found))] if found else []
 
     @property
     def size(self) -> int:
-        """Bytes that the samples take."""
+        """The memory used by the head's samples, in bytes."""
         return sum(panel.size for panel in self.panels) + self.loose.count * 20
 
     # what is newest

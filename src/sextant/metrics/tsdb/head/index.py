@@ -17,13 +17,16 @@ UNKNOWN: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class NewSeries:
-    """A batch of newly added series, in a form that another index can replay."""
+    """A record of series added to the head's index, from which another index can replay the addition."""
 
     first_text: int
     texts: Sequence[str]
     """The new symbols, with IDs from ``first_text`` on."""
     tables: Sequence[tuple[tuple[int, ...], Ids, Refs]]
-    """Per shape: the name symbols, the value symbols (a row per series), and the series references."""
+    """The new series, grouped by label names.
+
+    Each group has the name symbols, the value symbols (a row per series), and the series references.
+    """
 
 
 class HeadIndex:
@@ -71,7 +74,10 @@ class HeadIndex:
         return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
 
     def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
-        """Like ``resolve``, but much faster, for series that have the references ``refs`` in another index."""
+        """Find or create the series that have the references ``refs`` in another index.
+
+        The result is that of ``resolve``, but this is much faster.
+        """
         known_texts = len(self.symbols)
         tables = []
         for names, places, rows in other.rows(refs):
@@ -89,7 +95,10 @@ class HeadIndex:
         objects: Sequence[Labels | None],
         known_texts: int,
     ) -> tuple[Refs, NewSeries | None]:
-        """Find or add series, given by names, places in ``objects``, and values."""
+        """Find or create series, and return their references and a record of those added.
+
+        Each of ``tables`` has label names, indexes into ``objects``, and label value symbols.
+        """
         found: Refs = np.full(len(objects), UNKNOWN, np.int32)
         for names, places, rows in tables:
             number = self._by_names.get(names)
@@ -114,7 +123,7 @@ class HeadIndex:
         return found, NewSeries(known_texts, self.symbols.since(known_texts), added)
 
     def repeat(self, addition: NewSeries) -> None:
-        """Replay an addition made to another index. Series of earlier additions that were lost stay missing."""
+        """Replay a record of series added to another index. Series from earlier records that were lost stay missing."""
         self.symbols.skip(addition.first_text - len(self.symbols))
         for text in addition.texts:
             self.symbols.add([text])
@@ -154,7 +163,7 @@ class HeadIndex:
                     shapes.append(shape)
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
-        """Return the series that fulfil all ``matchers``, in ascending order."""
+        """Return the sorted references of the series that satisfy all label matchers."""
         return select(self._candidates(matchers), self._verdicts, matchers)
 
     def shapes(self) -> Sequence[ShapeView]:

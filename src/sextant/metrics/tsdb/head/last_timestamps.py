@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.prometheus.model.histogram import Histogram
 
 Last = tuple[int, float, Histogram | None]
-"""Time and value of a series' last sample."""
+"""A series' last sample: its timestamp, its float value, and its native histogram if it has one."""
 
 
 class LastSampleLookup:
@@ -25,7 +25,7 @@ class LastSampleLookup:
     def __init__(self, sources: Callable[[int], Sequence[Source]]) -> None:
         self._sources = sources
         self._tables: WeakKeyDictionary[Source, tuple[NDArray[np.uint64], Refs]] = WeakKeyDictionary()
-        """The series of each source in the order of their fingerprints."""
+        """For each head or block, its series' label fingerprints in sorted order, with their references."""
 
     def forget(self) -> None:
         """Drop the cached lookup tables."""
@@ -46,7 +46,10 @@ class LastSampleLookup:
         return found
 
     def _find(self, source: Source, wanted: NDArray[np.uint64]) -> tuple[NDArray[np.intp], Refs]:
-        """Return which of the fingerprints a source contains, and their references there in ascending order."""
+        """Look up series in a head or block by label fingerprint.
+
+        Return the indexes into ``wanted`` of those found, and their references there in ascending order.
+        """
         if source not in self._tables:
             refs = source.select(())
             prints = fingerprints_of(source, refs)

@@ -53,7 +53,7 @@ def merged(runs: Sequence[Run]) -> Run:
 
 @dataclass(frozen=True, slots=True)
 class BufferPiece:
-    """Series of a run that have identical timestamps."""
+    """A reader for series in the head's sample buffer that have identical timestamps."""
 
     members: NDArray[np.intp]
     times: Times
@@ -75,7 +75,10 @@ class BufferPiece:
 
 
 def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histogram]) -> Iterator[Piece]:
-    """Group the series that have identical timestamps. ``members`` are indexes into the sorted ``wanted``."""
+    """Split sorted samples into groups of series with identical timestamps, and yield a reader for each.
+
+    Each reader's ``members`` are indexes into the sorted ``wanted``.
+    """
     if not len(run.refs):
         return
     firsts = np.flatnonzero(np.append(True, run.refs[1:] != run.refs[:-1]))
@@ -97,7 +100,10 @@ class SampleBuffer:
     def __init__(self) -> None:
         self.count = 0
         self._runs: tuple[Run, ...] = ()
-        """Oldest first. Each run is at least twice as long as the next, so a sample is re-sorted only a few times."""
+        """The sorted runs of samples, oldest first.
+
+        Each is at least twice as long as the next, so a sample is re-sorted only a few times.
+        """
         self._histograms: dict[tuple[int, int], Histogram] = {}
 
     def add(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:

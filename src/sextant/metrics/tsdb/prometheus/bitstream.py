@@ -56,7 +56,7 @@ class BitReader:
 
 
 class BitWriter:
-    """Collects bits."""
+    """Writes a bit stream in memory, for encoding chunks."""
 
     def __init__(self) -> None:
         self._pieces: list[tuple[int, int]] = []

@@ -30,9 +30,9 @@ def is_prometheus_block(directory: Path) -> bool:
 
 
 def read_block(directory: Path, report: Report) -> Iterator[Head]:
-    """Return the samples of a block in heads, each with the series of some targets.
+    """Read a Prometheus block into in-memory heads, each holding the series of a few targets.
 
-    Damaged chunks are reported and left out.
+    Corrupt chunks are reported and skipped.
 
     Raises:
         DamagedError: the index cannot be read.

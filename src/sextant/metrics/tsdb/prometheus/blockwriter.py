@@ -75,7 +75,7 @@ def write_prometheus_block(directory: Path, sources: Sequence[Source], start: in
 
 
 class _Part:
-    """The samples of some series."""
+    """The samples of a subset of a block's series, which are encoded into chunks together."""
 
     def __init__(self, found: MergedSeriesSet, numbers: Sequence[int], start: int, end: int) -> None:
         place_of = {number: place for place, number in enumerate(numbers)}
@@ -99,7 +99,10 @@ class _Part:
         self.samples = len(order) + self.histograms
 
     def chunks(self) -> Iterator[Chunk]:
-        """Return the chunks of all series, in no order; those of one series do not overlap."""
+        """Encode the series as chunks, and yield them in no particular order.
+
+        The chunks of one series do not overlap.
+        """
         count = len(self._refs)
         if count:
             edges = np.append(True, self._refs[1:] != self._refs[:-1])
@@ -134,7 +137,7 @@ class _Part:
 
 
 class _ChunkFiles:
-    """The numbered files that hold the chunks."""
+    """The writer of a Prometheus block's numbered chunk segment files."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

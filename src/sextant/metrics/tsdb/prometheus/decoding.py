@@ -71,7 +71,7 @@ class Decoder:
 
 
 encode_uvarint: Final = codec.encode_varint
-"""Go's name for protobuf's varint; its ``varint`` is the zigzag encoding."""
+"""Encodes an unsigned varint, which Go calls ``uvarint``. Go's signed ``varint`` uses zigzag encoding instead."""
 
 
 def encode_varint(number: int) -> bytes:

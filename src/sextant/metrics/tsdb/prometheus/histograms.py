@@ -12,7 +12,7 @@ from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
 
 Sample = tuple[int, Histogram | float]
-"""A time, and a histogram or the stale marker."""
+"""A sample of a histogram chunk: a timestamp, and a histogram or the stale marker."""
 
 _GAUGE: Final = 0b1100_0000
 _MOST_BUCKETS: Final = 1 << 16

@@ -20,7 +20,7 @@ _LOGS: Final = ("wal", "wbl", "chunks_head", "queries.active")
 
 
 def prometheus_blocks(directory: Path) -> list[Path]:
-    """Return the blocks of a Prometheus in its data directory, newest first."""
+    """Return the paths of the Prometheus-format blocks in a data directory, newest first."""
     if not directory.is_dir():
         return []
     found = [path for path in directory.iterdir() if ULID.fullmatch(path.name) and is_prometheus_block(path)]
@@ -48,7 +48,7 @@ def read_log(directory: Path, report: Callable[[Damage], None]) -> WalReplayer:
 
 
 def read_heads(block: Path, report: Callable[[Damage], None]) -> Iterator[Head]:
-    """Return the samples of a block. If it cannot be read, that is reported."""
+    """Read a Prometheus block into in-memory heads. An unreadable block is reported and skipped."""
     try:
         yield from read_block(block, report)
     except (DamagedError, ValueError) as exc:
@@ -56,7 +56,7 @@ def read_heads(block: Path, report: Callable[[Damage], None]) -> Iterator[Head]:
 
 
 def put_aside(directory: Path, *names: str) -> None:
-    """Move files out of the way, into a directory beside them."""
+    """Move imported Prometheus files into the ``prometheus.old`` subdirectory, and sync the directories."""
     make_dir(directory / ASIDE)
     for name in names:
         if (directory / name).exists():

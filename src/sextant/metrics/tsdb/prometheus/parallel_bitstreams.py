@@ -18,7 +18,10 @@ def padded(data: bytes | memoryview) -> NDArray[np.uint8]:
 
 
 class ParallelBitReader:
-    """Reads many bit streams that start at the bit offsets ``at``. ``who`` selects the streams of each call."""
+    """Reads many bit streams in lockstep, starting at the bit offsets ``at``.
+
+    Each method takes ``who``, the indexes of the streams to read.
+    """
 
     def __init__(self, data: NDArray[np.uint8], at: Places) -> None:
         self._data = data
@@ -27,7 +30,7 @@ class ParallelBitReader:
         self.at = at
 
     def peek(self, who: Places) -> Numbers:
-        """Return the next 64 bits of each.
+        """Return the next 64 bits of each stream in ``who``, without consuming them.
 
         Raises:
             ValueError: a stream goes beyond the data.
@@ -70,7 +73,7 @@ class ParallelBitReader:
 
 
 def shifted(words: Numbers, count: NDArray[np.int64]) -> Numbers:
-    """Shift to the right by up to 64 bits."""
+    """Shift 64-bit words right by ``count`` bits. A shift by 64 gives 0."""
     result: Numbers = np.where(count >= 64, np.uint64(0), words >> np.minimum(count, 63).astype(np.uint64))
     return result
 

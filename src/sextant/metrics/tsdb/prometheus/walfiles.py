@@ -23,7 +23,10 @@ _ZSTD: Final = 0x10
 
 
 def read_records(directory: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
-    """Return the records of a log, those of its newest checkpoint first. Damaged ones are reported and left out."""
+    """Yield the records of a Prometheus WAL, starting with its newest checkpoint.
+
+    Corrupt records are reported and skipped.
+    """
     if not directory.is_dir():
         return
     checkpoints = sorted(

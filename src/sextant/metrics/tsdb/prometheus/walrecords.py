@@ -52,7 +52,7 @@ _FLOAT_HISTOGRAMS: Final = (Kind.FLOAT_HISTOGRAMS, Kind.CUSTOM_FLOAT_HISTOGRAMS,
 
 
 class WalReplayer:
-    """Puts records into a head. ``flush`` must be called at the end."""
+    """Replays Prometheus WAL records into a head. ``flush`` must be called after the last record."""
 
     def __init__(self, report: Callable[[str], None]) -> None:
         self.head = Head()

@@ -73,7 +73,7 @@ def _put_value(
 
 
 def _length(numbers: Numbers) -> Places:
-    """Return how many bits each number has without leading zeros."""
+    """Return the bit length of each number, not counting leading zeros."""
     length = np.zeros(len(numbers), np.int64)
     left = numbers.copy()
     for bits in (32, 16, 8, 4, 2, 1):

@@ -24,10 +24,10 @@ def save(path: Path, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Map
 
 
 def load(path: Path) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
-    """Read what ``save`` wrote; nothing if there is no file.
+    """Load the checkpoint of exemplars and metric metadata. Both are empty if the file does not exist.
 
     Raises:
-        DamagedError: the file is damaged, or of another version.
+        DamagedError: the file is corrupt, or has another format version.
 
     """
     if not path.exists():

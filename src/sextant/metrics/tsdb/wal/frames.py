@@ -17,7 +17,7 @@ from sextant.metrics.tsdb.core.errors import DamagedError
 MAGIC: Final = b"sxtmlog\0"
 VERSION: Final = 1
 HEADER: Final = struct.Struct("<8sIIII")
-"""Magic, version, salt, 0, CRC-32 of the bytes before."""
+"""The WAL file header: magic bytes, version, salt, a zero field, and the CRC-32 of the preceding bytes."""
 HEAD: Final = struct.Struct("<IIII")
 """Frame header: salt, CRC-32 of the rest, payload size, and sequence number from 0."""
 
@@ -28,7 +28,7 @@ def encode_header(salt: int) -> bytes:
 
 
 def decode_header(data: bytes, path: object) -> int:
-    """Check a WAL file's header and return its salt.
+    """Validate a WAL file's header and return its salt, the random marker that starts each frame.
 
     Raises:
         DamagedError: the file is not a WAL file, or has another version.
@@ -51,7 +51,7 @@ def encode_frame(salt: int, number: int, payload: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """An intact WAL frame."""
+    """One WAL record with its framing, whose checksum is valid."""
 
     number: int
     start: int
@@ -75,7 +75,10 @@ def frame_at(data: memoryview, start: int, salt: int) -> Frame | None:
 
 
 def rescued_salt(data: memoryview) -> int | None:
-    """Recover the salt from the first frame if the file header is corrupt. Return None if the header is intact."""
+    """Recover a WAL file's salt (its frame marker) from the first frame if the file header is corrupt.
+
+    Return None if the header is intact.
+    """
     if crc32(data[: HEADER.size - 4]) == HEADER.unpack_from(data)[-1]:
         return None
     salt = int.from_bytes(data[HEADER.size : HEADER.size + 4], "little")

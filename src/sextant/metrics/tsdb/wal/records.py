@@ -84,7 +84,11 @@ def panel_record(panel: int, refs: Refs, *, is_new: bool) -> bytes:
 def row_record(
     panel: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
 ) -> bytes:
-    """Encode one row of a column block, XORed with the key row ``key``. ``key`` is None for a key row."""
+    """Encode one scrape of a target as a WAL record.
+
+    Its values are XORed with ``key``, an earlier scrape that was written in full. If ``key`` is None, they are written
+    in full.
+    """
     bits = values.view(np.uint64)
     packed = pack_numbers(bits if key is None else bits ^ key.view(np.uint64))
     return _encode((Kind.ROW, panel, number, time, len(values), packed, plain_histograms(histograms)))

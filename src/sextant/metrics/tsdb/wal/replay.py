@@ -51,7 +51,10 @@ class _Reader:
         self.result = ReplayResult()
         self._panels: dict[int, int] = {}
         self._keys: dict[int, tuple[int, Values]] = {}
-        """The last key row of each column block, with its row number."""
+        """For each column block (a target's sample matrix), the number and values of the last row written in full.
+
+        Later rows are XORed with it.
+        """
 
     def take(self, record: list[Any]) -> None:
         kind, *fields = record
