@@ -50,7 +50,7 @@ class _Event(ctypes.Structure):
 
 
 class DurableWriter:
-    """An asynchronous durable writer with one write in flight, of at most ``most_bytes``.
+    """Writes durably through Linux native AIO, with one write of at most ``most_bytes`` in flight.
 
     Raises:
         OSError: native AIO is unavailable, or the system's limit is reached.

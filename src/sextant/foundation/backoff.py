@@ -4,9 +4,10 @@ import random
 
 
 class Backoff:
-    """Delays that grow by ``factor`` from ``initial`` to ``maximum`` seconds, each spread upwards by up to ``jitter``.
+    """Exponential back-off: delays grow by ``factor`` from ``initial`` to ``maximum`` seconds, plus random jitter.
 
-    A delay is never below the plain exponential value and never above ``maximum * (1 + jitter)``.
+    Jitter adds up to the fraction ``jitter``, so a delay is never below the plain exponential value and never above
+    ``maximum * (1 + jitter)``.
     """
 
     def __init__(

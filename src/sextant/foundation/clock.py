@@ -63,7 +63,10 @@ class VirtualClock:
         await future
 
     async def advance(self, seconds: float) -> None:
-        """Move time forward; everything due runs, in order, before this returns."""
+        """Advance the clock by ``seconds``.
+
+        All sleepers that become due run, in deadline order, before this returns.
+        """
         target = self._elapsed + seconds
         await self._settle()
         while self._sleepers and self._sleepers[0][0] <= target:

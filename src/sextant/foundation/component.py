@@ -19,7 +19,10 @@ class Status(Enum):
 
 
 class Host(Protocol):
-    """The services available to a running component. Deliberately narrow: it is not a service locator."""
+    """The interface through which a running component uses its process, such as spawning tasks.
+
+    Deliberately narrow: it is not a service locator.
+    """
 
     @property
     def clock(self) -> Clock: ...

@@ -1,8 +1,8 @@
-"""Type-directed decoding of configuration documents, for formats that must keep their original's error messages.
+"""Type-directed decoding of configuration documents, for formats that must keep their upstream error messages.
 
-``Decoder`` walks a document along the declared types, continues after errors and collects them. A subclass is a
-dialect: it says how its input is read, which conversions are allowed and how errors are worded. Sextant's own
-settings need no dialect, and ``foundation.config`` leaves them to msgspec.
+``Decoder`` walks a document along the declared types, continues after errors and collects them. Each subclass
+implements one format (a dialect): how its input is read, which conversions are allowed and how errors are worded.
+Sextant's own settings need no dialect; ``foundation.config`` decodes them with msgspec.
 """
 
 from abc import ABC, abstractmethod
@@ -13,7 +13,7 @@ from types import NoneType, UnionType
 from typing import Any, ClassVar, Final, NamedTuple, Union, get_args, get_origin
 
 UNSET: Final[Any] = object()
-"""Stands for no value: a field without a default, or input that could not be decoded."""
+"""The sentinel for a missing value: a field without a default, or input that could not be decoded."""
 
 
 class Shape(Enum):
@@ -53,13 +53,16 @@ class Decoder(ABC):
     """Decodes one document. ``problems`` has a message for each unknown key and each value of the wrong type."""
 
     struct_type: ClassVar[type]
-    """The base class of the dialect's structs."""
+    """The base class of the configuration structs that this decoder builds."""
 
     def __init__(self) -> None:
         self.problems: list[str] = []
 
     def decode(self, raw: Any, target: Target) -> Any:
-        """Decode ``raw`` as the first alternative of the target's type that fits; if none does, return the default."""
+        """Decode ``raw`` as the target's type, or as the first union member that fits.
+
+        If nothing fits, return the default.
+        """
         if self._is_null(raw):
             return self._null(target)
         if Any in alternatives(target.kind):
@@ -87,7 +90,7 @@ class Decoder(ABC):
         return [(key, self.decode(raw, Target(kind, (*parent.path, key)))) for key, raw in entries]
 
     def _choose(self, raw: Any, kind: Any) -> Any:
-        """Return the first alternative of ``kind`` that fits, or None."""
+        """Return the first member of the union type ``kind`` that the input fits, or None."""
         for option in alternatives(kind):
             if option is not NoneType and self._fits(raw, option):
                 return option
@@ -101,7 +104,7 @@ class Decoder(ABC):
 
     @abstractmethod
     def _null(self, target: Target) -> Any:
-        """Return the value that null stands for."""
+        """Return the decoded value for a null input."""
 
     @abstractmethod
     def _plain(self, raw: Any) -> Any:

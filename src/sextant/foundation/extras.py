@@ -7,11 +7,11 @@ from typing import Any
 from sextant.foundation.errors import SextantError
 
 EXTRAS = {"mesh": "envoy", "sign": "sigstore", "wasm": "wasmtime", "inference": "onnxruntime"}
-"""The module that each extra brings."""
+"""The Python module that each package extra installs, by extra name."""
 
 
 class MissingExtraError(SextantError):
-    """A library is not installed; the message names the extra that brings it."""
+    """An optional dependency is not installed. The message names the package extra that provides it."""
 
 
 def is_installed(extra: str) -> bool:

@@ -52,7 +52,10 @@ def write_atomic(path: Path, data: bytes | str, mode: int = 0o600) -> None:
 
 
 def write_if_changed(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Like ``write_atomic``, but skip a file that holds ``data``: that needs no free space and wears no flash."""
+    """Like ``write_atomic``, but do nothing if the file already holds ``data``.
+
+    Skipping needs no free space and avoids flash wear.
+    """
     if not path.exists() or path.read_bytes() != data:
         write_atomic(path, data, mode)
 

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 MAX_SERIES: Final = 5000
-"""Label sets of one instrument. Further ones are merged into one, so that no peer can grow it without bound."""
+"""The cardinality limit per metric. Further label sets are merged into one, so clients cannot grow it without bound."""
 OVERFLOW: Final = "other"
 
 
 def label_text(labels: Iterable[tuple[str, str]]) -> str:
-    """Return ``{name="value",...}`` as the text format escapes it; nothing for no labels."""
+    """Format labels as ``{name="value",...}``, escaped for the Prometheus text format; "" if there are none."""
     text = ",".join(f'{name}="{_escaped(value)}"' for name, value in labels)
     return f"{{{text}}}" if text else ""
 
@@ -59,14 +59,14 @@ class _Instrument:
 
 
 class Counter(_Instrument):
-    """A number that only grows."""
+    """A Prometheus counter with labels: a value that only increases."""
 
     def inc(self, *labels: str, by: float = 1) -> None:
         self._cells(labels)[0] += by
 
 
 class Gauge(_Instrument):
-    """A number that goes up and down."""
+    """A Prometheus gauge with labels: a value that can go up and down."""
 
     def set(self, value: float, *labels: str) -> None:
         self._cells(labels)[0] = value
@@ -98,7 +98,7 @@ class Histogram(_Instrument):
 
 
 class Meter:
-    """Makes instruments and writes all of them in the Prometheus text format."""
+    """A metrics registry: creates counters, gauges and histograms, and renders them in the Prometheus text format."""
 
     def __init__(self) -> None:
         self._instruments: dict[str, _Instrument] = {}

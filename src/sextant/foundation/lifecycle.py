@@ -36,7 +36,7 @@ class Lifecycle:
 
 
 class _Crash:
-    """Cancels the task inside ``running`` once, when the first background task fails."""
+    """Propagates the first background task failure by cancelling, once, the task that entered ``running``."""
 
     def __init__(self) -> None:
         self._task = asyncio.current_task()

@@ -14,14 +14,17 @@ _STANDARD = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime
 
 
 class TextFormatter(logging.Formatter):
-    """``time=… level=info logger=store msg="…" key=value``; values are quoted only where they need it."""
+    """Formats log records as logfmt: ``time=… level=info logger=store msg="…" key=value``.
+
+    Values are quoted only if necessary.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         return " ".join(f"{key}={_quote(value)}" for key, value in _fields(self, record).items())
 
 
 class JSONFormatter(logging.Formatter):
-    """One JSON object per line; what JSON cannot express is written as its text."""
+    """Formats each log record as one line of JSON. Values that JSON cannot represent are written as strings."""
 
     def format(self, record: logging.LogRecord) -> str:
         return orjson.dumps(_fields(self, record), default=str, option=orjson.OPT_NON_STR_KEYS).decode()

@@ -15,7 +15,10 @@ from sextant.foundation.programs import ProgramError, output_of
 
 CHECK_SECONDS = 20.0
 GLANCE_SECONDS = 2.0
-"""Between looks by netlink, which start no process. ``nft`` confirms a loss, and looks where netlink cannot."""
+"""The interval between netlink checks for the table, which start no process.
+
+``nft`` is run to confirm that a table is missing, and to check where netlink cannot.
+"""
 _NETLINK_NETFILTER, _NEW_TABLE, _GET_TABLE, _REQUEST, _TABLE_NAME = 12, 0xA00, 0xA01, 1, 1
 _FAMILIES = {"inet": 1, "ip": 2, "bridge": 7, "ip6": 10}
 
@@ -36,7 +39,7 @@ def is_in_kernel(table: str) -> bool:
 
 
 async def is_lost(table: str, nft: str = "nft") -> bool:
-    """Whether ``table``, a family and a name, is known to be missing."""
+    """Whether ``nft list tables`` confirms that ``table`` (family and name) is missing. False if the check fails."""
     try:
         listing = await output_of(nft, "list", "tables")
     except ProgramError as error:
@@ -59,7 +62,7 @@ class TableWatch:
         self._glance_due, self._is_there = 0.0, False
 
     async def lost_before(self, changed: asyncio.Event) -> bool:
-        """Wait until the table is lost (True) or ``changed`` is set (False)."""
+        """Wait until the nftables table disappears (return True) or ``changed`` is set (return False)."""
         while True:
             if (left := min(self._due, self._glance_due) - self._clock.monotonic()) > 0:
                 with contextlib.suppress(TimeoutError):

@@ -1,4 +1,4 @@
-"""Facts and settings of other processes, from /proc."""
+"""Reading other processes' state and setting their OOM score, through /proc."""
 
 import logging
 from pathlib import Path

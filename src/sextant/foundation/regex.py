@@ -60,12 +60,15 @@ class Regex:
         return (match.span() for match in self._compiled.finditer(text) if match.start() < match.end())
 
     def expand(self, text: str, template: str) -> str | None:
-        """Return ``template`` filled from a match of the whole text, as Go's ``Expand``; None without a match."""
+        """Expand ``$1`` and ``$name`` in ``template`` from a full match, like Go's ``Expand``; None without a match."""
         match = self._compiled.fullmatch(text)
         return None if match is None else self._fill(match, template)
 
     def replace_all(self, text: str, template: str, change: Callable[[str], str] = str) -> str:
-        """Replace every match by the filled ``template``, as Go's ``ReplaceAllString``, then apply ``change``."""
+        """Replace every match by the expanded ``template``, like Go's ``ReplaceAllString``.
+
+        ``change`` is applied to each replacement.
+        """
         return self._replaced(text, lambda match: change(self._fill(match, template)))
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
@@ -83,7 +86,7 @@ class Regex:
         return "".join((*pieces, text[end:]))
 
     def expansions(self, text: str, template: str) -> Iterator[tuple[str, str]]:
-        """Return each match in the text with ``template`` filled from it."""
+        """Yield each match in the text, paired with ``template`` expanded from that match's groups."""
         return ((match.group(0), self._fill(match, template)) for match in self._compiled.finditer(text))
 
     def _fill(self, match: Any, template: str) -> str:

@@ -12,7 +12,7 @@ from sextant.foundation.errors import SextantError, one_sentence
 
 
 class RestartsExhaustedError(SextantError):
-    """A guarded task failed too often in too short a time; the last failure is the cause."""
+    """A task under ``guard`` exceeded its restart limit. The last failure is the exception's cause."""
 
 
 async def guard(

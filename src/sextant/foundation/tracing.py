@@ -17,7 +17,10 @@ ENDPOINT_VARIABLE: Final = "SEXTANT_TRACES_ENDPOINT"
 OBJECT_UID: Final = "k8s.object.uid"
 OWNER_UID: Final = "k8s.owner.uid"
 GENERATION: Final = "k8s.object.generation"
-"""Set only on the span of a write that changed the desired state; later spans for the object descend from it."""
+"""The span attribute for an object's generation.
+
+It is set only on the span of a write that changed the desired state; later spans for the object descend from it.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,7 @@ def load(
 
 
 def load_all(text: str | bytes, *, resolve: Callable[..., Any] = resolve_scalar) -> list[Any]:
-    """Every document of a stream, an empty one as None."""
+    """Parse all documents of a YAML stream. An empty document becomes None."""
     return _documents(text, None, resolve)
 
 
@@ -87,7 +87,7 @@ class _Frame:
 
 
 class _Builder:
-    """Turns parser events into documents without recursion, counting what aliases expand to."""
+    """Builds documents from YAML parser events without recursion, and counts the nodes that aliases expand to."""
 
     def __init__(self, duplicates: list[str] | None, resolve: Callable[..., Any]) -> None:
         self.documents: list[Any] = []
@@ -230,7 +230,7 @@ def _key_text(value: Any) -> str:
 
 
 class _Dumper(yaml.CSafeDumper):
-    """Quotes what Go's resolver would read as something other than a string."""
+    """A YAML dumper that quotes the strings which go-yaml would resolve to another type."""
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         if kind is yaml.ScalarNode and implicit[0]:

@@ -71,7 +71,7 @@ async def fetch_artifact(
 
 
 async def push_artifact(repository: Repository, data: bytes, media_type: str, title: str = "") -> Descriptor:
-    """Store ``data`` under the repository's tag and return its manifest."""
+    """Push ``data`` as a single-file OCI artifact under the repository's tag; return the manifest's descriptor."""
     config, layer = Descriptor.of(OCI_EMPTY, b"{}"), Descriptor.of(media_type, data, {TITLE: title} if title else None)
     await repository.put_blob(config, b"{}")
     await repository.put_blob(layer, data)

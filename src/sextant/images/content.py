@@ -23,7 +23,7 @@ _PIECE_BYTES = 1 << 20
 
 
 class ContentStore:
-    """A content store below ``directory``, with ``blobs/sha256/<hex>`` and ``ingest/<key>``.
+    """A content-addressed blob store below ``directory``, with ``blobs/sha256/<hex>`` and ``ingest/<key>``.
 
     A new blob that also exists in the ``neighbour`` store is hard-linked to it. Each store deletes independently.
     """

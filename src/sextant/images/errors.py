@@ -49,4 +49,4 @@ class ImageError(InvalidArgumentError):
 
 
 class VerificationError(PermissionDeniedError):
-    """An image is not signed, attested or named as a policy demands."""
+    """An image policy rejected the image: its signature, attestations or name do not meet the requirements."""

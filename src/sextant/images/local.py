@@ -79,7 +79,10 @@ class LocalImage:
                     await repository.put_blob(part, file)
 
     def save(self, target: Path, name: str, omit: Container[str] = ()) -> None:
-        """Write an OCI layout archive, without the blobs in ``omit``, which its reader has already."""
+        """Save the image as an OCI layout archive.
+
+        The blobs in ``omit``, which the receiver already has, are left out.
+        """
         index = write_index([replace(self.top, annotations=dict.fromkeys(_NAMES, name))])
         with tarfile.open(target, "w") as archive:
 
@@ -106,7 +109,7 @@ async def pull_image(repository: Repository, content: ContentStore, platform: Pl
 
 
 async def fetch_process(repository: Repository, platform: Platform) -> JSONObject:
-    """Return ``Entrypoint``, ``Cmd`` and the other defaults of the repository's image, without its layers."""
+    """Fetch a remote image's ``Entrypoint``, ``Cmd`` and other process defaults, without pulling its layers."""
     _, _, manifest = await _platform_manifest(repository, platform)
     if manifest.config.size > MAX_MANIFEST_BYTES:
         raise ImageError(f"the config of {repository.reference} has more than {MAX_MANIFEST_BYTES} bytes")
@@ -123,7 +126,7 @@ async def _platform_manifest(repository: Repository, platform: Platform) -> tupl
 
 
 def load_image(source: Path, content: ContentStore) -> LocalImage:
-    """Read the one image of an OCI layout, as a directory or an archive, or of what ``docker save`` wrote."""
+    """Load the single image in an OCI layout (directory or archive) or a ``docker save`` archive into ``content``."""
     try:
         if source.is_dir():
             return _load_layout(lambda name: (source / name).open("rb"), content)
@@ -149,7 +152,7 @@ def open_layer(blob: Path) -> Iterator[tarfile.TarFile]:
 
 
 def store_file(content: ContentStore, file: IO[bytes], media_type: str) -> Descriptor:
-    """Put a seekable file into the store under whatever digest it has."""
+    """Hash a seekable file, add it to the content store, and return its descriptor."""
     file.seek(0)
     digest = hashlib.sha256()
     while piece := file.read(1 << 20):

@@ -27,9 +27,9 @@ async def fetch_file(
     *,
     egress: EgressPolicy | None = None,
 ) -> bytes:
-    """Return the file at ``location``.
+    """Fetch a file from a path, a URL or an OCI registry.
 
-    With an ``image_policy`` file, only what one of its policies accepts is returned.
+    If an ``image_policy`` file is given, the content is returned only if one of its policies accepts it.
     """
     scheme = location.partition("://")[0].lower() if "://" in location else ""
     if scheme in ("oci", "registry"):

@@ -1,6 +1,6 @@
-"""The node agent as a component: registers the node, runs a worker per pod, serves the kubelet API, services and DNS.
+"""The node agent (kubelet): registers the node, runs a worker per pod, and serves the kubelet API, Services and DNS.
 
-All its knowledge is rebuilt from the API and the runtime's labels after a restart; containers do not notice one.
+After a restart it rebuilds its state from the API and the runtime's labels; running containers are not affected.
 """
 
 import logging
@@ -241,7 +241,7 @@ class NodeAgent:
         return self._informers.informer(PODS, selection=self._mine)
 
     def _pods(self) -> list[JSONObject]:
-        """The pods of this node with their newest statuses."""
+        """Return this node's pods, each with the latest status from the status manager."""
         return [self._services.statuses.current(pod) for pod in self._pod_informer().lister.list()]
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:

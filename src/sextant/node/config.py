@@ -50,5 +50,5 @@ class NodeConfig:
 
 
 def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
-    """Return ``allowedUnsafeSysctls`` of a KubeletConfiguration, if there is that file."""
+    """Return ``allowedUnsafeSysctls`` from a KubeletConfiguration file; empty if the file does not exist."""
     return read_kubelet_configuration(file).allowed_unsafe_sysctls

@@ -72,7 +72,7 @@ class CRIClient:
         self._counts = counts
 
     async def call(self, service: str, method: str, body: JSONObject, *, seconds: float = CALL_SECONDS) -> JSONObject:
-        """One unary call.
+        """Make a unary CRI call with a deadline of ``seconds``, and return the response.
 
         Raises:
             CRIError: with the runtime's code, UNAVAILABLE or DEADLINE_EXCEEDED.
@@ -148,7 +148,7 @@ class CRIClient:
         return str((await self.call(RUNTIME, method, body))["url"])
 
     async def image(self, image: str) -> JSONObject | None:
-        """The CRI Image of that name or id, None when it is not present."""
+        """Call ImageStatus: return the CRI Image with this name or id, or None if it is not present."""
         return (await self.call(IMAGES, "ImageStatus", {"image": {"image": image}})).get("image") or None
 
     async def pull(self, image: str, auth: JSONObject | None = None) -> str:
@@ -159,7 +159,7 @@ class CRIClient:
         return list((await self.call(IMAGES, "ListImages", {})).get("images") or [])
 
     async def events(self) -> ClientStream:
-        """The stream of container events over an HTTP transport, one JSON document a line."""
+        """Open the GetContainerEvents stream over an HTTP transport. Each line is one JSON event."""
         assert not isinstance(self._transport, GrpcChannel), "over gRPC there is follow()"
         return await self._transport.stream("POST", f"/{RUNTIME}/GetContainerEvents", body=b"{}")
 
@@ -186,7 +186,7 @@ class CRIClient:
         await self.call(IMAGES, "RemoveImage", {"image": {"image": image}})
 
     async def image_file_system(self) -> JSONObject:
-        """Usage of the file system that holds images."""
+        """Call ImageFsInfo: return the usage of the image file system."""
         systems = (await self.call(IMAGES, "ImageFsInfo", {}, seconds=30)).get("imageFilesystems") or [{}]
         return dict(systems[0])
 
@@ -200,7 +200,7 @@ class CRIClient:
         return list((await self.call(RUNTIME, "ListContainerStats", {}, seconds=30)).get("stats") or [])
 
     async def observe(self, uid: str) -> RuntimePodStatus:
-        """Return the runtime status of one pod, newest first.
+        """Return a pod's runtime status: its sandboxes and containers, newest first.
 
         Sandboxes are read last, so a container that died with its sandbox never appears next to a ready sandbox.
         """
@@ -234,7 +234,7 @@ class CRIClient:
 
 
 async def _present(question: Awaitable[T]) -> T | None:
-    """Return the call's result, or None if the object was removed since it was listed."""
+    """Await a CRI call; return None on NOT_FOUND, which means the object was removed since it was listed."""
     try:
         return await question
     except CRIError as error:

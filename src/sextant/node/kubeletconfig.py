@@ -1,4 +1,4 @@
-"""The fields of a KubeletConfiguration that the node honours. Any other field is refused."""
+"""Parsing the supported fields of a KubeletConfiguration file. Any other field is rejected."""
 
 import posixpath
 from collections.abc import Mapping
@@ -19,7 +19,10 @@ _Reserved = dict[Literal["cpu", "memory", "ephemeral-storage", "pid"], str | int
 
 @dataclass(frozen=True, slots=True)
 class KubeletConfiguration:
-    """Parsed values; CPU is in millicores. ``kube_reserved`` None stands for the default reserve."""
+    """A parsed KubeletConfiguration.
+
+    CPU is in millicores; a ``kube_reserved`` of None means the default reservation.
+    """
 
     allowed_unsafe_sysctls: tuple[str, ...] = ()
     thresholds: tuple[Threshold, ...] = DEFAULT_HARD
@@ -57,7 +60,7 @@ class _Document(msgspec.Struct, rename="camel"):
 
 
 def read_kubelet_configuration(file: Path) -> KubeletConfiguration:
-    """Read ``file``; without it everything has its default.
+    """Read a KubeletConfiguration file. If it does not exist, return the defaults.
 
     Raises:
         ConfigError: a field is unsupported or invalid.

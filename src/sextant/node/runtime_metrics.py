@@ -11,7 +11,7 @@ _BOUNDS = (0.005, 0.0125, 0.03125, 0.078125, 0.1953125, 0.48828125, 1.220703125,
 
 
 class OperationCounts:
-    """Calls to the container runtime by their type."""
+    """Metrics of CRI calls by operation type: counts, errors and durations."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -21,11 +21,14 @@ SIGNALS = {
 """The resource that each signal measures."""
 CONDITIONS = {MEMORY: MEMORY_PRESSURE, STORAGE: DISK_PRESSURE, INODES: DISK_PRESSURE, PIDS: PID_PRESSURE}
 DEFAULT_DISK_CEILING = 5 << 30
-"""The kubelet's default percentages are capped at this: a tenth of a large disk is plenty of room."""
+"""The cap, in bytes, on the kubelet's default percentage thresholds for disks.
+
+On a large disk, 10% is far more than needed.
+"""
 
 
 class Observation(NamedTuple):
-    """One reading of a signal."""
+    """One reading of an eviction signal: the available amount and the capacity."""
 
     available: int
     capacity: int
@@ -33,7 +36,7 @@ class Observation(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """An absolute quantity, or a fraction of the capacity that is at most ``ceiling`` if that is set."""
+    """An eviction threshold's value: an absolute quantity, or a fraction of capacity capped at ``ceiling`` if set."""
 
     quantity: int = 0
     fraction: float = 0.0
@@ -41,7 +44,7 @@ class Amount:
 
     @classmethod
     def parse(cls, text: str) -> "Amount":
-        """Read ``500Mi`` or ``10%``.
+        """Parse a quantity such as ``500Mi`` or a percentage such as ``10%``.
 
         Raises:
             ValueError: it is neither, or out of range.
@@ -62,7 +65,7 @@ class Amount:
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
-    """Met while less than ``value`` is available. Without a grace period it is a hard threshold."""
+    """An eviction threshold, met while less than ``value`` is available. Without a grace period it is a hard one."""
 
     signal: str
     value: Amount
@@ -97,7 +100,7 @@ def parse_thresholds(
     *,
     merges_defaults: bool = False,
 ) -> tuple[Threshold, ...]:
-    """Read the kubelet's four eviction maps. ``hard`` replaces all the defaults unless ``merges_defaults``.
+    """Parse the kubelet's eviction settings. ``hard`` replaces all the defaults unless ``merges_defaults``.
 
     Raises:
         ValueError: a signal is unknown or a value invalid.
@@ -135,7 +138,7 @@ def with_allocatable(thresholds: Iterable[Threshold]) -> tuple[Threshold, ...]:
 
 
 class PressureTracker:
-    """Follows thresholds over time: grace periods, minimum reclaim and the conditions' transition period."""
+    """Tracks eviction thresholds over time: grace periods, minimum reclaim and the pressure transition period."""
 
     def __init__(self, thresholds: Iterable[Threshold], transition_seconds: float) -> None:
         self.thresholds = tuple(thresholds)
@@ -146,7 +149,7 @@ class PressureTracker:
         self._due: list[Threshold] = []
 
     def update(self, observations: Mapping[str, Observation], now: float) -> list[Threshold]:
-        """Return the thresholds to act on, those of memory first, and set ``conditions``."""
+        """Update the pressure ``conditions`` and return the eviction thresholds to act on, memory first."""
         met = [
             threshold
             for threshold in self.thresholds

@@ -37,7 +37,7 @@ logger = logging.getLogger("sextant.runtime.config")
 
 
 def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject:
-    """Read the file and merge its imports over it."""
+    """Read a containerd ``config.toml`` and merge the files in its ``imports`` over it."""
     try:
         data = path.read_bytes()
         document = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))

@@ -175,7 +175,7 @@ async def _try_containers(runc: Runc, root: Path, findings: HostFeatures) -> Non
 
 
 async def _smoke(runc: Runc, root: Path, clamps: HostLimits) -> str:
-    """Run a container of the machine's own /bin/true; returns why it failed, "" if it did not."""
+    """Run a test container with the host's /bin/true; return the failure message, or "" on success."""
     bundle = Path(tempfile.mkdtemp(dir=root, prefix="probe-"))
     try:
         spec = build_spec(_smoke_input(bundle, clamps))

@@ -15,9 +15,10 @@ from sextant.runtime.probe import HostFeatures, probe
 
 
 class RuntimeServer:
-    """Serves CRI on ``config.socket_path``. Stopping it leaves the containers running: ``StopAll`` ends them.
+    """The container runtime daemon, which serves the CRI on ``config.socket_path``.
 
-    ``registry`` holds the plug-ins beyond the built-in ones.
+    Stopping it leaves the containers running; ``StopAll`` stops them. ``registry`` holds the plug-ins beyond the
+    built-in ones.
     """
 
     def __init__(self, config: RuntimeConfig, clock: Clock, registry: Registry | None = None) -> None:

@@ -1,1 +1,1 @@
-"""Formats of the Go standard library that the originals expose, such as durations and letter case."""
+"""Go standard library formats that the upstream projects expose, such as durations and letter case."""

@@ -19,7 +19,7 @@ _MAX_CHARACTERS: Final = 100
 
 
 def parse_nanoseconds(text: str) -> int:
-    """Read a duration exactly.
+    """Parse a Go duration such as ``1h30m`` into an exact number of nanoseconds.
 
     Raises:
         ValueError: the text is not a duration, or exceeds 64 bits; the message is Go's.
@@ -46,7 +46,7 @@ def parse_nanoseconds(text: str) -> int:
 
 
 def parse_seconds(text: str) -> float:
-    """Like ``parse_nanoseconds``, in seconds."""
+    """Parse a Go duration such as ``1h30m`` into seconds. Errors are those of ``parse_nanoseconds``."""
     return parse_nanoseconds(text) / SECOND
 
 

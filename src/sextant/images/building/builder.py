@@ -41,9 +41,9 @@ logger = logging.getLogger("sextant.images")
 async def build_image(
     recipe: Recipe, directory: Path, content: ContentStore, access: Access, base: LocalImage | None = None
 ) -> LocalImage:
-    """Build for this machine's platform; the recipe's paths start from ``directory``.
+    """Build an image from a recipe for the host's platform. The recipe's paths are relative to ``directory``.
 
-    ``base`` is the recipe's base image, where the caller has it in ``content`` already.
+    ``base`` is the recipe's base image, if the caller already has it in ``content``.
     """
     draft = _Draft(content)
     if recipe.base != SCRATCH and recipe.host:
@@ -62,7 +62,10 @@ async def build_image(
 
 
 def extend_image(base: LocalImage, layers: Mapping[str, Tree], settings: Recipe) -> LocalImage:
-    """Return ``base`` with more layers, named for its history, and with the command and environment of ``settings``."""
+    """Return the image ``base`` with ``layers`` added, and with the command and environment of ``settings``.
+
+    The keys of ``layers`` name them in the image history.
+    """
     draft = _Draft(base.content)
     draft.start_from(base)
     for name, tree in layers.items():
@@ -132,7 +135,10 @@ class _Draft:
             self.add(tree | shared_libraries(tree) if recipe.base == SCRATCH else tree, "project")
 
     def _find_python(self, base: str) -> str:
-        """Return the interpreter that the base has on its ``PATH``: scripts name it, as a base may lack ``env``."""
+        """Return the path of the Python interpreter on the base image's ``PATH``.
+
+        Scripts name it directly, since the image may lack ``env``.
+        """
         directories = self._env["PATH"].split(":")
         candidates = [posixpath.join(directory, name) for name in ("python3", "python") for directory in directories]
         present = set()

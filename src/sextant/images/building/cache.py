@@ -27,7 +27,7 @@ _LAYERS, _IMAGES = "layers", "images"
 
 
 class BuildCache:
-    """The cache below ``root``. ``runtime_directory`` is that of the node whose images serve as base images."""
+    """The image build cache below ``root``. ``runtime_directory`` locates the node's images, for use as base images."""
 
     def __init__(self, root: Path, runtime_directory: Path, access: Access, progress: Progress) -> None:
         self.root = root / "v1"
@@ -93,7 +93,7 @@ class BuildCache:
         return LocalImage(content, image.top)
 
     async def base_image(self, name: str) -> LocalImage:
-        """Return the image from the node, else from an earlier pull, else from its registry or a mirror of that."""
+        """Return a base image from the node, else from the cache, else by pulling it from its registry or a mirror."""
         reference = parse_reference(name)
         if image := self.node_image(name) or self.image(f"pulled {reference}"):
             return image

@@ -53,7 +53,7 @@ class Instruction:
 
 @dataclass(slots=True, eq=False)
 class Stage:
-    """A ``FROM`` and the instructions after it. Variables in ``base`` are expanded."""
+    """A Dockerfile build stage: a ``FROM`` and the instructions after it. Variables in ``base`` are expanded."""
 
     name: str
     base: str
@@ -108,7 +108,7 @@ class Dockerfile:
         return {name: overrides.get(name, value) for name, value in values.items()}
 
     def _stage(self, reference: str, user: Stage) -> Stage | None:
-        """Return the stage before ``user`` with this name or index."""
+        """Find the build stage with this name or index among those that precede the stage ``user``."""
         earlier = enumerate(self.stages[: self.stages.index(user)])
         return next((stage for index, stage in earlier if reference.lower() in (stage.name, str(index))), None)
 
@@ -124,12 +124,12 @@ class Dockerfile:
         return needed
 
     def _ancestry(self, stage: Stage) -> list[Stage]:
-        """Return the stages whose layers ``stage`` has, from the first to itself."""
+        """Return the chain of build stages that ``stage`` is based on, ending with ``stage`` itself."""
         parent = self._stage(stage.base, stage)
         return [*self._ancestry(parent), stage] if parent else [stage]
 
     def images(self) -> list[str]:
-        """Return the images that the target needs, as the Dockerfile spells them."""
+        """Return the external images that the target stage needs, as written in the Dockerfile."""
         references = ((name, stage) for stage in self._needed_stages() for name in self._references(stage))
         return sorted({name for name, stage in references if name != "scratch" and not self._stage(name, stage)})
 
@@ -164,10 +164,10 @@ class Dockerfile:
                 yield flag
 
     def destinations(self, name: str, image_workdir: str) -> list[str] | None:
-        """Return the paths in the image of the context's file ``name``; none if no instruction reads it.
+        """Return the image paths to which the build context's file ``name`` is copied; empty if it is unused.
 
-        The result is None where replacing those files may differ from a rebuild: a later ``RUN`` or another stage can
-        read the file, a later ``COPY`` replaces it, or its path depends on the base image.
+        Return None if replacing those files could differ from a rebuild: a later ``RUN`` or another stage can read the
+        file, a later ``COPY`` replaces it, or its path depends on the base image.
         """
         ancestry = self._ancestry(self._final)
         instructions = [instruction for stage in ancestry for instruction in stage.instructions]
@@ -278,7 +278,7 @@ def _without_heredocs(instruction: Instruction, shell: list[str]) -> Instruction
 
 
 def _json_form(arguments: str) -> list[str]:
-    """Return the words of ``["a", "b"]``, none for the shell form."""
+    """Parse an instruction's exec form, ``["a", "b"]``; return an empty list for the shell form."""
     try:
         words = json.loads(arguments) if arguments.startswith("[") else []
     except (ValueError, RecursionError):
@@ -313,7 +313,7 @@ def _copied_to(instruction: Instruction, name: str, variables: Mapping[str, str]
 
 
 def _below(source: str, name: str) -> str | None:
-    """Return the path of ``name`` below the pattern ``source``: empty for the file itself, None if it is outside."""
+    """Return the path of ``name`` relative to the COPY source pattern; "" if it is the source, None if outside it."""
     patterns, parts = [part for part in source.split("/") if part not in ("", ".")], name.split("/")
     patterns = [pattern.replace("[^", "[!") for pattern in patterns]
     if len(patterns) > len(parts) or not all(map(fnmatch.fnmatchcase, parts, patterns)):

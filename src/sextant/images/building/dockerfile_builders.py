@@ -53,7 +53,10 @@ async def find_builder() -> str:
 
 
 async def build_dockerfile(dockerfile: Dockerfile, context: Path, cache: BuildCache) -> LocalImage:
-    """Build for this machine's platform into the cache, which the caller has locked."""
+    """Build a Dockerfile for the host's platform and store the image in the cache.
+
+    The caller holds the cache's lock.
+    """
     builder = await find_builder()
     if not builder:
         raise UnavailableError(
@@ -91,7 +94,10 @@ class _Buildah:
         return await run_step(f"buildah {arguments[0]}", [*self._command, *arguments], env=self._env)
 
     async def _prefer_overlay(self) -> None:
-        """Without root, older buildah defaults to the vfs driver, which copies the whole image for every step."""
+        """Select buildah's overlay storage driver if possible.
+
+        Without root, older buildah defaults to the vfs driver, which copies the whole image for every step.
+        """
         storage, option = self._home / "storage", "--storage-driver=overlay"
         if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ or (storage / "vfs-images").exists():
             return

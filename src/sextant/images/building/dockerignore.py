@@ -20,7 +20,7 @@ _WILDCARDS = {"*": "[^/]*", "?": "[^/]", "**": "(?:.*/)?", "**/": "(?:.*/)?"}
 
 
 class DockerIgnore:
-    """The rules of one build context. Paths outside the context are never excluded."""
+    """The ``.dockerignore`` rules of one build context. Paths outside the context are never excluded."""
 
     def __init__(self, context: Path, lines: Iterable[str] = ()) -> None:
         self._context = Path(os.path.abspath(context))  # noqa: PTH100 - a symbolic link is matched by its own name
@@ -39,7 +39,7 @@ class DockerIgnore:
 
     @classmethod
     def load(cls, context: Path) -> "DockerIgnore":
-        """Read the context's file; without one nothing is excluded."""
+        """Read the build context's ``.dockerignore``. If there is none, nothing is excluded."""
         file = context / FILE_NAME
         return cls(context, os.fsdecode(as_utf8(file.read_bytes())).split("\n") if file.exists() else ())
 
@@ -50,7 +50,7 @@ class DockerIgnore:
         return bool(name) and not next(matching, True)
 
     def may_include_below(self, directory: Path) -> bool:
-        """Whether an exception could match below an excluded directory; if none can, it need not be read."""
+        """Whether a ``!`` pattern could re-include a path below an excluded directory. If not, it need not be read."""
         name = f"{self._name(directory)}/"
         prefixes = (re.split(r"[*?\[\\]", pattern)[0] for pattern, _, is_exception in self._rules if is_exception)
         return any(prefix.startswith(name) or name.startswith(prefix) for prefix in prefixes)

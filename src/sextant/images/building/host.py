@@ -41,7 +41,7 @@ _SKELETON = {
 
 
 def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
-    """Return the files, with every shared library that they load, and the environment that they need."""
+    """Return a layer of the wanted host programs with their shared libraries, and the environment that they need."""
     tree, env = dict(_SKELETON), {"LD_LIBRARY_PATH": _LIBRARIES}
     for name in wanted.programs:
         found = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/lib/git-core:/usr/libexec/git-core")
@@ -63,7 +63,7 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
 
 
 def _ca_bundle() -> Path | None:
-    """Return the certificate authorities that this Python trusts, else those of Debian's or Red Hat's systems."""
+    """Return the path of the CA bundle that this Python trusts, else of Debian's or Red Hat's system bundle."""
     places = (ssl.get_default_verify_paths().cafile, _CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt")
     return next((Path(place) for place in places if place and Path(place).is_file()), None)
 

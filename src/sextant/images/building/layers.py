@@ -39,13 +39,16 @@ class Entry:
 
 
 Tree = dict[str, Entry]
-"""Entries by their absolute path in the image."""
+"""The contents of a layer: entries by their absolute path in the image."""
 
 
 def tree_of(
     source: Path, target: str, exclude: Collection[str] = (), owner: int = 0, ignore: DockerIgnore | None = None
 ) -> Tree:
-    """Return ``source`` placed at ``target``; ``exclude`` has patterns for names and for paths below ``source``."""
+    """Return the layer entries that place the host file or directory ``source`` at ``target`` in the image.
+
+    ``exclude`` holds patterns for file names and for paths below ``source``.
+    """
     ignore = ignore or DockerIgnore(source)
     if source.is_dir():
         tree = _entries_below(source, target, [pattern.rstrip("/") for pattern in (*_NEVER, *exclude)], owner, ignore)
@@ -83,7 +86,7 @@ def with_parents(tree: Tree) -> Tree:
 
 
 def store_layer(tree: Tree, content: ContentStore) -> tuple[Descriptor, str]:
-    """Return the compressed layer and its diff id."""
+    """Write the tree to the content store as a gzipped tar layer; return its descriptor and diff id."""
     diff, compressor = hashlib.sha256(), isal_zlib.compressobj(2, wbits=_GZIP_WINDOW)
     with tempfile.TemporaryFile(dir=content.ingests) as file:
         for piece in _tar(tree):

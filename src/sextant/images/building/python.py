@@ -47,13 +47,16 @@ def project_tree(project: str, directory: Path, version: str, interpreter: str, 
 
 
 def site_tree(site: Path, interpreter: str) -> Tree:
-    """Return what ``pip install --target`` wrote, with console scripts that start ``interpreter``."""
+    """Return layer entries for a ``pip install --target`` directory, with console scripts that run ``interpreter``."""
     tree = tree_of(site, PACKAGES, [f"*.dist-info/{name}" for name in _OF_THIS_MACHINE])
     return tree | _scripts(metadata.distributions(path=[str(site)]), interpreter)
 
 
 def _ignored_members(wheel: Path, project: Path, ignore: DockerIgnore) -> list[str]:
-    """Return the wheel's files whose source, in a flat or a src layout, is excluded: build backends ignore that."""
+    """Return the wheel members whose source file ``.dockerignore`` excludes, since build backends do not honour it.
+
+    Flat and src layouts are supported.
+    """
     with zipfile.ZipFile(wheel) as archive:
         sources = [(name, root / name) for name in archive.namelist() for root in (project, project / "src")]
     return [name for name, source in sources if source.is_file() and ignore.excludes(source)]
@@ -82,7 +85,7 @@ def _pip(*arguments: str, env: dict[str, str] | None = None) -> None:
 
 
 def installed_tree(requirements: Iterable[str], interpreter: str) -> Tree:
-    """Return the installed distributions that meet ``requirements``, with those that they need."""
+    """Return layer entries for the locally installed distributions in ``requirements``, and their dependencies."""
     distributions, tree = _closure(requirements), Tree()
     for distribution in distributions:
         is_editable = '"editable":true' in (distribution.read_text("direct_url.json") or "").replace(" ", "")
@@ -140,7 +143,10 @@ def _scripts(distributions: Iterable[metadata.Distribution], interpreter: str) -
 
 
 def bytecode_of(tree: Tree) -> Tree:
-    """Return the host's up-to-date bytecode for the sources, marked to be loaded without a timestamp check."""
+    """Return layer entries for the host's up-to-date ``.pyc`` files of the tree's sources.
+
+    They are marked to load without a timestamp check.
+    """
     found = {}
     for path, entry in tree.items():
         if path.endswith(".py") and isinstance(entry.content, Path):

@@ -50,7 +50,10 @@ class Recipe(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def dockerfile_of(place: Path) -> Path | None:
-    """Return the Dockerfile of a file or a directory; None for a recipe, which comes first in a directory."""
+    """Return the Dockerfile to build for a file or directory; None if a recipe applies.
+
+    In a directory, a recipe takes precedence.
+    """
     if place.is_dir():
         return None if has_recipe(place) else find_dockerfile(place)
     is_named_so = any(word in place.name.lower() for word in ("dockerfile", "containerfile"))
@@ -65,7 +68,7 @@ def has_recipe(directory: Path) -> bool:
 
 
 def read_toml(file: Path) -> dict[str, Any]:
-    """Return the file's tables, none if it does not exist."""
+    """Parse a TOML file; return an empty dict if it does not exist."""
     try:
         return tomllib.loads(as_utf8(file.read_bytes()).decode()) if file.exists() else {}
     except (tomllib.TOMLDecodeError, UnicodeError) as problem:
@@ -73,7 +76,7 @@ def read_toml(file: Path) -> dict[str, Any]:
 
 
 def load_recipe(place: Path) -> tuple[Recipe, Path]:
-    """Return the recipe in a file or a directory, and the directory that its paths start from."""
+    """Load the image recipe from a file or directory; also return the directory that its paths are relative to."""
     candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
     file = next((candidate for candidate in candidates if candidate.exists()), None)
     if file is None:

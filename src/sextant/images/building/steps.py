@@ -1,4 +1,4 @@
-"""Running a build tool: its output is shown as it comes, and a cancelled build ends the tool with all its children."""
+"""Running an external build tool with streamed output. Cancelling the build stops the tool and all its children."""
 
 import asyncio
 import contextlib
@@ -29,10 +29,10 @@ async def run_step(
     directory: Path | None = None,
     env: Mapping[str, str] | None = None,
 ) -> list[str]:
-    """Run ``command`` to its end and return its last lines. Each line also goes to ``progress``.
+    """Run a build command and return its last output lines. Each line is also passed to ``progress``.
 
     Raises:
-        BuildError: it ended with another code than 0; ``title`` begins the message.
+        BuildError: it exited with a non-zero code; the message begins with ``title``.
 
     """
     process = await asyncio.create_subprocess_exec(

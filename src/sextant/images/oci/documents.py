@@ -19,14 +19,14 @@ def decode(data: bytes, shape: type[T], place: str) -> T:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Convert text that Windows editors and shells wrote to plain UTF-8."""
+    """Convert UTF-16 or UTF-8 text with a byte order mark, as Windows tools write it, to plain UTF-8."""
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return data.decode("utf-16", errors="replace").encode()
     return data.removeprefix(codecs.BOM_UTF8)
 
 
 def from_base64(text: str, place: str) -> bytes:
-    """Accept both alphabets, with or without padding, as DSSE and protobuf's JSON demand."""
+    """Decode standard or URL-safe base64, with or without padding, as DSSE and protobuf's JSON require."""
     try:
         return base64.b64decode(text.replace("-", "+").replace("_", "/") + "=" * (-len(text) % 4), validate=True)
     except ValueError as problem:

@@ -79,7 +79,7 @@ class Manifest:
 
 
 def oci_layer(layer: Descriptor) -> Descriptor:
-    """Return the layer under OCI's name for its media type."""
+    """Return a layer's descriptor with a Docker media type translated to the OCI equivalent."""
     oci_types = {DOCKER_LAYER: OCI_LAYER, f"{DOCKER_LAYER}.gzip": f"{OCI_LAYER}+gzip"}
     return replace(layer, media_type=oci_types.get(layer.media_type, layer.media_type))
 
@@ -123,7 +123,7 @@ def _annotations(document: dict[str, Any], place: str) -> dict[str, str]:
 
 
 def describe_referrer(data: bytes, media_type: str) -> tuple[str, Descriptor]:
-    """Return the digest of a manifest's subject ("" without one) and the manifest's entry in a list of referrers."""
+    """Return the digest of a manifest's ``subject`` ("" if none), and its descriptor for the OCI referrers list."""
     document = load_object(data, "manifest")
     subject = parse_descriptor(document["subject"], "manifest.subject").digest if document.get("subject") else ""
     config = parse_descriptor(document["config"], "manifest.config").media_type if "config" in document else ""
@@ -132,7 +132,7 @@ def describe_referrer(data: bytes, media_type: str) -> tuple[str, Descriptor]:
 
 
 def write_manifest(config: Descriptor, layers: Iterable[Descriptor], **fields: Any) -> bytes:
-    """Encode an OCI manifest; of ``fields`` (``artifactType``, ``subject``, ``annotations``) empty ones are omitted."""
+    """Encode an OCI manifest. Empty ``fields`` (``artifactType``, ``subject``, ``annotations``) are omitted."""
     parts = {"config": config.to_json(), "layers": [layer.to_json() for layer in layers]}
     given = {name: value for name, value in fields.items() if value}
     return orjson.dumps({"schemaVersion": 2, "mediaType": OCI_MANIFEST, **parts, **given})

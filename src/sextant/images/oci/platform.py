@@ -38,7 +38,7 @@ def host_platform() -> Platform:
 
 
 def normalize(os: str, architecture: str, variant: str) -> Platform:
-    """Fill in the variant that an image leaves out."""
+    """Return a normalised Platform, with the default variant filled in: v8 for arm64, v7 for arm."""
     if architecture == "arm64" and variant in ("", "8"):
         variant = "v8"
     if architecture == "arm" and not variant:
@@ -58,7 +58,10 @@ def acceptable(host: Platform) -> list[Platform]:
 
 
 def select(manifests: Sequence[Descriptor], host: Platform) -> Descriptor:
-    """Pick the best entry for ``host``; among equals the first wins, attestations (unknown/unknown) never do."""
+    """Select the manifest of an image index that best matches the ``host`` platform.
+
+    The first wins a tie; attestation manifests (unknown/unknown) are never selected.
+    """
     offered: list[tuple[Platform, Descriptor]] = []
     for entry in manifests:
         at = entry.platform

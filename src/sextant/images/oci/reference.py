@@ -54,12 +54,15 @@ def is_tag(text: str) -> bool:
 
 
 def is_path(text: str) -> bool:
-    """Whether ``text`` can name a repository within a registry."""
+    """Whether ``text`` is a valid repository path, such as ``library/nginx``."""
     return len(text) <= 255 and _PATH.match(text) is not None
 
 
 def parse_reference(text: str) -> Reference:
-    """Read a reference as docker, crictl and kubelet do; a name without tag and digest means ``:latest``."""
+    """Parse an image reference as docker, crictl and the kubelet do.
+
+    Without a tag or digest, ``:latest`` is implied.
+    """
     rest, _, digest = text.partition("@")
     if "@" in text and not is_digest(digest):
         message = f"invalid image reference {text!r}: digest {digest!r} is not sha256:<64 hex digits>"

@@ -1,1 +1,1 @@
-"""Which images may run: the ClusterImagePolicy of Sigstore's policy-controller, and the verifier that applies it."""
+"""Image admission policy: the ClusterImagePolicy of Sigstore's policy-controller, and its verifier."""

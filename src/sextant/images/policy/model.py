@@ -30,7 +30,7 @@ class _Part(msgspec.Struct, rename="camel", forbid_unknown_fields=True, frozen=T
 
 
 class Pattern(_Part, frozen=True):
-    """``REPOSITORY[@DIGEST]``, where ``*`` stands for anything but a slash and ``**`` for anything."""
+    """An image glob, ``REPOSITORY[@DIGEST]``. ``*`` matches anything but a slash, and ``**`` matches anything."""
 
     glob: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_:/*.@\[\]-]+\Z", max_length=512)]
 
@@ -121,7 +121,10 @@ class Static(_Part, frozen=True):
 
 
 class Attestation(_Part, frozen=True):
-    """A required signed statement; ``builder`` is its SLSA builder id, ``require`` a part of its predicate."""
+    """An attestation that a policy requires.
+
+    ``builder`` is its SLSA builder id; its predicate must contain ``require``.
+    """
 
     predicate_type: str
     name: str = ""

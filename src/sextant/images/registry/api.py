@@ -86,9 +86,10 @@ class DistributionAPI:
         return await self._routes[method, found[2]](_Call(request, user, self._storage.repository(found[1]), found[3]))
 
     def collect_garbage(self, keep: int) -> None:
-        """Delete all but the last ``keep`` manifests that each tag has left, and blobs that were unused last time too.
+        """Garbage-collect the registry: delete old manifests and unused blobs. Blocks.
 
-        Blocks. The delay spares the blobs of a push whose manifest is still to come.
+        Of the manifests that a tag previously pointed to, the last ``keep`` are kept. A blob is deleted only if it was
+        also unused in the previous run, which spares the blobs of a push whose manifest has not arrived yet.
         """
         with self._changing:
             for repository in map(self._storage.repository, self._storage.names()):
@@ -239,7 +240,10 @@ def _page(request: Request, key: str, names: list[str], **fields: str) -> Respon
 
 
 def _span(header: str, size: int) -> tuple[int, int] | None:
-    """Return start and end of a single range; any other ``Range`` gets the whole blob, as HTTP allows."""
+    """Parse an HTTP ``Range`` header with a single range into start and end.
+
+    For any other header return None, which serves the whole blob, as HTTP allows.
+    """
     found = _RANGE.fullmatch(header)
     if found is None or not any(found.groups()):
         return None

@@ -84,7 +84,10 @@ class AuditLog:
         self.head, self._size, self._unrecorded = digest_of(line), self._size + len(line) + 1, 0
 
     def _rotate(self) -> None:
-        """Give the full file a number, and replace it atomically by one whose first record continues the chain."""
+        """Rotate the audit log to a numbered file.
+
+        The new file replaces it atomically, and its first record continues the hash chain.
+        """
         os.fsync(self._descriptor)
         older, line = rotated_logs(self._path), self._line(_ROTATE, {})
         aside = Path(f"{self._path}.{int(older[-1].suffix[1:]) + 1 if older else 1}")

@@ -7,7 +7,7 @@ from sextant.wire.http.messages import Response
 
 
 class ProtocolError(SextantError):
-    """A refusal with its HTTP status and one of the specification's codes."""
+    """An error response of the OCI distribution API, with its HTTP status and the specification's error code."""
 
     def __init__(self, status: int, code: str, message: str, *headers: tuple[str, str]) -> None:
         super().__init__(message)

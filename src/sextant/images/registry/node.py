@@ -1,4 +1,4 @@
-"""The images of a node as repositories, read straight from its runtime's records and content store."""
+"""A node's local images as registry repositories, read directly from the runtime's records and content store."""
 
 import contextlib
 from collections.abc import Iterator

@@ -61,7 +61,7 @@ class Storage:
         return sorted(name.replace("+", "/") for name in _names(self._repositories))
 
     def collect_garbage(self, *, dry_run: bool = False, delete_untagged: bool = False) -> tuple[int, int]:
-        """Remove the blobs that no manifest names; return their number and bytes."""
+        """Remove the blobs that no manifest references; return their count and total size in bytes."""
         repositories = [self.repository(name) for name in self.names()]
         doomed = {repository: repository.untagged() if delete_untagged else [] for repository in repositories}
         garbage = self.unused_blobs(doomed)
@@ -74,7 +74,10 @@ class Storage:
         return len(garbage), size
 
     def unused_blobs(self, doomed: "Mapping[StoredRepository, Collection[str]] | None" = None) -> set[str]:
-        """Return the blobs that no manifest names; ``doomed`` lists per repository manifests that do not count."""
+        """Return the blobs that no manifest references.
+
+        ``doomed`` lists, per repository, manifests to treat as already deleted.
+        """
         doomed = {self.repository(name): () for name in self.names()} if doomed is None else doomed
         return set(self.content.digests()).difference(*(found.used_digests(gone) for found, gone in doomed.items()))
 
@@ -152,7 +155,7 @@ class StoredRepository:
             _write(self._directory / "tags" / tag, entry.digest.encode())
 
     def delete_manifest(self, target: str) -> None:
-        """Remove a tag, or by its digest a manifest with all its tags."""
+        """Delete a tag or, if ``target`` is a digest, the manifest and all its tags."""
         if is_tag(target):
             _remove(self._directory / "tags" / target)
             return
@@ -165,7 +168,7 @@ class StoredRepository:
         _remove(record)
 
     def _remember(self, tag: str, successor: str) -> None:
-        """Add the manifest that ``tag`` is about to leave to the tag's history."""
+        """Before ``tag`` moves to the manifest ``successor``, add its current manifest to the tag's history."""
         if (file := self._directory / "tags" / tag).exists() and (former := file.read_text()) != successor:
             history = [*(digest for digest in self._history(tag) if digest not in (former, successor)), former]
             _write(self._directory / "history" / tag, "\n".join(history).encode())
@@ -175,11 +178,14 @@ class StoredRepository:
         return file.read_text().split() if file.exists() else []
 
     def untagged(self) -> list[str]:
-        """Return the manifests that no tag leads to, each before its parts."""
+        """Return the manifests that are unreachable from any tag, each index before its members."""
         return self._unreachable(self._manifests(), set())
 
     def superseded(self, keep: int) -> list[str]:
-        """Return the manifests that a tag left more than ``keep`` moves ago, with what only they lead to."""
+        """Return the expired manifests: those older than the last ``keep`` entries of a tag's history.
+
+        Manifests reachable only from them are included.
+        """
         histories = [self._history(tag) for tag in filter(is_tag, _names(self._directory / "history"))]
         if not (expired := {digest for history in histories for digest in history[:-keep]}):
             return []
@@ -199,7 +205,7 @@ class StoredRepository:
         return sorted(doomed, key=lambda digest: self.manifest(digest).media_type not in INDEX_TYPES)
 
     def _reachable(self, roots: set[str]) -> set[str]:
-        """Return ``roots`` with the members of indexes, and with referrers and cosign's tagged signatures."""
+        """Return the manifests reachable from ``roots``, through index members, referrers and cosign signature tags."""
         present, signatures = self._manifests(), [tag for tag in self.tags() if _signed_by(tag)]
         found, pending = set[str](), list(roots)
         while pending:

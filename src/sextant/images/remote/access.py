@@ -34,7 +34,7 @@ class Access:
     hosts_directories: Sequence[Path] = HOSTS_DIRECTORIES
     clock: Clock = field(default_factory=SystemClock)
     egress: EgressPolicy | None = None
-    """Applies to the registry, its token server and its redirects, where a tenant has named the image."""
+    """The egress policy for an image named by a tenant. It covers the registry, its token server and its redirects."""
 
     @asynccontextmanager
     async def open(self, reference: Reference) -> AsyncIterator[Repository]:
@@ -77,7 +77,7 @@ def parse_docker_config(data: bytes, place: str) -> dict[str, Credentials]:
 
 
 def user_credentials() -> dict[str, Credentials]:
-    """Return what ``docker login`` has written for this user."""
+    """Return the current user's registry credentials from Docker's ``config.json``, as written by ``docker login``."""
     file = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     return parse_docker_config(file.read_bytes(), str(file)) if os.access(file, os.R_OK) else {}
 

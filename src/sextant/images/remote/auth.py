@@ -172,7 +172,7 @@ def _refused(server: str, status: int) -> PermissionDeniedError:
 
 
 async def read_all(reply: RegistryReply, limit: int) -> bytes:
-    """The whole body, of at most ``limit`` bytes."""
+    """Read a registry response's whole body. It is an error if it exceeds ``limit`` bytes."""
     pieces: list[bytes] = []
     size = 0
     while piece := await reply.read():

@@ -65,7 +65,7 @@ def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) ->
 
 
 def is_configured(registry: str, directories: Sequence[Path]) -> bool:
-    """Whether an administrator has made a host directory for this very registry."""
+    """Whether this registry has its own ``certs.d``-style host directory; ``_default`` does not count."""
     names = (_directory_name(registry), registry)
     return any((directory / name).is_dir() for directory in directories for name in names)
 
@@ -136,7 +136,7 @@ def _texts(value: Any, place: str) -> list[str]:
 
 
 def _pairs(value: Any, directory: Path) -> list[tuple[Path, Path]]:
-    """Client certificates: files that hold the key too, or pairs of files."""
+    """Parse the ``client`` setting of ``hosts.toml`` into (certificate, key) paths. One file may hold both."""
     pairs = []
     for element in value if isinstance(value, list) else [value] if value else []:
         files = _texts(element, "client")
@@ -154,7 +154,10 @@ def _seconds(text: str) -> float:
 
 
 def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
-    """Docker's form: ``*.crt`` are authorities, ``*.cert`` client certificates with a ``.key`` of the same name."""
+    """Add a host's TLS files in Docker's ``certs.d`` layout.
+
+    ``*.crt`` files are CAs, and ``*.cert`` files are client certificates with a ``.key`` of the same name.
+    """
     certificates = sorted(directory.glob("*.cert"))
     keys = (certificate.with_suffix(".key") for certificate in certificates)
     pairs = tuple((one, key if key.exists() else one) for one, key in zip(certificates, keys, strict=True))

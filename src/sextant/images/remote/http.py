@@ -94,10 +94,10 @@ class RegistryHttp:
         self._idle.clear()
 
     async def send(self, method: str, url: str, headers: Pairs, body: bytes = b"") -> RegistryReply:
-        """Send one request and return when its reply begins.
+        """Send one HTTP request and return the streaming response once its headers arrive.
 
         Raises:
-            TransportError: no reply came.
+            TransportError: no response arrived.
 
         """
         try:

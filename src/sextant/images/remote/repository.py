@@ -72,7 +72,10 @@ class Repository:
         return Descriptor(parse_manifest(data, kind).media_type, digest, len(data)), data
 
     async def claimed_digest(self) -> str:
-        """Return the unverified digest that the registry reports, or "". This does not count as a pull."""
+        """Return the reference's digest as the registry reports it, unverified, or "".
+
+        This does not count as a pull.
+        """
         return await self._first(PULL if self.reference.digest else RESOLVE, lambda one: one.resolve(self.reference))
 
     async def resolve(self) -> Descriptor:
@@ -120,7 +123,11 @@ class Repository:
         await self._first(PUSH, upload)
 
     async def put_manifest(self, media_type: str, data: bytes, tag: str = "") -> Descriptor:
-        """Store a manifest. One with a subject is listed among its referrers, by the registry or else by a tag."""
+        """Push a manifest.
+
+        If it has a ``subject``, it is added to that subject's referrers, by the registry or else through the fallback
+        tag.
+        """
         subject, entry = describe_referrer(data, media_type)
         path, kind = f"/manifests/{tag or entry.digest}", ("content-type", media_type)
         headers, _ = await self._first(PUSH, lambda one: self._ask(one, "PUT", path, kind, payload=data))

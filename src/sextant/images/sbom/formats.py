@@ -70,7 +70,7 @@ class SBOM:
 
 
 def _expression(terms: str) -> str:
-    """Return a licence as an expression of listed SPDX identifiers, "" if it is none."""
+    """Normalise a licence to an SPDX expression of listed identifiers; return "" if it is not one."""
     try:
         return "" if "licenseref-" in terms.lower() else canonicalize_license_expression(terms)
     except InvalidLicenseExpression:

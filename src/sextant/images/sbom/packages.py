@@ -1,4 +1,4 @@
-"""Packages as the databases of package managers and lock files list them."""
+"""Parsing package manager databases and lock files into SBOM packages."""
 
 import re
 import tomllib

@@ -31,7 +31,10 @@ from sextant.images.signing.lookup import (
 )
 
 Form = Literal["referrers", "tag"]
-"""A Sigstore bundle that refers to the image (cosign 3), or a layer under ``sha256-….sig`` and ``.att`` (cosign 2)."""
+"""How a signature is stored: as a Sigstore bundle that refers to the image (cosign 3), or under a tag (cosign 2).
+
+With a tag, it is a layer of ``sha256-….sig`` or ``.att``.
+"""
 
 
 async def sign(repository: Repository, image: Descriptor, key: PrivateKey, form: Form = "referrers") -> None:
@@ -76,7 +79,7 @@ async def attach_bundle(repository: Repository, image: Descriptor, bundle: bytes
 
 
 async def append_layer(repository: Repository, tag: str, layer: Descriptor, data: bytes) -> None:
-    """Add a layer to those that ``tag`` has."""
+    """Append a signature or attestation layer to the manifest at ``tag``, creating the manifest if there is none."""
     try:
         present = parse_manifest((await repository.manifest(tag))[1])
     except NotFoundError:

@@ -27,14 +27,17 @@ PREDICATE_TYPES = {
 
 
 def predicate_uri(name: str) -> str:
-    """Return the URI for one of cosign's short names, or for a URI itself; anything else is a ``ValueError``."""
+    """Return the in-toto predicate type URI for a cosign short name.
+
+    A URI is returned as is; anything else raises ``ValueError``.
+    """
     if name not in PREDICATE_TYPES and ":" not in name:
         raise ValueError(f"predicate type {name!r} is neither a URI nor one of {', '.join(PREDICATE_TYPES)}")
     return PREDICATE_TYPES.get(name, name)
 
 
 def pre_authentication_encoding(payload_type: str, payload: bytes) -> bytes:
-    """Return the bytes that are signed."""
+    """Return DSSE's pre-authentication encoding (PAE) of a payload: the bytes that are actually signed."""
     kind = payload_type.encode()
     return b"DSSEv1 %d %s %d %s" % (len(kind), kind, len(payload), payload)
 

@@ -37,9 +37,10 @@ class _AnyIdentity:
 
 
 def verified_signer(evidence: SignedPayload, trusted_root: str) -> Signer:
-    """Check certificate chain, certificate transparency, log entry, time and signature; return who signed.
+    """Verify a keyless signature and return its signer.
 
-    ``trusted_root`` is the text of a ``trusted_root.json``, empty for that of the public Sigstore instance.
+    The certificate chain, certificate transparency, log entry, time and signature are checked. ``trusted_root`` is the
+    text of a ``trusted_root.json``, or empty for the public Sigstore instance.
     """
     try:
         from sigstore import errors, models  # noqa: PLC0415 - optional, and slow to load
@@ -141,5 +142,8 @@ def _signer(certificate: x509.Certificate) -> Signer:
 
 
 def _der_content(value: bytes) -> bytes:
-    """Drop tag and length; a first length byte above 0x80 counts the length bytes that follow."""
+    """Return the content of a DER value, without its tag and length.
+
+    A first length byte above 0x80 counts the length bytes that follow.
+    """
     return value[2 + max(int.from_bytes(value[1:2]) - 0x80, 0) :]

@@ -84,7 +84,7 @@ class PrivateKey:
         return self.key.sign(message)
 
     def encrypted_pem(self, password: bytes) -> bytes:
-        """Return the content of a ``cosign.key``."""
+        """Return the private key as a password-encrypted PEM file, in the format of ``cosign.key``."""
         plain = self.key.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
@@ -127,7 +127,7 @@ class _Sealed(msgspec.Struct):
 
 
 def load_public_keys(pem: bytes, place: str, hash_name: str = "") -> list[PublicKey]:
-    """Return every key in ``pem``, at least one."""
+    """Parse all public keys in ``pem``. It is an error if there is none."""
     try:
         keys = [serialization.load_pem_public_key(block) for block in _PUBLIC.findall(as_utf8(pem))]
     except (ValueError, UnsupportedAlgorithm) as problem:

@@ -32,9 +32,9 @@ _REFERRER_TYPES = (_ANY_BUNDLE, "application/vnd.dev.cosign.artifact.sig", OCI_E
 
 @dataclass(frozen=True, slots=True)
 class SignedPayload:
-    """A payload with its signatures.
+    """A signed payload and its signatures, not yet verified.
 
-    ``payload_type`` is None outside an envelope, ``bundle`` empty outside a bundle.
+    ``payload_type`` is None if it is not in a DSSE envelope, and ``bundle`` is empty if it is not in a Sigstore bundle.
     """
 
     payload: bytes
@@ -49,7 +49,7 @@ class SignedPayload:
         return any(key.has_signed(message, signature) for signature in self.signatures)
 
     def statement(self) -> Statement:
-        """Parse the payload, once its signature has been verified."""
+        """Parse the payload as an in-toto statement. Call this only after verifying its signature."""
         if self.payload_type == IN_TOTO:
             return decode(self.payload, Statement, "in-toto statement")
         if self.payload_type is not None:
@@ -99,7 +99,10 @@ async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[SignedPa
 
 
 def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]:
-    """Select the newest attachments, round-robin by predicate type: a reproducible image gains some with each build."""
+    """Select the newest signatures and attestations, round-robin by predicate type.
+
+    A reproducible image keeps its digest, so it accumulates more of them with each build.
+    """
     by_type = defaultdict(list)
     for one in sorted(attached, key=lambda one: one.annotations.get(CREATED, ""))[::-1]:
         by_type[one.annotations.get(PREDICATE_TYPE) or one.annotations.get("predicateType")].append(one)

@@ -20,7 +20,10 @@ from sextant.node.pod.spec import every_container
 HIGH_SHARE = 0.85
 LOW_SHARE = 0.80
 PLENTY_BYTES = 10 << 30
-"""No image is collected while this much is free, whatever the disk size: loaded images cannot be pulled again."""
+"""Image GC is skipped while this many bytes are free, whatever the disk size.
+
+Images loaded from an archive cannot be pulled again.
+"""
 MINIMUM_AGE_SECONDS = 120.0
 
 logger = logging.getLogger("sextant.node.imagegc")
@@ -100,7 +103,7 @@ class ImageCollector:
                 logger.warning("image %s was not removed: %s", image["id"], error)
 
     async def _look(self) -> tuple[list[JSONObject], set[str], float]:
-        """Return the images, the ids of those in use, and the current time."""
+        """Return the runtime's images, the ids of those that containers or pods use, and the current time."""
         images, containers = await self._cri.images(), await self._cri.containers()
         in_use = {str(container.get("imageId") or container.get("imageRef") or "") for container in containers}
         in_use |= await self._wanted()
@@ -109,9 +112,9 @@ class ImageCollector:
         return images, in_use, now
 
     async def _wanted(self) -> set[str]:
-        """Return the images that the node's pods reference.
+        """Return the ids of the images that the node's pods reference.
 
-        They are kept, since a loaded image cannot be pulled again.
+        Image GC keeps them, since an image loaded from an archive cannot be pulled again.
         """
         names = {container.get("image") or "" for pod in self._pods() for container in every_container(pod)}
         found: set[str] = set()

@@ -51,7 +51,7 @@ class LocalStorageWatch:
                 self._evict(uid, reason)
 
     async def _layers(self) -> dict[str, dict[str, int]]:
-        """The bytes of every container's writable layer, by pod and name."""
+        """Return the size in bytes of each container's writable layer, by pod UID and container name."""
         found: dict[str, dict[str, int]] = {}
         for entry in await self._cri.container_stats():
             labels = (entry.get("attributes") or {}).get("labels") or {}
@@ -66,7 +66,10 @@ def _is_limited(pod: JSONMapping) -> bool:
 
 
 def _total_limit(pod: JSONMapping) -> Quantity | None:
-    """Return the sum of the containers' storage limits. Unlike for memory, an unlimited container does not lift it."""
+    """Return the pod's ephemeral-storage limit, the sum of its containers' limits; None if there is none.
+
+    Unlike for memory, a container without a limit does not make the pod unlimited.
+    """
     total = pod_resources(pod["spec"], "limits").get(STORAGE)
     return None if total is None or total.is_zero else total
 
@@ -93,7 +96,10 @@ def _storage_limits(pod: JSONMapping) -> dict[str, str]:
 
 
 def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
-    """Return the eviction message, or "" if the pod is within its limits. ``layers`` are writable layer sizes."""
+    """Check a pod's ephemeral storage usage against its limits; return the eviction message, or "" if it fits.
+
+    ``layers`` holds the sizes of the containers' writable layers.
+    """
     if (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY:
         return ""
     for name, limit in _sized_volumes(pod).items():
@@ -112,7 +118,7 @@ def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int
 
 
 def disk_usage(place: Path) -> int:
-    """Return the bytes that a tree takes on its own file system."""
+    """Return a directory tree's disk usage in bytes, excluding nested mounts."""
     return tree_usage(place)[0]
 
 

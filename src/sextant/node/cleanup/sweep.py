@@ -115,7 +115,7 @@ class Sweeper:
 
 
 def remove_strange_logs(root: Path, known: Collection[str]) -> None:
-    """Delete the log directories (``namespace_name_uid``) of pods that are not known."""
+    """Delete orphaned pod log directories (``namespace_name_uid``): those whose UID is not in ``known``."""
     if not root.is_dir():
         return
     for directory in root.iterdir():

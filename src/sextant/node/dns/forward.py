@@ -14,7 +14,10 @@ logger = logging.getLogger("sextant.node.dns")
 
 
 def endpoint_of(upstream: str) -> tuple[str, int]:
-    """Host and port of ``1.1.1.1``, ``1.1.1.1:5353``, ``fd00::1`` or ``[fd00::1]:5353``."""
+    """Split a resolver address into host and port, by default 53.
+
+    It accepts ``1.1.1.1``, ``1.1.1.1:5353``, ``fd00::1`` and ``[fd00::1]:5353``.
+    """
     host, colon, port = upstream.rpartition(":")
     if colon and port.isdigit() and (":" not in host or host.endswith("]")):
         return host.strip("[]"), int(port)
@@ -43,7 +46,7 @@ class Forwarder:
         return dns.build_reply(query, dns.Answer(dns.SERVFAIL, is_authoritative=False))
 
     async def records(self, name: str, kind: int) -> list[dns.Record]:
-        """All records that the resolvers have for a name; none when it cannot be resolved."""
+        """Resolve a name through the upstream resolvers and return its records; empty if it cannot be resolved."""
         data = dns.build_query(name, kind)
         query = dns.parse_query(data)
         reply = await self.ask(data, query, over_tcp=False)

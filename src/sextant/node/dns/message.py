@@ -1,4 +1,4 @@
-"""DNS messages (RFC 1035, EDNS0 of RFC 6891): bytes to questions, records to bytes. No I/O."""
+"""The DNS wire format (RFC 1035, EDNS0 of RFC 6891): parsing queries and encoding replies. No I/O."""
 
 import struct
 from collections.abc import Sequence
@@ -58,7 +58,7 @@ class Answer:
 
 
 def parse_query(data: bytes) -> Query:
-    """Read a query.
+    """Parse a DNS query from its wire format.
 
     Raises:
         DNSFormatError: it is not a query with exactly one question.
@@ -87,7 +87,10 @@ def parse_query(data: bytes) -> Query:
 
 
 def _read_name(data: bytes, offset: int) -> tuple[str, int]:
-    """A name without compression (questions have none)."""
+    """Decode the uncompressed domain name at ``offset``; return it and the next offset.
+
+    Names in questions are not compressed.
+    """
     labels: list[str] = []
     total = 0
     while True:
@@ -105,7 +108,7 @@ def _read_name(data: bytes, offset: int) -> tuple[str, int]:
 
 
 def decode_name(data: bytes) -> str:
-    """A name as a record's data carries it, without compression."""
+    """Decode an uncompressed domain name from a record's data."""
     return _read_name(data, 0)[0]
 
 
@@ -142,14 +145,14 @@ def parse_answers(reply: bytes) -> list[Record]:
 
 
 def _edns_size(data: bytes, offset: int) -> int | None:
-    """The UDP size of an OPT record right after the question, None where there is none."""
+    """Return the EDNS0 UDP payload size from the OPT record that follows the question; None if there is none."""
     if len(data) >= offset + 11 and data[offset] == 0 and data[offset + 1 : offset + 3] == OPT.to_bytes(2, "big"):
         return int.from_bytes(data[offset + 3 : offset + 5], "big")
     return None
 
 
 def encode_name(name: str) -> bytes:
-    """A name without compression."""
+    """Encode a domain name in DNS wire format, without compression."""
     labels = [label.encode("latin-1") for label in name.split(".") if label]
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
@@ -183,7 +186,7 @@ def _encode_record(query: Query, record: Record) -> bytes:
 
 
 def address_record(name: str, address: str, ttl: int = 30) -> Record:
-    """An A or AAAA record, by the form of the address."""
+    """Build an A record for an IPv4 address, or an AAAA record for an IPv6 address."""
     if ":" in address:
         return Record(name, AAAA, IPv6Address(address).packed, ttl)
     return Record(name, A, IPv4Address(address).packed, ttl)
@@ -194,7 +197,7 @@ def srv_record(name: str, port: int, target: str, *, weight: int = 100, ttl: int
 
 
 def name_record(name: str, kind: int, target: str, ttl: int = 30) -> Record:
-    """A record whose data is a name: PTR, NS."""
+    """Build a DNS record whose data is a domain name, such as PTR or NS."""
     return Record(name, kind, encode_name(target), ttl)
 
 

@@ -21,7 +21,7 @@ class ResolverSettings:
 
     @property
     def reachable_by_pods(self) -> tuple[str, ...]:
-        """The IPv4 servers that are not the host's loopback."""
+        """The name servers that pods can reach: those with a non-loopback IPv4 address."""
         addresses = [(server, ip_address(server.partition("%")[0])) for server in self.servers]
         return tuple(one for one, address in addresses if address.version == 4 and not address.is_loopback)
 

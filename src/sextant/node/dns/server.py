@@ -1,4 +1,7 @@
-"""The DNS server of a node: UDP and TCP on one address, the zone for cluster names, upstream resolvers for the rest."""
+"""The node's DNS server, listening on UDP and TCP.
+
+It answers cluster names from the cluster zone, and forwards all others to upstream resolvers.
+"""
 
 import asyncio
 import logging
@@ -68,7 +71,10 @@ class DNSServer:
         self._udp = self._tcp = None
 
     def received(self, data: bytes, reply: Callable[[bytes], None]) -> None:
-        """A UDP query: answered at once from the zone, else forwarded by a bounded number of tasks."""
+        """Handle a UDP query: answer it from the cluster zone, or else forward it upstream.
+
+        The number of concurrent forwarding tasks is bounded.
+        """
         query = _parse(data)
         if query is None:
             return
@@ -89,7 +95,7 @@ class DNSServer:
 
     @staticmethod
     def _leads_on(answer: dns.Answer, query: dns.Query) -> bool:
-        """Whether the answer is only a CNAME, whose target's addresses clients expect too."""
+        """Whether an A or AAAA query was answered with only a CNAME, whose target must be resolved too."""
         return query.type in (dns.A, dns.AAAA) and [record.type for record in answer.records] == [dns.CNAME]
 
     async def _reply_later(

@@ -14,7 +14,7 @@ SCHEMA_VERSION = "1.1.0"
 
 
 class Zone:
-    """The records under ``domain``, and their reverse (PTR) records."""
+    """The cluster DNS zone: the records under ``domain``, and their reverse (PTR) records."""
 
     def __init__(self, domain: str, serial: int) -> None:
         self.domain = domain
@@ -26,7 +26,7 @@ class Zone:
         self._add(dns.name_record(domain, dns.NS, f"ns.dns.{domain}"))
 
     def answer(self, query: dns.Query) -> dns.Answer | None:
-        """The authoritative answer, or None for names of other zones."""
+        """Return the authoritative answer to a DNS query, or None if the name is outside this zone."""
         name = query.name
         if not self._is_ours(name):
             return None
@@ -100,7 +100,7 @@ class Zone:
         self._add_reverse(address, name)
 
     def _add_port(self, base: str, name: str, protocol: str, port: int, target: str) -> None:
-        """SRV records exist for named ports only."""
+        """Add the SRV record for a Service port. Unnamed ports get none."""
         if name:
             self._exists.add(f"_{protocol.lower()}.{base}")
             self._add(dns.srv_record(f"_{name}._{protocol.lower()}.{base}", port, target))

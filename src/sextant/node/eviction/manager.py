@@ -1,6 +1,6 @@
-"""The eviction manager: watches the signals, reclaims what no pod needs, then evicts one pod at a time.
+"""The eviction manager: monitors eviction signals, reclaims node-level resources, then evicts one pod at a time.
 
-It needs neither the API server nor free disk space, since it must work when the shortage has taken those away.
+It needs neither the API server nor free disk space, since resource pressure may make both unavailable.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from sextant.node.thresholds import (
 )
 
 MONITOR_SECONDS = 2.0
-"""The kubelet looks every 10 s; reading the signals here costs a few small files."""
+"""The eviction monitoring interval. The kubelet's is 10 s; here a check reads only a few small files."""
 CLEANUP_SECONDS = 30.0
 ENFORCE_SECONDS = 60.0
 
@@ -60,7 +60,7 @@ class EvictionManager:
 
     @property
     def conditions(self) -> frozenset[str]:
-        """The pressure conditions that are true."""
+        """The node pressure conditions, such as MemoryPressure, that are currently true."""
         return self._tracker.conditions
 
     async def run(self) -> None:
@@ -73,7 +73,7 @@ class EvictionManager:
             await self._services.clock.sleep(MONITOR_SECONDS)
 
     async def enforce_allocatable(self) -> None:
-        """Limit the pods' cgroup, trying until the kernel accepts it."""
+        """Enforce Node Allocatable on the cgroup of all pods, retrying until the kernel accepts the limits."""
         while True:
             try:
                 await asyncio.to_thread(self._capacity.enforce)
@@ -88,7 +88,7 @@ class EvictionManager:
                 return
 
     async def observe(self) -> tuple[list[Threshold], dict[str, Observation]]:
-        """Read the signals and update ``conditions``; return the thresholds to act on, and the readings."""
+        """Read the eviction signals and update ``conditions``; return the thresholds to act on and the readings."""
         observations = await asyncio.to_thread(self._capacity.observe, self._image_dir)
         before = self.conditions
         due = self._tracker.update(observations, self._services.clock.monotonic())
@@ -98,7 +98,7 @@ class EvictionManager:
         return due, observations
 
     async def synchronize(self) -> None:
-        """Act on the most urgent threshold that is met."""
+        """Run one eviction pass for the most urgent threshold that is met: reclaim resources, or evict a pod."""
         if self._image_dir is None:
             await self._find_images()
         due, _ = await self.observe()
@@ -120,7 +120,7 @@ class EvictionManager:
         self._has_image_disk = self._image_dir.stat().st_dev != node_dir.stat().st_dev
 
     async def _reclaim(self, threshold: Threshold) -> None:
-        """Free what finished pods and dead containers hold, and then unused images."""
+        """Reclaim node-level resources: first from finished pods and dead containers, then unused images."""
         if threshold.resource == PIDS:
             return
         for worker in list(self._workers()):

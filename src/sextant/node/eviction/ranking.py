@@ -17,7 +17,7 @@ _MEMORY_TAINT = "node.kubernetes.io/memory-pressure"
 
 @dataclass(slots=True)
 class PodUsage:
-    """How much of one resource a pod uses, in all and by container name."""
+    """A pod's usage of one resource, in total and by container name."""
 
     total: int = 0
     containers: dict[str, int] = field(default_factory=dict)
@@ -48,7 +48,7 @@ def rank(pods: Iterable[JSONObject], resource: str, usage: Mapping[str, PodUsage
 
 
 def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, usage: PodUsage) -> str:
-    """Return the kubelet's message for the pod's status and event."""
+    """Return the eviction message for a pod's status and Event, worded as the kubelet's."""
     resource = threshold.resource
 
     def shown(value: int) -> Quantity:
@@ -65,7 +65,11 @@ def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, 
 
 
 def pressure_rejection(pod: JSONMapping, conditions: Collection[str]) -> Rejection | None:
-    """Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected; else all non-critical."""
+    """Return the admission rejection for a new pod on a node under pressure, or None to admit it.
+
+    Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected. Under any other pressure,
+    all non-critical pods are.
+    """
     if not conditions or is_critical(pod):
         return None
     is_tolerant = quality_of_service(pod) != "BestEffort" or any(

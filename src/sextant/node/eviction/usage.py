@@ -16,7 +16,10 @@ from sextant.node.thresholds import INODES, MEMORY, PIDS
 async def pod_usage(
     services: PodServices, pods: Iterable[JSONObject], resource: str, *, layers: bool = True, files: bool = True
 ) -> dict[str, PodUsage]:
-    """Return usage by pod UID. Of the disk, ``layers`` counts writable layers and ``files`` logs and local volumes."""
+    """Return each pod's usage of ``resource``, by pod UID.
+
+    For disk resources, ``layers`` includes writable layers, and ``files`` includes logs and local volumes.
+    """
     if resource in (MEMORY, PIDS):
         return await _cgroup_usage(services.cri, resource)
     found = await _layer_usage(services.cri, resource) if layers else {}
@@ -30,7 +33,10 @@ async def pod_usage(
 
 
 async def _cgroup_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
-    """A pod's cgroup also holds the pages of its memory-backed volumes, which outlive its containers."""
+    """Return each pod's memory or process usage, from its cgroup statistics.
+
+    The pod cgroup also counts the pages of memory-backed volumes, which outlive the containers.
+    """
     path = ("memory", "workingSetBytes") if resource == MEMORY else ("process", "processCount")
     found: dict[str, PodUsage] = {}
     for stats in await cri.pod_stats():
@@ -44,7 +50,10 @@ async def _cgroup_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
 
 
 async def _layer_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
-    """Exited containers count too: one that fills the disk usually crashes."""
+    """Return each pod's disk usage in its containers' writable layers.
+
+    Exited containers count too, since one that fills the disk usually crashes.
+    """
     found: dict[str, PodUsage] = {}
     for container in await cri.containers():
         try:

@@ -1,4 +1,4 @@
-"""Logs of this node's containers, as the kubelet API gives them.
+"""The kubelet API's container log endpoint.
 
 Upstream counterpart: kubelet's ``GetKubeletContainerLogs``.
 """

@@ -41,7 +41,7 @@ logger = logging.getLogger("sextant.node.server")
 
 
 class KubeletServer:
-    """Logs, exec, attach and port-forward of this node's pods."""
+    """The kubelet API server: serves logs, exec, attach and port-forward for this node's pods."""
 
     def __init__(
         self,

@@ -31,7 +31,10 @@ def _as_it_is(message: Message) -> Message:
 
 @asynccontextmanager
 async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
-    """Yield an HTTP client and the target to upgrade. The client owns the connection and is closed only on failure."""
+    """Yield an HTTP client and the request path for upgrading a connection to a streaming URL.
+
+    The client owns the upgraded connection, so it is closed here only on failure.
+    """
     parts = urlsplit(url)
     client = HttpClient(f"{parts.scheme}://{parts.netloc}")
     async with AsyncExitStack() as failure:
@@ -47,7 +50,7 @@ async def _dialing(url: str) -> AsyncIterator[tuple[HttpClient, str]]:
 
 @asynccontextmanager
 async def open_stream(url: str, protocol: str) -> AsyncIterator[WebSocket]:
-    """Connect to a one-time URL of the runtime."""
+    """Open a WebSocket to a single-use streaming URL of the runtime."""
     async with _dialing(url) as (client, target):
         yield await client.websocket(target, subprotocols=[protocol])
         await client.close()
@@ -61,7 +64,10 @@ async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
 
 
 async def relay_websocket(url: str, protocol: str, far_protocol: str, *translations: Translation) -> Reply:
-    """Speak ``protocol`` to the client and ``far_protocol`` to the runtime; ``translations`` are those of ``pump``."""
+    """Proxy a WebSocket between the client (``protocol``) and the runtime (``far_protocol``).
+
+    ``translations`` are the message converters passed to ``pump``.
+    """
     async with _dialing(url) as (client, target):
         far = await client.websocket(target, subprotocols=[far_protocol])
     return WebSocketResponse(lambda near: _closing(client, pump(near, far, *translations)), protocol)

@@ -44,7 +44,10 @@ def _possible_paths(uid: str, pods_cgroup: str) -> list[str]:
 
 
 class PodCgroups:
-    """Creates and removes pod cgroups. Without a tree (no root, or no cgroups), every call is a no-op."""
+    """The pod cgroup manager: creates and removes pod-level cgroups.
+
+    Without a cgroup tree (no root, or no cgroups), every call is a no-op.
+    """
 
     def __init__(self, tree: CgroupTree | None, pods_cgroup: str = PODS_CGROUP, pids_limit: int = UNLIMITED) -> None:
         self._tree = tree

@@ -93,7 +93,10 @@ class ContainerStarter:
     async def _image(
         self, pod: JSONObject, wanted: JSONObject, start: Start, container: JSONObject | None, waiter: str = ""
     ) -> PresentImage:
-        """Ensure that the image of ``wanted`` is present. Events are recorded for ``container``, or for the pod."""
+        """Ensure that the image named in ``wanted`` is present.
+
+        Events are recorded for ``container``, or for the pod.
+        """
         services, name = self._services, wanted.get("image") or ""
         credentials = every_credential(name, await services.pull_secrets(pod))
         try:

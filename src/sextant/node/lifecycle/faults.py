@@ -35,6 +35,6 @@ class FaultStreak:
 
     @property
     def problem(self) -> str:
-        """The last error once the streak has lasted ``STUCK_SECONDS``, else ""."""
+        """The last node fault, if syncs have been failing for at least ``STUCK_SECONDS``; else ""."""
         is_stuck = self._since is not None and self._clock.monotonic() - self._since >= STUCK_SECONDS
         return self._last if is_stuck else ""

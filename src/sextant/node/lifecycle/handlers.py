@@ -29,7 +29,7 @@ class UnsupportedHandlerError(Exception):
 
 
 async def attempt(handler: JSONMapping, container: JSONMapping, address: str, run_command: RunCommand) -> str:
-    """Run a handler once; return the failure message, or "" on success.
+    """Run a probe or lifecycle hook handler once; return the failure message, or "" on success.
 
     Raises:
         UnsupportedHandlerError: the node does not support this kind of handler.
@@ -53,7 +53,7 @@ async def attempt(handler: JSONMapping, container: JSONMapping, address: str, ru
 
 
 def port_number(port: int | str, container: JSONMapping) -> int:
-    """A port given as a number or as the name of one of the container's ports."""
+    """Resolve a handler's port, given as a number or as the name of a container port, to its number."""
     if isinstance(port, int) or port.isdigit():
         return int(port)
     for known in container.get("ports") or ():

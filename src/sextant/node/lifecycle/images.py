@@ -68,7 +68,7 @@ class _Backoff:
 
 @dataclass(slots=True)
 class _Pull:
-    """An image pull in progress, and the container starts waiting for it."""
+    """An image pull in progress, with the containers that are waiting for it."""
 
     waiters: dict[Key, Callable[[], None]] = field(default_factory=dict)
 

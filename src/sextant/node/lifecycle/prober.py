@@ -41,7 +41,7 @@ class ProbeResult:
     _last: bool | None = None
 
     def add(self, succeeded: bool) -> bool:
-        """Count one result; returns whether the verdict changed."""
+        """Record one probe result; return whether ``passed`` changed."""
         self._run = self._run + 1 if succeeded == self._last else 1
         self._last = succeeded
         threshold = self.success_threshold if succeeded else self.failure_threshold
@@ -204,9 +204,9 @@ class ProbeManager:
 
 @asynccontextmanager
 async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
-    """A timeout counted in steps.
+    """A probe timeout that tolerates stalls of this process, by counting down in ``TIMEOUT_STEPS`` steps.
 
-    A stall of this process costs only one, so an overloaded node kills no healthy container.
+    A stall of any length uses up only one step, so an overloaded node does not kill healthy containers.
     """
     loop = asyncio.get_running_loop()
     timer: asyncio.Handle

@@ -32,7 +32,7 @@ class PodResizer:
         return with_sizes(pod, self._sizes)
 
     def reserved(self, pod: JSONObject) -> JSONObject:
-        """Return the pod with the resources that admission of other pods must count."""
+        """Return the pod with the resources reserved for it during a resize, for admission of other pods to count."""
         return with_sizes(pod, self._reserved)
 
     def marked(self, observed: RuntimePodStatus) -> RuntimePodStatus:

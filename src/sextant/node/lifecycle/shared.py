@@ -55,7 +55,7 @@ class PodServices:
     services: Callable[[], list[JSONObject]]
     admit: Callable[[JSONObject], Awaitable[Rejection | None]]
     neighbours: Callable[[JSONObject], list[JSONObject]]
-    """The other pods that use the node."""
+    """Returns the other pods that use the node's resources, given a pod."""
     isolate: Callable[[JSONObject], Awaitable[None]]
     """Waits until network policies are enforced for a pod's IP."""
     devices: DeviceManager
@@ -66,7 +66,7 @@ class PodServices:
 
     @property
     def dns(self) -> DNSSettings:
-        """Return the current inputs for a pod's resolv.conf."""
+        """Return the current cluster and host DNS settings, from which a pod's resolv.conf is built."""
         return self.dns_settings()
 
     def event(

@@ -61,7 +61,7 @@ async def end_pods(
 
 @dataclass(frozen=True, slots=True)
 class _Means:
-    """The dependencies of pod termination at shutdown, when there is no API server for Events."""
+    """The dependencies of pod termination during node shutdown, when there is no API server to record Events."""
 
     cri: CRIClient
     clock: Clock

@@ -38,7 +38,10 @@ class TerminationServices(Protocol):
 
 
 async def finished_before(work: Coroutine[Any, Any, None], event: asyncio.Event) -> bool:
-    """Run ``work`` until it ends or ``event`` is set, whichever is first; True when it ended. Its errors are raised."""
+    """Run ``work`` until it finishes or ``event`` is set; return True if it finished first.
+
+    Exceptions from ``work`` propagate.
+    """
     task = asyncio.ensure_future(work)
     waiter = asyncio.ensure_future(event.wait())
     try:
@@ -81,7 +84,7 @@ class PodTerminator:
             self.hurried.set()
 
     async def end(self, observed: RuntimePodStatus) -> None:
-        """Stop everything that still runs: app containers together, then sidecars in reverse, then the sandbox."""
+        """Stop the pod: app containers concurrently, then sidecars in reverse order, then the sandbox."""
         self._is_ending = True
         self.hurried.clear()
         clock = self._services.clock

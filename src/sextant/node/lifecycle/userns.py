@@ -1,4 +1,7 @@
-"""Ranges of the host's ids for pods with ``hostUsers: false``. Upstream counterpart: kubelet's ``userns`` manager."""
+"""Allocation of host UID and GID ranges for the user namespaces of pods with ``hostUsers: false``.
+
+Upstream counterpart: kubelet's ``userns`` manager.
+"""
 
 import itertools
 from pathlib import Path

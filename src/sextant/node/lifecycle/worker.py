@@ -257,7 +257,7 @@ class PodWorker:
         self._report(observed, plan, probes)
 
     def _is_held_up(self, plan: Plan) -> bool:
-        """Whether all remaining actions are blocked on image pulls, missing objects or a retry delay."""
+        """Whether all remaining sync actions are blocked on image pulls, missing objects or a retry delay."""
         is_only_starts = not plan.kill and not plan.create_sandbox
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
@@ -532,7 +532,10 @@ class PodWorker:
 
 
 def _is_swap(done: Plan, after: Plan) -> bool:
-    """Whether containers were stopped only to be replaced. Like the kubelet, the node reports no status in between."""
+    """Whether a sync killed containers only to restart them.
+
+    Like the kubelet, the node reports no status in between.
+    """
     starting = {start.name for start in after.start}
     return bool(done.kill) and not done.start and all(kill.name in starting and not kill.cause for kill in done.kill)
 

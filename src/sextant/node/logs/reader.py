@@ -40,7 +40,10 @@ class LineFormatter:
 
     @property
     def is_complete(self) -> bool:
-        """Whether a tail without follow has all its lines. Lines written since the request are excluded."""
+        """Whether all ``tail_lines`` of a request without ``follow`` have been output.
+
+        Lines written since the request are excluded.
+        """
         return not self._options.follow and self._shown == self._options.tail_lines
 
     def format(self, lines: Iterable[bytes]) -> bytes:
@@ -73,7 +76,7 @@ class LineFormatter:
 
 
 def rotated_files(path: Path) -> list[Path]:
-    """The rotated files of a log, oldest first; one that is being compressed counts once."""
+    """Return a log's rotated files, oldest first. A file that is being compressed is listed once."""
     by_name: dict[str, Path] = {}
     for file in sorted(path.parent.glob(f"{path.name}.*")):
         if file.suffix != ".tmp":
@@ -93,7 +96,10 @@ def log_files(directory: Path, attempt: int) -> list[Path]:
 
 
 def read_lines(path: Path) -> Iterator[bytes]:
-    """The whole lines of a file, compressed or not, or compressed meanwhile; none if it has been deleted."""
+    """Yield the complete lines of a plain or gzipped log file.
+
+    If the file was compressed in the meantime, its ``.gz`` is read; if it was deleted, nothing is yielded.
+    """
     packed = path.with_name(f"{path.name}.gz")
     if not path.exists():
         if not packed.exists():
@@ -127,7 +133,7 @@ def tail_offset(path: Path, lines: int) -> tuple[int, int]:
 
 
 def _full_line_ends(data: bytes, is_start: bool) -> list[int]:
-    """Offsets just behind each line that ends with the F tag."""
+    """Return the offset after each full (tag F) CRI log line in ``data``."""
     ends, offset = ([0] if is_start else []), 0
     for index, line in enumerate(data.split(b"\n")[:-1]):
         offset += len(line) + 1
@@ -199,7 +205,7 @@ def _batches(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 def _tail_place(directory: Path, attempt: int, wanted: int | None) -> tuple[list[Iterable[bytes]], int]:
-    """Return the tail's lines from rotated files, and its start offset in the current file."""
+    """Locate the last ``wanted`` log lines: return those in rotated files, and the offset in the current file."""
     current = directory / f"{attempt}.log"
     rotated = rotated_files(current)
     if wanted is None:
@@ -249,7 +255,10 @@ class Follower:
         self._file.seek(offset)
 
     def read(self) -> list[bytes]:
-        """The next lines, none when there are none yet. A rotated file is read to its end before the next one."""
+        """Return the next complete log lines, or an empty list if there are none yet.
+
+        A rotated file is read to its end before the next one.
+        """
         data = self._file.read(PIECE)
         while not data and self._advance():
             data = self._file.read(PIECE)
@@ -257,7 +266,7 @@ class Follower:
         return lines
 
     def drain(self) -> list[bytes]:
-        """Every whole line there is now."""
+        """Read and return all complete log lines that are available now."""
         everything: list[bytes] = []
         while lines := self.read():
             everything += lines

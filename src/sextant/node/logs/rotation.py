@@ -54,7 +54,7 @@ class LogRotator:
             return False
 
     def _tidy(self, path: Path) -> None:
-        """Make room for one more: delete the oldest files, compress the others."""
+        """Prepare for a log rotation: delete the oldest rotated files and compress the others."""
         for leftover in path.parent.glob(f"{path.name}.*.tmp"):
             leftover.unlink()
         files = rotated_files(path)

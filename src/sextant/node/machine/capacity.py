@@ -12,13 +12,16 @@ from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.thresholds import MEMORY, STORAGE, Observation
 
 DEFAULT_RESERVE = {MEMORY: 600 << 20, "pid": 1000}
-"""Kept for Sextant's own processes unless ``kubeReserved`` is set; never more than half the capacity."""
+"""The default ``kubeReserved``, for Sextant's own processes. It is capped at half the capacity."""
 _HARD_SIGNALS = {"memory.available": MEMORY, "nodefs.available": STORAGE}
 _PROC = Path("/proc")
 
 
 class NodeCapacity:
-    """Measures the machine, or the cgroup ``cgroupRoot`` where that has lower limits. Its methods read files."""
+    """Computes the node's capacity, allocatable resources and eviction signals.
+
+    It measures the machine, or the cgroup ``cgroupRoot`` where that has lower limits. Its methods read files.
+    """
 
     def __init__(self, config: KubeletConfiguration, data_dir: Path, tree: CgroupTree | None) -> None:
         self._config = config
@@ -26,7 +29,7 @@ class NodeCapacity:
         self._tree = tree
 
     def capacity(self) -> dict[str, int]:
-        """Return millicores, bytes of memory and storage, and process ids."""
+        """Return the node's capacity: CPU in millicores, memory and storage in bytes, and the number of PIDs."""
         return {
             "cpu": len(os.sched_getaffinity(0)) * 1000,
             MEMORY: self._memory().capacity,
@@ -43,7 +46,7 @@ class NodeCapacity:
         return {name: max(0, total - own.get(name, 0) - system.get(name, 0)) for name, total in capacity.items()}
 
     def allocatable(self) -> dict[str, int]:
-        """Return what pods may request: the unreserved capacity less the hard eviction thresholds."""
+        """Return Node Allocatable: the capacity minus reservations and hard eviction thresholds."""
         capacity, amounts = self.capacity(), self.unreserved()
         for threshold in self._config.thresholds:
             if (name := _HARD_SIGNALS.get(threshold.signal)) and not threshold.grace_seconds:
@@ -51,7 +54,7 @@ class NodeCapacity:
         return amounts
 
     def validate(self) -> None:
-        """Refuse reserves that leave nothing for pods: a cgroup limit of zero would kill those that run.
+        """Reject reservations that leave nothing for pods, since a cgroup limit of zero would kill running pods.
 
         Raises:
             ConfigError: the message names the resource.
@@ -89,7 +92,7 @@ class NodeCapacity:
         return _tighter(machine, self._group_memory(self._config.cgroup_root))
 
     def _group_memory(self, path: str) -> Observation | None:
-        """Return None for a cgroup without a memory limit."""
+        """Return a cgroup's available memory and its limit; None if the cgroup is missing or has no memory limit."""
         try:
             usage = self._tree.usage(path) if self._tree else None
         except FileNotFoundError:  # the root of cgroup v2 has no such files

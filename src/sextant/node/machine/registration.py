@@ -70,9 +70,10 @@ class NodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """The node's health. ``problem`` and ``network_problem`` are "" if healthy; ``clamped`` lists disabled features.
+    """The node's health. ``problem`` and ``network_problem`` are "" if healthy.
 
-    A ``network_problem`` of None means unknown, and leaves the condition unchanged.
+    ``clamped`` lists the features that are disabled on this node. A ``network_problem`` of None means unknown, and
+    leaves the node condition unchanged.
     """
 
     problem: str = ""
@@ -234,7 +235,7 @@ def _ready(problem: str) -> JSONObject:
 
 
 class NodeRegistration:
-    """Creates the Node and keeps its status and lease."""
+    """Registers the Node object, writes its status and renews its Lease."""
 
     def __init__(self, client: RestClient, clock: Clock, facts: NodeInfo) -> None:
         self._client = client

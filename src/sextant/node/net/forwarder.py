@@ -1,4 +1,7 @@
-"""A plain TCP forwarder, as from the pod bridge to the API server on loopback: bytes untouched, TLS end to end."""
+"""A plain TCP proxy, used for example from the pod bridge to the API server on loopback.
+
+Bytes are relayed unchanged, so TLS stays end to end.
+"""
 
 import asyncio
 import contextlib

@@ -65,7 +65,10 @@ class _Route:
 
 
 class LocalPortPublisher:
-    """Keeps one forwarder for each published port. ``far`` makes sockets in the network that reaches cluster IPs."""
+    """Publishes LoadBalancer Service ports on 127.0.0.1, with one TCP forwarder per port.
+
+    ``far`` creates sockets in the network namespace that can reach cluster IPs.
+    """
 
     def __init__(
         self, client: RestClient, node_name: str, reserved: Collection[int], far: SocketMaker = local_socket

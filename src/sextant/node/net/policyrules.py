@@ -50,7 +50,7 @@ def member_of(pod: JSONObject) -> PolicyPod | None:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """All pods, and the labels of namespaces by name."""
+    """The cluster state that NetworkPolicy selectors match against: all pods, and each namespace's labels by name."""
 
     members: Sequence[PolicyPod]
     namespaces: Mapping[str, Mapping[str, str]]

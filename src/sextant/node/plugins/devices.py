@@ -46,9 +46,9 @@ class _Plugin:
 
 
 class DeviceManager:
-    """Serves ``kubelet.sock`` in ``directory``.
+    """The device plug-in manager. It serves the registration socket ``kubelet.sock`` in ``directory``.
 
-    ``is_active`` tells by a pod's uid whether it still needs its devices.
+    ``is_active`` takes a pod UID and returns whether that pod still needs its devices.
     """
 
     def __init__(self, directory: Path, is_active: Callable[[str], bool], on_change: Callable[[], None]) -> None:
@@ -81,7 +81,7 @@ class DeviceManager:
             await server.stop()
 
     def resources(self) -> dict[str, tuple[int, int]]:
-        """How many devices each resource has, and how many of them are healthy."""
+        """Return the total and the healthy device count of each extended resource."""
         return {name: (len(one.is_healthy), sum(one.is_healthy.values())) for name, one in self._plugins.items()}
 
     async def _on_register(self, request: JSONObject) -> JSONObject:

@@ -26,7 +26,7 @@ class Driver:
 
 
 class CSIDrivers:
-    """Keeps the node's CSINode and topology labels in step with ``registered``."""
+    """Keeps the node's CSINode object and topology labels in sync with the ``registered`` CSI drivers."""
 
     def __init__(self, client: RestClient, node_name: str) -> None:
         self.registered: dict[str, Driver] = {}

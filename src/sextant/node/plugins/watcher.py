@@ -1,4 +1,4 @@
-"""Plug-ins that announce themselves by a socket in ``plugins_registry``.
+"""Discovery of kubelet plug-ins through their registration sockets in ``plugins_registry``.
 
 Upstream counterpart: kubelet's plugin watcher.
 """

@@ -66,9 +66,9 @@ class Kill:
 
 @dataclass(slots=True)
 class Plan:
-    """A pod's sync actions, applied in order: kills, sandbox, starts.
+    """The actions of one pod sync, applied in order: kill containers, create the sandbox, start containers.
 
-    ``waiting`` holds the back-off of delayed containers.
+    ``waiting`` holds the back-off of containers whose restart is delayed.
 
     ``finish`` means that the pod has terminated, so its containers and sandbox are stopped permanently. ``failure`` is
     the reason and message if the node itself failed the pod. ``deadline`` is the pod's remaining active time, if
@@ -157,7 +157,7 @@ def garbage(observed: RuntimePodStatus) -> tuple[list[Container], list[str]]:
 
 
 def next_run(last: Container) -> tuple[int, int]:
-    """Return the attempt number and consecutive restart count of the instance after ``last``."""
+    """Return the attempt number and consecutive restart count for the container instance that follows ``last``."""
     return last.attempt + 1, 1 if _was_good(last) else last.streak + 1
 
 
@@ -282,7 +282,10 @@ class _Planner:
         return False
 
     def _sidecar(self, init: JSONMapping) -> bool:
-        """A sidecar lets the next container start once it runs and its startup probe has passed."""
+        """Sync a sidecar container; return whether the next container may start.
+
+        That requires the sidecar to be running, with its startup probe passed and its postStart hook finished.
+        """
         self._step(init)
         run = self._current(init["name"])
         if run is None or not run.is_running:
@@ -290,7 +293,7 @@ class _Planner:
         return run.id not in self.probes.awaiting_startup and run.id not in self.probes.in_post_start
 
     def _step(self, container: JSONMapping) -> None:
-        """Start, restart or kill one container that may run now."""
+        """Plan the start, restart or kill of one container whose turn to run has come."""
         run = self._current(container["name"])
         last = self.observed.latest(container["name"])
         if run is None:

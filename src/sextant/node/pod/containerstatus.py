@@ -193,7 +193,7 @@ class _ContainerView:
         return ended
 
     def _id(self, run: Container) -> str:
-        """The id with the runtime's scheme, as the API carries it."""
+        """Return the ``containerID`` for the pod status: ``<runtime>://<id>``."""
         return f"{self.view.runtime_name}://{run.id}"
 
 

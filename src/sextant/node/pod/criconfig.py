@@ -1,4 +1,4 @@
-"""From a pod's spec to CRI configurations. No I/O.
+"""Building CRI sandbox and container configs from a pod's spec. No I/O.
 
 Upstream counterpart: kubelet's ``generatePodSandboxConfig`` and ``generateContainerConfig``.
 """
@@ -169,7 +169,10 @@ def container_config(
 
 
 def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
-    """Return the annotations that let ``shutdown`` terminate the container without its spec."""
+    """Return the container annotations, such as grace period and preStop hook, that node shutdown needs.
+
+    They let it terminate the container without the pod's spec.
+    """
     notes = {}
     if (grace := pod["spec"].get("terminationGracePeriodSeconds")) is not None:
         notes[cri.GRACE_SECONDS] = str(grace)
@@ -312,7 +315,7 @@ def _profile(profile: Mapping[str, Any]) -> JSONObject:
 
 
 def mount(host_path: Path | str, container_path: str, *, readonly: bool = False, propagation: str = "") -> JSONObject:
-    """A CRI Mount."""
+    """Build a CRI Mount of a host path into a container."""
     return {
         "hostPath": str(host_path),
         "containerPath": posixpath.join("/", container_path),

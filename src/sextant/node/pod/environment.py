@@ -1,4 +1,4 @@
-"""A container's environment: sources resolved, references expanded. No I/O.
+"""Computing a container's environment variables: resolves their sources and expands ``$(NAME)``. No I/O.
 
 Upstream counterpart: kubelet's ``makeEnvironmentVariables`` and third_party/forked/golang/expansion.
 """
@@ -22,7 +22,7 @@ Source = Callable[[str, str], Mapping[str, str] | None]
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:
-    """Replace ``$(NAME)`` by its value; ``$$`` is a dollar; an unknown name stays as written."""
+    """Expand ``$(NAME)`` variable references. ``$$`` becomes ``$``, and an unknown name is left as written."""
 
     def one(match: re.Match[str]) -> str:
         if match.group() == "$$":
@@ -40,12 +40,13 @@ def environment(
     node: JSONMapping,
     files: Mapping[tuple[str, str, str], str] | None = None,
 ) -> dict[str, str]:
-    """The variables in order: service variables, ``envFrom``, ``env``; later ones win and may refer to earlier ones.
+    """Return a container's environment variables: Service variables, then ``envFrom``, then ``env``.
 
-    ``files`` has the values of ``fileKeyRef``s by volume, path and key.
+    Later ones override earlier ones and may refer to them. ``files`` has the ``fileKeyRef`` values by volume, path and
+    key.
 
     Raises:
-        EnvironmentSourceError: something named and not optional does not exist.
+        EnvironmentSourceError: a referenced source that is not optional does not exist.
 
     """
     values: dict[str, str] = {}
@@ -111,7 +112,7 @@ def _from_key(kind: str, reference: JSONMapping, pod: JSONMapping, source: Sourc
 
 
 def field_value(pod: JSONMapping, path: str) -> str:
-    """A downward API field of the pod."""
+    """Resolve a downward API ``fieldRef`` path, such as ``metadata.name``, against the pod."""
     meta, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     if match := re.fullmatch(r"metadata\.(labels|annotations)\['(.+)'\]", path):
         return str((meta.get(match[1]) or {}).get(match[2], ""))
@@ -139,7 +140,10 @@ def _quoted(value: str) -> str:
 
 
 def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapping, node: JSONMapping) -> str:
-    """A request or limit in units of the divisor, rounded up; a missing limit is the pod's, else node allocatable."""
+    """Resolve a downward API ``resourceFieldRef``: a request or limit divided by the divisor, rounded up.
+
+    A missing limit defaults to the pod's, or else to the node's allocatable.
+    """
     if name := reference.get("containerName"):
         every = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
         container = next((container for container in every if container["name"] == name), container)
@@ -158,7 +162,7 @@ def resource_value(reference: JSONMapping, container: JSONMapping, pod: JSONMapp
 
 
 def service_variables(services: Iterable[JSONMapping]) -> dict[str, str]:
-    """``NAME_SERVICE_HOST`` and the docker-link style variables of every service with a cluster address."""
+    """Return ``NAME_SERVICE_HOST`` and the Docker-link environment variables for each Service with a cluster IP."""
     values: dict[str, str] = {}
     for service in services:
         spec = service["spec"]

@@ -39,7 +39,7 @@ def hosts_text(pod: Mapping[str, Any], addresses: Sequence[str], domain: str, ho
 def hosts_mount(
     pod: Mapping[str, Any], container: Mapping[str, Any], addresses: Sequence[str], domain: str, pod_dir: Path
 ) -> list[JSONObject]:
-    """Write the pod's file and mount it, unless the container mounts something there itself."""
+    """Write the pod's hosts file and return its CRI mount, unless the container mounts ``/etc/hosts`` itself."""
     paths = {volume_mount["mountPath"].rstrip("/") for volume_mount in container.get("volumeMounts") or ()}
     if CONTAINER_PATH in paths:
         return []

@@ -1,4 +1,7 @@
-"""Registry credentials out of pull secrets. No I/O. Upstream counterpart: kubelet's ``credentialprovider``."""
+"""Extracting registry credentials from image pull secrets. No I/O.
+
+Upstream counterpart: kubelet's ``credentialprovider``.
+"""
 
 import base64
 import binascii
@@ -16,7 +19,7 @@ _HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})
 
 
 def repository_of(image: str) -> tuple[str, str]:
-    """The registry host and the repository path of an image name; Docker Hub where no host is given."""
+    """Split an image name into registry host and repository path. The host defaults to Docker Hub."""
     name = image.partition("@")[0]
     first, slash, rest = name.partition("/")
     if slash and ("." in first or ":" in first or first == "localhost"):
@@ -26,7 +29,10 @@ def repository_of(image: str) -> tuple[str, str]:
 
 
 def credentials_for(image: str, secrets: Iterable[JSONObject]) -> JSONObject | None:
-    """The CRI AuthConfig of the entry that names the image's registry with the longest matching path."""
+    """Return the best CRI AuthConfig for an image from the pull secrets, or None.
+
+    The best is the entry for the image's registry with the longest matching path.
+    """
     return next(iter(every_credential(image, secrets)), None)
 
 

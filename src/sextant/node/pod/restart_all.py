@@ -12,7 +12,7 @@ from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 
 def current_round(pod: JSONMapping, observed: RuntimePodStatus) -> int:
-    """Return the restart round for a container instance that starts now."""
+    """Return the restart round (the number of ``RestartAllContainers`` restarts) for a container that starts now."""
     runs = [(container, run) for container in _members(pod) if (run := observed.latest(container["name"])) is not None]
     newest = max((run.round for _, run in runs), default=0)
     causes = [
@@ -29,7 +29,7 @@ def current_round(pod: JSONMapping, observed: RuntimePodStatus) -> int:
 
 
 def with_rounds(pod: JSONMapping, observed: RuntimePodStatus) -> RuntimePodStatus:
-    """Return the runtime status with instances from earlier restart rounds marked as superseded."""
+    """Return the runtime status, marking containers from before the last ``RestartAllContainers`` as superseded."""
     return _marked(pod, observed, current_round(pod, observed)) if _has_rule(pod) else observed
 
 

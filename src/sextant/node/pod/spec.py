@@ -25,7 +25,7 @@ def ephemeral_containers(pod: JSONMapping) -> list[dict[str, Any]]:
 
 
 def every_container(pod: JSONMapping) -> Iterator[dict[str, Any]]:
-    """Init, app and ephemeral containers, in the order they may start."""
+    """Yield the pod's init, app and ephemeral containers, in that order."""
     yield from init_containers(pod)
     yield from app_containers(pod)
     yield from ephemeral_containers(pod)

@@ -20,7 +20,7 @@ _KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resour
 
 
 def pod_status(pod: Mapping[str, Any], view: StatusInputs, now: float) -> JSONObject:
-    """The whole status document. ``pod`` carries the newest status known."""
+    """Compute a pod's complete ``status``. ``pod`` carries the latest known status."""
     old = pod.get("status") or {}
     inits = container_statuses(pod, init_containers(pod), "initContainerStatuses", view, is_init=True)
     apps = container_statuses(pod, app_containers(pod), "containerStatuses", view)
@@ -60,7 +60,7 @@ def _addresses(view: StatusInputs, old: Mapping[str, Any]) -> JSONObject:
 
 
 def failed_status(pod: Mapping[str, Any], reason: str, message: str, now: float) -> JSONObject:
-    """The status of a pod the node refuses to run."""
+    """Return the Failed status for a pod that the node refuses to run."""
     old = pod.get("status") or {}
     started = old.get("startTime") or rfc3339(now)
     return {**old, "phase": "Failed", "reason": reason, "message": message, "startTime": started}

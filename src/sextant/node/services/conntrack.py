@@ -33,9 +33,9 @@ class ServedFlows:
         return self._by_address, self._by_node_port
 
     def is_stale(self, flow: Flow, own_addresses: Collection[str], before: "ServedFlows") -> bool:
-        """Whether a flow to a current or former (``before``) Service is not directed to one of its endpoints.
+        """Whether a conntrack entry for a Service points to an address that is no longer one of its endpoints.
 
-        ``own_addresses`` are the node's IPs.
+        ``before`` holds the previous Services, to detect deleted ones. ``own_addresses`` are the node's IPs.
         """
         endpoints = self.endpoints_for(flow, own_addresses)
         if endpoints is None:

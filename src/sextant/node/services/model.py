@@ -11,7 +11,7 @@ SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Endpoint:
-    """One address behind a port of a service."""
+    """One backend address of a Service port."""
 
     address: str
     port: int
@@ -45,7 +45,7 @@ class ServicePort:
 
 
 def service_ports(services: Iterable[JSONMapping], slices: Iterable[JSONMapping], node_name: str) -> list[ServicePort]:
-    """Every port of every service that has an address, in a stable order."""
+    """Return a ServicePort, with its endpoints, for each port of each Service that has an IP, in a stable order."""
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for endpoint_slice in slices:
         meta = endpoint_slice["metadata"]
@@ -59,7 +59,7 @@ def service_ports(services: Iterable[JSONMapping], slices: Iterable[JSONMapping]
 
 
 def addresses_of(service: JSONMapping) -> tuple[str, ...]:
-    """The IPv4 addresses for clients: cluster, external and load-balancer ones; none for a headless service."""
+    """Return a Service's IPv4 addresses: cluster, external and load-balancer IPs. A headless Service has none."""
     spec, status = service["spec"], service.get("status") or {}
     cluster = spec.get("clusterIPs") or [spec.get("clusterIP")]
     balancer = [ingress.get("ip") for ingress in (status.get("loadBalancer") or {}).get("ingress") or ()]

@@ -27,7 +27,7 @@ _UNKNOWN = ("?",)
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """An nftables table's contents.
+    """The contents of the Service proxy's nftables table.
 
     Chains are lists of rules, led by the hook in a base chain; elements are keyed by map or set.
 
@@ -41,7 +41,7 @@ class Table:
 
 
 def table_of(ports: Sequence[ServicePort], *, service_cidr: str, node_name: str = "") -> Table:
-    """The table that serves ``ports`` on this node."""
+    """Build the nftables table that implements the given Service ports on this node."""
     served = [port for port in ports if port.protocol.lower() in LOCAL_PROTOCOLS]
     chains: dict[str, Sequence[str]] = dict(_hooks(service_cidr))
     sticky: dict[str, int] = {}
@@ -159,7 +159,7 @@ def _elements(ports: Sequence[ServicePort], node_name: str) -> dict[str, dict[st
 
 
 def _outside(port: ServicePort, node_name: str) -> Sequence[Endpoint]:
-    """The endpoints that traffic from outside may reach from this node."""
+    """Return the endpoints for external traffic: only this node's under ``externalTrafficPolicy: Local``."""
     if not port.local_only:
         return (*port.endpoints, *port.elsewhere)
     return [endpoint for endpoint in port.endpoints if endpoint.node == node_name]

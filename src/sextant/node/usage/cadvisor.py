@@ -57,7 +57,7 @@ def container_metrics(
     tree: CgroupTree | None,
     pods_cgroup: str = PODS_CGROUP,
 ) -> str:
-    """The text of ``/metrics/cadvisor``. ``pods`` are API objects, ``stats`` the runtime's PodSandboxStats."""
+    """Render ``/metrics/cadvisor``. ``pods`` are API objects, and ``stats`` the runtime's PodSandboxStats."""
     samples = Samples()
     samples.add("machine_cpu_cores", "gauge", cpus)
     samples.add("machine_memory_bytes", "gauge", usage.memory_total)

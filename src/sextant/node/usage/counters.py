@@ -13,11 +13,11 @@ _PACKETS: Final = {
     9: "transmit_packets",
     11: "transmit_packets_dropped",
 }
-"""By their column in ``/proc/net/dev``."""
+"""The names of the packet counters, by their column in ``/proc/net/dev``."""
 
 
 class Reading(NamedTuple):
-    """One sample, with its labels in addition to the container's."""
+    """One metric sample, with the labels that it has in addition to the container's."""
 
     metric: str
     value: int

@@ -44,7 +44,7 @@ def kubelet_metrics(
 
 
 def eviction_metrics(thresholds: Iterable[Threshold], observations: Mapping[str, Observation]) -> str:
-    """Return each eviction signal's reading and its highest threshold, which the kubelet does not export."""
+    """Render metrics of each eviction signal's reading and highest threshold. The kubelet does not export these."""
     samples, thresholds = Samples(), list(thresholds)
     for signal, seen in observations.items():
         samples.add("sextant_eviction_signal_available", "gauge", seen.available, {"signal": signal})
@@ -54,7 +54,7 @@ def eviction_metrics(thresholds: Iterable[Threshold], observations: Mapping[str,
 
 
 def certificate_metrics(file: Path, now: float) -> str:
-    """Return how long the node's serving certificate is still valid."""
+    """Render the metric for the remaining validity, in seconds, of the node's serving certificate."""
     samples, end = Samples(), x509.load_pem_x509_certificate(file.read_bytes()).not_valid_after_utc
     samples.add("kubelet_certificate_manager_server_ttl_seconds", "gauge", int(end.timestamp() - now))
     return samples.text()

@@ -49,7 +49,7 @@ def read_node_usage(place: Path, proc: Path = Path("/proc")) -> NodeUsage:
 def summary(
     name: str, usage: NodeUsage, cpu_rate: int, pods: Iterable[JSONObject], stats: Iterable[JSONObject], now: float
 ) -> JSONObject:
-    """A stats Summary. ``pods`` are API objects, ``stats`` the runtime's PodSandboxStats."""
+    """Build the ``/stats/summary`` document. ``pods`` are API objects, and ``stats`` the runtime's PodSandboxStats."""
     by_uid = {(pod["metadata"]["uid"]): pod for pod in pods}
     total, used, free = usage.disk
     disk = {"time": rfc3339(now), "capacityBytes": total, "usedBytes": used, "availableBytes": free}
@@ -159,7 +159,7 @@ def resource_metrics(document: JSONObject, starts: Mapping[tuple[str, str, str],
 
 
 class Samples:
-    """Samples grouped by metric family, as the text format requires."""
+    """Collects Prometheus samples, grouped by metric family as the text exposition format requires."""
 
     def __init__(self) -> None:
         self._kinds: dict[str, str] = {}

@@ -36,7 +36,7 @@ KEY_TYPES: dict[str, Callable[[], PrivateKey]] = {
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A key and the certificates for it, as PEM."""
+    """A pod's private key and its certificate chain, in PEM."""
 
     key: bytes
     chain: bytes
@@ -59,7 +59,7 @@ class _Record:
 
 
 class PodCertificates:
-    """The certificates of this node's pods, by pod, volume and source."""
+    """The pod certificate manager: holds the certificates of this node's pods, by pod, volume and projected source."""
 
     def __init__(self, client: RestClient, clock: Clock) -> None:
         self._client = client
@@ -121,7 +121,7 @@ class PodCertificates:
         return _Request(made["metadata"]["name"], pem)
 
     async def _look(self, pod: Mapping[str, Any], record: _Record, request: _Request) -> None:
-        """Check the request for the signer's response, and recreate it if it was deleted."""
+        """Poll the PodCertificateRequest for the signer's response, and recreate it if it was deleted."""
         namespace = pod["metadata"]["namespace"]
         try:
             status = (await self._client.get(REQUESTS, request.name, namespace)).get("status") or {}

@@ -10,7 +10,7 @@ from sextant.node.volumes.sources import Context, VolumePendingError, VolumeSour
 
 
 class ClaimError(VolumePendingError):
-    """The claim has no volume yet that could be mounted."""
+    """A PersistentVolumeClaim has no mountable volume yet."""
 
 
 def claim_name(volume: JSONMapping, pod: JSONMapping) -> str:
@@ -31,7 +31,7 @@ def read_only_claims(pod: JSONMapping) -> set[str]:
 
 
 async def bound_volume(volume: JSONMapping, context: Context) -> JSONMapping:
-    """The persistent volume behind a pod's volume.
+    """Return the PersistentVolume bound to the claim that a pod's volume references.
 
     Raises:
         ClaimError: the claim is missing, not bound, or another pod's.
@@ -75,9 +75,9 @@ def persistent_directory(data_dir: Path) -> Path:
 
 
 def is_provisioned(volume: JSONMapping, own: Path) -> bool:
-    """Whether a node provisioned the volume in a directory like ``own``.
+    """Whether Sextant provisioned this local PersistentVolume, in a volumes directory such as ``own``.
 
-    The data directory may have moved since. Pure.
+    The data directory may have moved since. No I/O.
     """
     metadata, path = volume["metadata"], Path((volume["spec"].get("local") or {}).get("path") or "")
     provisioner = (metadata.get("annotations") or {}).get("pv.kubernetes.io/provisioned-by")
@@ -87,7 +87,8 @@ def is_provisioned(volume: JSONMapping, own: Path) -> bool:
 def host_directory(volume: JSONMapping, own: Path | None) -> Path | None:
     """Return the directory of a ``hostPath`` or ``local`` PersistentVolume; None for other types.
 
-    A restored cluster has its own copy below ``own``, while the object goes on naming the original's.
+    ``own`` is this node's directory of provisioned volumes. In a restored cluster the copy there is used, although the
+    object still names the original path.
     """
     if own is not None and is_provisioned(volume, own) and (copy := own / volume["metadata"]["name"]).is_dir():
         return Path(copy)

@@ -45,7 +45,10 @@ def file_variables(container: JSONMapping, volumes: Mapping[str, Path]) -> dict[
 
 
 def value_in(text: str, key: str) -> str:
-    """The first value of ``key``, "" if it has none. Raises ``ValueError`` for a malformed line before it."""
+    """Return the first value of ``key`` in an env file, or "".
+
+    Raises ``ValueError`` if an earlier line is malformed.
+    """
     text, at = text.replace("\r\n", "\n"), 0
     while at < len(text):
         if (entry := _ENTRY.match(text, at)) is None:

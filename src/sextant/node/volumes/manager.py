@@ -1,4 +1,4 @@
-"""Making, refreshing and removing the volumes of pods below one directory."""
+"""The volume manager: sets up, refreshes and removes pod volumes below one directory."""
 
 import asyncio
 import os
@@ -54,10 +54,10 @@ class VolumeManager:
         return self._root / uid
 
     async def make(self, context: Context) -> dict[str, Path]:
-        """Make every volume that is not there and refresh the others; returns host paths by volume name.
+        """Set up a pod's missing volumes and refresh the others; return host paths by volume name.
 
         Raises:
-            VolumeSourceError: something a volume names is missing or of the wrong type.
+            VolumeSourceError: something that a volume references is missing or of the wrong type.
 
         """
         paths: dict[str, Path] = {}
@@ -143,9 +143,10 @@ def container_mounts(
     read_only: Collection[str] = (),
     images: Mapping[str, JSONObject] = MappingProxyType({}),
 ) -> list[JSONObject]:
-    """The CRI mounts of a container: its volumeMounts, and the file for its termination message.
+    """Return a container's CRI mounts: its volumeMounts, and its termination message file.
 
-    The volumes named in ``read_only`` cannot be written, whatever a mount says; ``images`` are those made of an image.
+    Volumes named in ``read_only`` are mounted read-only regardless of the volumeMount. ``images`` holds the image
+    volumes.
     """
     mounts = []
     for index, wanted in enumerate(container.get("volumeMounts") or ()):
@@ -222,7 +223,7 @@ def _host_path(source: Mapping[str, Any]) -> Path:
 
 
 def _memory_bound(context: Context) -> int:
-    """Return the most that a memory-backed volume may hold: the pod's limit, else what is allocatable; 0 if unknown."""
+    """Return the size cap of a memory-backed volume: the pod's memory limit, else node allocatable; 0 if unknown."""
     allocatable = ((context.node.get("status") or {}).get("allocatable") or {}).get("memory", 0)
     limit = pod_amounts({"containers": [], **context.pod["spec"]}, "limits").get("memory")
     return limit or Quantity.parse(allocatable).value()

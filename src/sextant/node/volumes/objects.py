@@ -55,7 +55,7 @@ class ObjectStore:
         self._seen: OrderedDict[tuple[str, str, str], JSONObject] = OrderedDict()
 
     async def get(self, kind: str, namespace: str, name: str) -> JSONObject | None:
-        """The object, or None where it does not exist."""
+        """Return the API object, or None if it does not exist."""
         key = (kind, namespace, name)
         try:
             async with timeout(self._client.clock, GET_SECONDS):

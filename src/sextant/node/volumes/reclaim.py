@@ -56,7 +56,10 @@ class VolumeReclaimer:
 
 
 def is_to_go(volume: JSONObject, node: str, own: Path) -> bool:
-    """Whether this node must delete the volume: its own, released by its claim, and not retained. No I/O."""
+    """Whether this node must delete a PersistentVolume: provisioned here, released, and reclaim policy Delete.
+
+    No I/O.
+    """
     return (
         is_provisioned(volume, own)
         and annotations(volume).get("volume.kubernetes.io/selected-node") == node

@@ -1,6 +1,6 @@
-"""The files of configMap, secret, downwardAPI and projected volumes, computed from objects.
+"""Computing the files of configMap, secret, downwardAPI and projected volumes from API objects.
 
-Pure but for the token request.
+No I/O, except for the token request.
 """
 
 import base64
@@ -38,7 +38,7 @@ class Objects(Protocol):
         ...
 
     async def certificate(self, pod: JSONMapping, node: JSONMapping, place: tuple[str, int]) -> tuple[bytes, bytes]:
-        """Key and certificates that a signer issued for the source at ``place``, a volume and an index in it."""
+        """Return the key and certificate chain of the podCertificate source at ``place`` (volume name, index)."""
         ...
 
     async def token(self, pod: JSONMapping, audience: str, seconds: int) -> str:
@@ -61,7 +61,7 @@ class Context:
 
 
 async def files_of(volume: JSONMapping, context: Context, default_mode: int = DEFAULT_MODE) -> Files | None:
-    """The files of a volume, or None for volumes that are not made of files."""
+    """Return the files of a configMap, secret, downwardAPI or projected volume; None for other volume types."""
     for key, make in _MAKERS.items():
         if key in volume:
             source = volume[key] or {}
@@ -71,7 +71,7 @@ async def files_of(volume: JSONMapping, context: Context, default_mode: int = DE
 
 
 def object_data(kind: str, obj: JSONMapping) -> dict[str, bytes]:
-    """All keys of a ConfigMap or Secret as bytes."""
+    """Return a ConfigMap's or Secret's data by key, with the values decoded to bytes."""
     if kind == "Secret":
         return {key: base64.b64decode(value) for key, value in (obj.get("data") or {}).items()}
     plain = {key: value.encode() for key, value in (obj.get("data") or {}).items()}

@@ -112,7 +112,7 @@ def _make_place(place: Path, *, is_directory: bool) -> None:
 
 
 def mounts_below(root: Path) -> list[str]:
-    """Mount points below a directory, deepest first."""
+    """Return the mount points below a directory, deepest first."""
     escaped = (line.split()[1] for line in Path("/proc/self/mounts").read_bytes().splitlines())
     points = (os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), path)) for path in escaped)
     prefix = f"{root.resolve()}/"

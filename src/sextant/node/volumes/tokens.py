@@ -27,7 +27,7 @@ class _Token:
 
 
 class TokenCache:
-    """Tokens by pod and audience."""
+    """A cache of service account tokens, by pod and audience."""
 
     def __init__(self, client: RestClient, clock: Clock) -> None:
         self._client = client

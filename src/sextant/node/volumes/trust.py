@@ -1,4 +1,4 @@
-"""Trust anchors out of ClusterTrustBundles. Upstream counterpart: kubelet's ``clustertrustbundle``."""
+"""Extracting trust anchors from ClusterTrustBundles. Upstream counterpart: kubelet's ``clustertrustbundle``."""
 
 import base64
 import binascii

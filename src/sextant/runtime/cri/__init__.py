@@ -1,4 +1,4 @@
-"""The CRI's RuntimeService and ImageService, over messages as dictionaries; ``sextant.cri`` puts them on the wire.
+"""The CRI RuntimeService and ImageService. Messages are dictionaries, which ``sextant.cri`` serialises.
 
 Upstream counterpart: containerd's internal/cri/server.
 """

@@ -23,7 +23,7 @@ Message = dict[str, Any]
 
 
 class ImageService:
-    """One method per RPC, named as in cri-api."""
+    """The CRI ImageService, with one method per RPC, named as in cri-api."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class ImageService:
     # --- beyond CRI -----------------------------------------------------------------------------------------------
 
     async def ImportImage(self, request: Message) -> Message:
-        """Import ``path``, an OCI layout or docker archive, on this machine; ``name`` names a nameless image."""
+        """Import the OCI layout or Docker archive at the local ``path``. ``name`` is used if the image has no name."""
         path = Path(str(request.get("path") or ""))
         if not path.is_absolute() or not os.access(path, os.R_OK):
             raise InvalidArgumentError(f"path {str(path)!r} must be absolute and readable")

@@ -66,7 +66,7 @@ def container_status(container: Container, images: ImageStore) -> dict[str, Any]
 
 
 def matches(item: dict[str, Any], given: dict[str, Any]) -> bool:
-    """Apply the fields that the sandbox and container filters share; an id may be shortened."""
+    """Whether a sandbox or container matches the common fields of a CRI list filter. An id prefix matches too."""
     if given.get("id") and not str(item["id"]).startswith(str(given["id"])):
         return False
     wanted = _wanted_state(given, item)

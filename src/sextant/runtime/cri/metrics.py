@@ -1,4 +1,4 @@
-"""The metrics of pods and containers under cAdvisor's names, for a kubelet that asks the runtime for them."""
+"""CRI pod sandbox metrics: pod and container metrics with cAdvisor's names, for a kubelet that requests them."""
 
 import contextlib
 import os
@@ -11,7 +11,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.pods.state import Container, Sandbox
 
 Sample = tuple[Any, ...]
-"""A metric name without the ``container_`` prefix, the value, and the metric's label values."""
+"""One metric sample: the name without the ``container_`` prefix, the value, and the label values."""
 
 _NO_LIMIT = 1 << 62
 _LABELS = ("container", "id", "image", "name", "namespace", "pod")

@@ -27,7 +27,7 @@ Message = dict[str, Any]
 
 
 class RuntimeService:
-    """One method per RPC, named as in cri-api; messages are dicts in proto3 JSON form."""
+    """The CRI RuntimeService, with one method per RPC, named as in cri-api. Messages are dicts in proto3 JSON form."""
 
     def __init__(
         self,

@@ -14,7 +14,7 @@ from sextant.runtime.pods.state import RUNNING, Container, Sandbox, State
 
 _LAYER_SECONDS = 60.0
 _LAYER_DRIFT = 0.001
-"""A writable layer is measured again early when the file system's usage has moved by this fraction."""
+"""A writable layer's cached size is remeasured early once the file system's usage changes by this fraction."""
 # Columns of /proc/net/dev.
 _INTERFACE_COUNTERS = (("rxBytes", 0), ("rxErrors", 2), ("txBytes", 8), ("txErrors", 10))
 
@@ -31,7 +31,7 @@ class StatsService:
         self._layers: dict[str, tuple[float, int, int, tuple[float, float]]] = {}
 
     def container(self, container: Container) -> dict[str, Any]:
-        """Render a ``ContainerStats``; of a container that does not run only its disk usage is known."""
+        """Return a CRI ``ContainerStats`` message. For a container that is not running, it has only disk usage."""
         document: dict[str, Any] = {"attributes": _attributes(container.id, container.metadata, container.config)}
         if container.state == RUNNING:
             document |= self._usage(container.id, container.cgroups_path)

@@ -13,7 +13,7 @@ from sextant.runtime.errors import ImageError, InternalError
 
 
 class Download(NamedTuple):
-    """A blob download in progress: the ingest file, which is renamed when it reaches ``size`` bytes."""
+    """A blob download in progress. Its temporary ``ingest`` file is renamed when it reaches ``size`` bytes."""
 
     ingest: Path
     size: int
@@ -26,7 +26,10 @@ class Differ:
         self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
 
     async def apply(self, blob: Path, target: Path, diff_id: str, download: Download | None = None) -> JSONObject:
-        """Unpack into the empty ``target`` for overlayfs; return its ``size`` and ``implied`` directories.
+        """Unpack a layer into the empty ``target``; return its ``size`` and ``implied`` directories.
+
+        The result is in overlayfs format. Implied directories are parents that have no entry of their own in the
+        archive.
 
         Raises:
             ImageError: the layer is damaged, or does not have the digest ``diff_id`` when uncompressed.

@@ -29,7 +29,7 @@ _OWN_ENTRIES = frozenset({"fs", "work", "rootfs", "meta.json"})
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A directory ``<number>/fs``: a committed layer above ``parent``, or a container's writable layer."""
+    """A snapshot, stored in ``<number>/fs``: a committed image layer on ``parent``, or a container's writable layer."""
 
     key: str
     number: int
@@ -50,14 +50,15 @@ def _read(directory: Path) -> Snapshot | None:
 
 
 def _is_unfinished(directory: Path) -> bool:
-    """Whether a numbered directory without valid metadata holds only what a snapshotter puts there."""
+    """Whether a snapshot directory without valid metadata is an unfinished snapshot, with no foreign files in it."""
     return {entry.name for entry in directory.iterdir()} <= _OWN_ENTRIES
 
 
 class Snapshotter:
-    """Snapshots below ``directory``. ``use_overlay`` false copies layers instead (the native snapshotter).
+    """The overlayfs or native snapshotter, which stores snapshots below ``directory``.
 
-    Creating one deletes the unfinished snapshots there. Whatever else the directory holds stays, with a warning.
+    If ``use_overlay`` is false, layers are copied instead (the native snapshotter). The constructor deletes unfinished
+    snapshots; anything else in the directory is kept, with a warning.
     """
 
     def __init__(self, directory: Path, *, use_overlay: bool) -> None:
@@ -99,7 +100,10 @@ class Snapshotter:
         return next(self._numbers)
 
     def new_layer(self) -> Path:
-        """Make an empty directory to unpack a layer into; ``commit_layer`` or ``abandon`` ends it."""
+        """Create an empty directory to unpack a layer into.
+
+        The caller must then call ``commit_layer`` or ``abandon``.
+        """
         path = self.directory / f"new-{self.number()}"
         (path / "fs").mkdir(parents=True)
         (path / "fs").chmod(0o755)
@@ -107,7 +111,7 @@ class Snapshotter:
         return path
 
     def commit_layer(self, path: Path, chain_id: str, parent: str, applied: dict[str, Any]) -> Snapshot:
-        """Publish an unpacked layer; its parent must be committed before."""
+        """Commit an unpacked layer as the snapshot ``chain_id``. Its parent must already be committed."""
         if chain_id in self._snapshots:
             self.abandon(path)
             return self._snapshots[chain_id]
@@ -176,7 +180,7 @@ class Snapshotter:
         return [f"{layer.number}/fs" for layer in self._chain(snapshot.parent)] or [self._empty()]
 
     def unmount_all(self) -> None:
-        """Unmount every writable snapshot; ``mount`` brings one back."""
+        """Unmount every writable snapshot. ``mount`` can remount each one."""
         for snapshot in self.all():
             if snapshot.kind == "active":
                 unmount(self.directory / str(snapshot.number) / "rootfs")
@@ -212,7 +216,7 @@ class Snapshotter:
         return any(snapshot.parent == chain_id for snapshot in self.all())
 
     def _chain(self, key: str) -> Sequence[Snapshot]:
-        """List the layers of a stack, topmost first."""
+        """Return a snapshot and its ancestors, topmost first."""
         found: list[Snapshot] = []
         while key:
             found.append(self._snapshots[key])

@@ -26,7 +26,7 @@ logger = logging.getLogger("sextant.runtime.images")
 
 @dataclass(slots=True)
 class Image:
-    """One image: ``id`` is its config's digest. ``tags`` and ``digests`` are full references in normal form."""
+    """A local image record. ``id`` is its config's digest; ``tags`` and ``digests`` are normalised full references."""
 
     id: str
     manifest: str
@@ -87,7 +87,7 @@ class ImageStore:
         return list(self._images.values())
 
     def find(self, reference: str) -> Image | None:
-        """Find by id (whole, or at least 12 digits of it), digest, tag, or name with digest."""
+        """Look up an image by id (or a prefix of at least 12 hex digits), digest, tag, or ``name@digest``."""
         bare = reference.removeprefix("sha256:")
         if len(bare) >= 12 and all(c in "0123456789abcdef" for c in bare):
             matches = [image for image in self._images.values() if image.id.startswith(f"sha256:{bare}")]
@@ -159,9 +159,10 @@ class ImageStore:
         return image
 
     def pin_newest(self, loaded: Sequence[Image]) -> None:
-        """Pin images that came from an archive, in place of earlier ones of their repositories.
+        """Pin images loaded from an archive, and unpin earlier images of the same repositories.
 
-        They cannot be pulled again, so a kubelet must not free them while their pods are evicted.
+        Loaded images cannot be pulled again, so the kubelet's image GC must not remove them while their pods are
+        evicted.
         """
         ids, repositories = {image.id for image in loaded}, set[str]().union(*map(_repositories, loaded))
         for image in self.all():

@@ -1,4 +1,4 @@
-"""Pulling an image: resolve, fetch, verify, unpack, list."""
+"""Pulling an image: resolves, fetches, verifies and unpacks it, then adds it to the image store."""
 
 import asyncio
 import logging

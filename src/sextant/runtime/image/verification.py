@@ -29,7 +29,7 @@ class ImageVerifier(Protocol):
     """The plug-in type ``image-verifier``."""
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
-        """Return to allow the manifest or index that ``reference`` was resolved to, or raise ``VerificationError``."""
+        """Verify the manifest or index that ``reference`` resolved to. Raise ``VerificationError`` to reject it."""
         ...
 
 

@@ -16,14 +16,14 @@ from sextant.runtime.unpack.inroot import open_in_root
 
 
 class ImageVolumes:
-    """Mounted images, each a snapshot whose key begins with its container's id."""
+    """Mounts image volumes. Each is a snapshot whose key begins with its container's id."""
 
     def __init__(self, images: ImageStore, snapshotter: Snapshotter) -> None:
         self._images = images
         self._snapshotter = snapshotter
 
     async def resolve(self, container_id: str, mounts: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        """Return the CRI mounts with a host path where an image was named."""
+        """Mount a container's image volumes, and return its CRI mounts with their host paths filled in."""
         return [
             await self._mounted(f"{container_id}/{number}", mount) if mount.get("image") else mount
             for number, mount in enumerate(mounts)
@@ -58,7 +58,7 @@ class ImageVolumes:
 
 
 def owner_of(key: str) -> str:
-    """The container that a writable snapshot was made for."""
+    """Return the id of the container that owns the writable snapshot with this key."""
     return key.partition("/")[0]
 
 

@@ -20,7 +20,7 @@ REQUEST_BYTES = 1 << 20
 
 
 class Owner(Protocol):
-    """The monitor's interface as a client connection sees it."""
+    """The pod monitor's methods that a client connection calls."""
 
     @property
     def selector(self) -> selectors.BaseSelector: ...
@@ -33,7 +33,7 @@ class Owner(Protocol):
 
 
 class Client:
-    """One connection: a request, then its replies or frames."""
+    """A client's connection to the pod monitor: one request, followed by its replies or attach frames."""
 
     def __init__(self, monitor: Owner, connection: socket.socket) -> None:
         self.monitor = monitor
@@ -77,7 +77,7 @@ class Client:
             self.close()
 
     def finish(self) -> None:
-        """Close once everything has been sent."""
+        """Close the connection once all pending output has been sent."""
         self.is_closing = True
         if not self.outbox:
             self.close()

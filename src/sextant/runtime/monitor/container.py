@@ -6,7 +6,7 @@ from sextant.runtime.monitor.log import Log
 
 
 class Follower(Protocol):
-    """An attached client: it gets a copy of the output."""
+    """A client attached to a container, which receives a copy of its output."""
 
     def frame(self, stream: int, data: bytes) -> None: ...
 
@@ -16,7 +16,7 @@ class Follower(Protocol):
 
 
 class Container:
-    """One container: its streams while it runs, its exit status afterwards."""
+    """The pod monitor's state for one container: its stdio while it runs, and its exit status afterwards."""
 
     def __init__(self, request: dict[str, Any]) -> None:
         self.id: str = request["id"]

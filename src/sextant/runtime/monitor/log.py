@@ -12,7 +12,10 @@ class Log:
     """A container's log in CRI format. Lines that cannot be written are counted and dropped."""
 
     def __init__(self, path: str, max_bytes: int = 0, max_files: int = 0) -> None:
-        """With ``max_bytes`` the log rotates itself, for output that outruns the kubelet's periodic rotation."""
+        """Open the log.
+
+        With ``max_bytes`` it rotates itself, in case output outpaces the kubelet's periodic rotation.
+        """
         self.path = path
         self._max_bytes, self._max_files, self._size = max_bytes, max_files, 0
         self.lost = 0
@@ -34,7 +37,10 @@ class Log:
         self._fd = -1
 
     def feed(self, stream: int, data: bytes) -> None:
-        """Write every whole line, and every full 16 KiB of a longer one; keep the rest."""
+        """Log a chunk of container output.
+
+        Complete lines and each full 16 KiB of a longer line are written; the rest is buffered.
+        """
         buffer = self._pending[stream] + data
         head = timestamp() + b" " + STREAM_NAMES[stream]
         out: list[bytes] = []
@@ -74,7 +80,7 @@ class Log:
                 self._size = 0
 
     def _rotate(self) -> None:
-        """Name the full file as the node agent does, and delete the oldest beyond ``max_files``."""
+        """Rotate the log, with the node agent's file naming, and delete the oldest files beyond ``max_files``."""
         directory, name = os.path.split(self.path)
         rotated = sorted(found for found in os.listdir(directory) if found.startswith(f"{name}."))  # noqa: PTH208
         for old in rotated[: max(0, len(rotated) + 2 - self._max_files)]:

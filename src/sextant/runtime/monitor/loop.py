@@ -1,4 +1,4 @@
-"""The monitor's event loop: one selector, children reaped by SIGCHLD."""
+"""The pod monitor's event loop, which serves requests with one selector and reaps children on SIGCHLD."""
 
 import contextlib
 import errno
@@ -35,7 +35,7 @@ STDIN, RESIZE, CLOSE = 0, 4, 255
 
 
 class Monitor:
-    """The event loop: one selector, children reaped by SIGCHLD."""
+    """The pod monitor (shim): an event loop that serves requests with one selector and reaps children on SIGCHLD."""
 
     def __init__(self, directory: str, pause_pid: int) -> None:
         self.directory = directory
@@ -130,7 +130,7 @@ class Monitor:
         client.reply(self._listing())
 
     def op_subscribe(self, client: Client, _: dict[str, Any]) -> None:
-        """Send the present state, then every event as it happens."""
+        """Handle ``subscribe``: send the client the current container states, then each event as it happens."""
         self.subscribers.append(client)
         client.reply({"event": "state", **self._listing()}, last=False)
 
@@ -190,7 +190,10 @@ class Monitor:
         return [theirs, out[1], err[1]], keep
 
     def op_exec(self, client: Client, request: dict[str, Any]) -> None:
-        """Run a process in a container on the descriptors that came with the request; reply its pid, then its exit."""
+        """Handle ``exec``: run a process in a container, with the request's file descriptors as its stdio.
+
+        Replies first with its pid, then with its exit code.
+        """
         null = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
         stdio = (client.fds + [null] * 3)[:3]
         key = request["id"]
@@ -226,7 +229,7 @@ class Monitor:
         client.reply({"ok": bool(pid)})
 
     def op_mark_killed(self, client: Client, request: dict[str, Any]) -> None:
-        """Note that the daemon is about to kill the container's whole cgroup: that is not an OOM kill."""
+        """Record that the daemon is about to kill the container's cgroup, so it is not reported as an OOM kill."""
         self.containers[request["id"]].kill_sent = True
         client.reply({"ok": True})
 

@@ -56,9 +56,10 @@ def become_monitor(directory: str, ready: int) -> None:
 
 
 def launch() -> int:
-    """Fork a monitor for every directory that arrives on standard input with a descriptor to answer on.
+    """Run the fork server, which forks one pod monitor per request on standard input.
 
-    A fork takes a fraction of the time of a new interpreter, and shares its memory.
+    A request is a directory, with a file descriptor for the reply. Forking is much faster than starting a new
+    interpreter, and shares memory.
     """
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

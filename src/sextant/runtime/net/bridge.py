@@ -76,7 +76,7 @@ class BridgeNetwork:
         return set(self.pool.owners().values())
 
     async def keep_open(self, clock: Clock) -> None:
-        """Keep the firewall rules in place, as Docker may start later or the firewall may be reloaded."""
+        """Keep the bridge's firewall rules in place, since Docker may start later or the firewall may be reloaded."""
         while True:
             was_there = is_in_kernel(f"ip {self.table}")
             for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):

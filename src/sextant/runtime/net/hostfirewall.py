@@ -18,13 +18,16 @@ Run = Callable[..., Awaitable[Outcome]]
 
 
 async def let_through(bridge: str, run: Run = run_program) -> bool:
-    """Accept forwarded packets from and to ``bridge`` where they would be dropped; True if a rule was added."""
+    """Add host firewall rules that accept traffic forwarded from and to ``bridge``, if it would be dropped.
+
+    Return True if a rule was added.
+    """
     by_nft = await _let_through_nft(bridge, run)
     return await _let_through_legacy(bridge, run) or by_nft
 
 
 async def take_back(bridge: str, run: Run = run_program) -> None:
-    """Remove what ``let_through`` has added."""
+    """Remove the host firewall rules that ``let_through`` added for ``bridge``."""
     if find_program("nft"):
         for chain in (DOCKER_CHAIN, "FORWARD"):
             for handle in re.findall(rf'[io]ifname "{bridge}" .*accept # handle (\d+)', await _listing(chain, run)):
@@ -46,7 +49,7 @@ async def _let_through_nft(bridge: str, run: Run) -> bool:
 
 
 async def _listing(chain: str, run: Run) -> str:
-    """The rules of a chain, "" where there is none."""
+    """Return the nft listing of a chain in the ``ip filter`` table, or "" if there is no such chain."""
     outcome = await run("nft", "--handle", "list", "chain", "ip", "filter", chain)
     return "" if outcome.code else outcome.out.decode(errors="replace")
 

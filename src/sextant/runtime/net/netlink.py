@@ -1,4 +1,4 @@
-"""Route netlink: the few requests that a bridge network needs, without starting a program for each."""
+"""A minimal rtnetlink client for setting up the bridge network without running external programs."""
 
 import os
 import socket
@@ -93,7 +93,7 @@ class RouteSocket:
         self._change(_DELLINK, 0, _LINK.pack(0, 0, index, 0, 0), f"delete link {index}")
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
-        """Give a link an address; it may have it already."""
+        """Add an IP address to a network interface. It is not an error if it already has the address."""
         body = _ADDRESS.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
         packed = address.ip.packed
         body += _attribute(1, packed) + _attribute(2, packed) + _attribute(4, address.network.broadcast_address.packed)

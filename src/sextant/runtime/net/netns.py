@@ -20,7 +20,7 @@ def open_socket(netns: Path, family: int, kind: int) -> socket.socket:
 
 
 def link_counters(netns: Path) -> dict[str, list[int]]:
-    """The columns of /proc/net/dev by interface, without loopback."""
+    """Return a network namespace's traffic counters (the /proc/net/dev columns) by interface, without loopback."""
     lines = run_inside(netns, Path("/proc/thread-self/net/dev").read_text).splitlines()[2:]
     rows = (line.strip().partition(":") for line in lines)
     return {name: [int(word) for word in rest.split()] for name, _, rest in rows if name != "lo"}

@@ -25,7 +25,7 @@ class PodNetwork(Protocol):
     async def set_pod_cidr(self, cidr: str) -> None: ...
 
     async def attach(self, pod: str, netns: Path, ports: list[JSONObject], config: JSONObject | None = None) -> str:
-        """Connect the namespace of the sandbox that ``config`` describes; returns its address."""
+        """Connect a sandbox's network namespace to the pod network and return its IP. ``config`` is its CRI config."""
         ...
 
     async def detach(self, pod: str) -> None:

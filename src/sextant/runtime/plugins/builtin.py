@@ -40,7 +40,7 @@ Create = Callable[[Any, Deps], Any]
 
 
 class Metadata(NamedTuple):
-    """The records of images, sandboxes and containers, with the stores that they refer to."""
+    """The metadata plug-in: the image, sandbox and container records, and the stores that they refer to."""
 
     images: ImageStore
     state: State
@@ -243,10 +243,10 @@ BUILTIN = (
 
 
 def loaders(config: RuntimeConfig, installed: Registry) -> dict[tuple[str, str], Loader]:
-    """Every plug-in by type and id: the built-in ones, the configured handlers, and those of ``installed``.
+    """Return a loader for each plug-in, by type and id: built-in ones, configured runtime handlers, and ``installed``.
 
     Raises:
-        PluginError: an installed one has the name of another.
+        PluginError: an installed plug-in has the same name as another.
 
     """
     configured = [

@@ -485,7 +485,10 @@ class ContainerService:
     # --- while it runs --------------------------------------------------------------------------------------------
 
     async def update_resources(self, container: Container, linux: dict[str, Any]) -> None:
-        """Change limits; they are kept in the config, so that a created container starts with them."""
+        """Update a container's resource limits.
+
+        They are saved in its config, so a created container starts with them.
+        """
         resources = oci_resources(linux, self._clamps)
         if container.state == RUNNING:
             await self.handler(container).update(container.id, resources)
@@ -514,7 +517,7 @@ class ContainerService:
 
 
 def stop_signal_number(name: str) -> int:
-    """Return the number of "SIGQUIT", "QUIT", "SIGRTMIN+3" or "3"; SIGTERM for the empty name."""
+    """Convert a stop signal such as "SIGQUIT", "QUIT", "SIGRTMIN+3" or "3" to its number. Empty means SIGTERM."""
     if not name or name == "RUNTIME_DEFAULT":
         return signal.SIGTERM
     if name.isdigit():

@@ -7,7 +7,7 @@ Listener = Callable[[dict[str, Any], Any], None]
 
 
 class EventHub:
-    """Calls each listener with the event and the sandbox or container it is about, at once and in order."""
+    """Publishes container events to listeners, synchronously and in order, with the sandbox or container concerned."""
 
     def __init__(self) -> None:
         self._listeners: list[Listener] = []

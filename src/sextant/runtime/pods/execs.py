@@ -42,7 +42,7 @@ class Exec:
     tty: bool
 
     async def wait(self) -> int:
-        """Return the exit code; 137 when its monitor died with it."""
+        """Wait for the exec process and return its exit code; 137 if the pod monitor died."""
         reply = await self.talk.line()
         return 137 if reply is None else int(reply["exitCode"])
 
@@ -142,10 +142,10 @@ class ExecService:
         return talk, key
 
     async def run(self, container: Container, command: list[str], timeout_seconds: float) -> tuple[bytes, bytes, int]:
-        """Run to the end and return stdout, stderr and the exit code.
+        """Run a command in a container to completion (ExecSync); return stdout, stderr and the exit code.
 
         Raises:
-            DeadlineExceededError: ``timeout_seconds`` (0: none) passed; the process has been killed.
+            DeadlineExceededError: ``timeout_seconds`` passed (0 means no timeout); the process has been killed.
 
         """
         process = await self.start(container, command)

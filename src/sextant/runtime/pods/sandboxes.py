@@ -77,7 +77,10 @@ class SandboxService:
         await self._launcher.close()
 
     async def resume_stopped_monitors(self) -> None:
-        """Continue any monitor that a signal has stopped: its containers' output and calls would block."""
+        """Periodically resume any pod monitor that a signal has stopped.
+
+        Otherwise its containers' output and calls would block.
+        """
         while True:
             await self._clock.sleep(_RESUME_SECONDS)
             known = [sandbox.monitor_pid for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
@@ -218,7 +221,7 @@ def _kill_pause(directory: Path) -> None:
 
 
 def unmount_sandbox(directory: Path) -> None:
-    """Release the namespaces and the shared memory below a sandbox's directory, recorded or not."""
+    """Unmount a sandbox's pinned namespaces and shared memory, even if the sandbox has no record."""
     for mounted in [*(directory / "ns").glob("*"), directory / "shm"]:
         mounts.unmount(mounted)
 

@@ -46,7 +46,7 @@ class Sandbox:
 
 @dataclass(slots=True)
 class Container:
-    """A container and the process it had; times are Unix nanoseconds, 0 for never."""
+    """The runtime's record of a container and its process. Times are Unix nanoseconds, or 0 if not reached yet."""
 
     id: str
     sandbox_id: str
@@ -79,7 +79,7 @@ def _record(item: Sandbox | Container) -> dict[str, Any]:
 
 
 class State:
-    """All sandboxes and containers. Ids may be shortened as long as they are unambiguous."""
+    """The store of all sandbox and container records. Lookups accept any unambiguous id prefix."""
 
     def __init__(self, root: Path) -> None:
         self.sandbox_directory = root / "sandboxes"

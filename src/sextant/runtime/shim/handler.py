@@ -1,4 +1,4 @@
-"""A program that speaks containerd's shim protocol, as a runtime handler."""
+"""A runtime handler backed by a containerd shim binary."""
 
 import sys
 from pathlib import Path
@@ -7,7 +7,10 @@ from sextant.runtime.tasks.runc import Runc
 
 
 class ShimHandler(Runc):
-    """Drives the shim through ``sextant.runtime.shim.adapter``."""
+    """A runtime handler for a containerd shim.
+
+    It calls the shim through ``sextant.runtime.shim.adapter``, which has runc's CLI.
+    """
 
     is_native = False
 
@@ -16,5 +19,8 @@ class ShimHandler(Runc):
 
 
 def shim_program(name: str) -> str:
-    """``containerd-shim-kata-v2`` for ``io.containerd.kata.v2``; a path stays as it is."""
+    """Map a runtime type to its shim binary: ``io.containerd.kata.v2`` to ``containerd-shim-kata-v2``.
+
+    A path is returned unchanged.
+    """
     return name if "/" in name else "-".join(["containerd-shim", *name.split(".")[-2:]])

@@ -119,7 +119,7 @@ class Task:
 
 
 def _field(number: int, data: bytes) -> bytes:
-    """A length-delimited field: the wrapper type's encoding, under another tag."""
+    """Encode ``data`` as a length-delimited protobuf field with this field number."""
     return bytes([number << 3 | 2]) + BytesValue(value=data).SerializeToString()[1:]
 
 

@@ -1,5 +1,5 @@
-"""From a CRI container config to an OCI runtime spec: pure functions, apart from reading the image's user database.
+"""Generating an OCI runtime spec from a CRI container config. No I/O, except reading the image's user database.
 
-Promises: what the kernel of this machine would refuse is clamped here, by the limits that were probed at start.
-Upstream counterpart: containerd's internal/cri/opts.
+Promises: settings that this host's kernel would reject are reduced to the limits detected at start-up. Upstream
+counterpart: containerd's internal/cri/opts.
 """

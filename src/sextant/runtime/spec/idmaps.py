@@ -22,7 +22,7 @@ class IDMaps(NamedTuple):
 
     @property
     def root(self) -> tuple[int, int]:
-        """User and group of the namespace's root, on the host."""
+        """The host UID and GID to which the user namespace's root is mapped."""
         return self.uids.host, self.gids.host
 
 

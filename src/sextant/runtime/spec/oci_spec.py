@@ -132,7 +132,10 @@ def _ambient(context: dict[str, Any]) -> list[str]:
 
 
 def command(config: dict[str, Any], image: dict[str, Any]) -> list[str]:
-    """Join command and args as Kubernetes defines: a command without args drops the image's Cmd."""
+    """Return a container's argv from its command and args and the image's Entrypoint and Cmd.
+
+    As in Kubernetes, a command without args drops the image's Cmd.
+    """
     entry, args = list(config.get("command") or []), list(config.get("args") or [])
     if not entry:
         # ENTRYPOINT [""] takes back that of the base image
@@ -241,7 +244,7 @@ def _devices(given: SpecInput, *, privileged: bool) -> list[dict[str, Any]]:
 
 
 def _requested_devices(request: dict[str, Any]) -> list[dict[str, Any]]:
-    """One device, or all those in a directory such as /dev/snd."""
+    """Return the OCI devices for a CRI device request: one device, or all in a directory such as /dev/snd."""
     host = Path(request["hostPath"])
     target = Path(request.get("containerPath") or host)
     found = [host]

@@ -21,7 +21,7 @@ class User:
 
 
 def read_database(rootfs: Path, name: str) -> list[list[str]]:
-    """Read a colon-separated file inside the image; links in it cannot lead to the machine's own files."""
+    """Parse the image's ``/etc/passwd`` or ``/etc/group``. Symbolic links cannot escape the root file system."""
     root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         descriptor = open_in_root(root, f"etc/{name}", os.O_PATH | os.O_CLOEXEC)
@@ -50,7 +50,7 @@ def resolve_user(
     groups: Sequence[int] = (),
     is_strict: bool = False,
 ) -> User:
-    """Resolve: an explicit uid, else an explicit name, else the image's ``user[:group]``, else root.
+    """Resolve a container's user: an explicit uid, else an explicit name, else the image's ``user[:group]``, else root.
 
     Groups that the image lists the user in are added to ``groups``, unless ``is_strict``.
     """

@@ -1,7 +1,7 @@
-"""Port-forward over SPDY streams, raw or tunnelled in a WebSocket: a pair of streams per connection of the user.
+"""Port-forward over SPDY, raw or tunnelled in a WebSocket. Each forwarded connection uses a data and an error stream.
 
-Each data stream becomes one connection into the pod, made by the runtime inside the pod's network namespace.
-Upstream counterpart: kubelet's ``portforward`` handlers.
+Each data stream becomes one connection into the pod, made by the runtime inside the pod's network namespace. Upstream
+counterpart: kubelet's ``portforward`` handlers.
 """
 
 import asyncio

@@ -239,7 +239,7 @@ class StreamingServer:
 
 
 class _ExecSink:
-    """Takes the client's messages for an exec."""
+    """Receives a streaming client's input messages and passes them to the exec process."""
 
     def __init__(self, process: Exec) -> None:
         self._process = process
@@ -284,7 +284,10 @@ async def _all(copies: list[Coroutine[Any, Any, None]]) -> None:
 
 
 async def _first_of(*works: Awaitable[None]) -> None:
-    """Run until the first finishes, then cancel the rest. Errors other than a peer's disconnect are raised."""
+    """Run coroutines until the first finishes, then cancel the rest.
+
+    Errors other than a peer's disconnect are raised.
+    """
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -302,7 +305,7 @@ async def _send(websocket: WebSocket, channel: int, data: bytes) -> None:
 
 
 def exit_status(code: int) -> bytes:
-    """Render the v1 Status that ends an exec."""
+    """Encode an exec's exit code as the v1 Status that is sent on the error channel."""
     if not code:
         return orjson.dumps({"metadata": {}, "status": "Success"})
     return orjson.dumps(

@@ -1,4 +1,4 @@
-"""Exec and attach over SPDY, version 4 of the protocol: one stream per direction and one for the outcome."""
+"""Exec and attach over SPDY (remote command protocol v4): one stream per direction, and one for the exit status."""
 
 import asyncio
 import contextlib

@@ -17,7 +17,7 @@ def has_rebooted(root: Path) -> bool:
 
 
 def record_boot(root: Path) -> None:
-    """Note that the state below ``root`` belongs to this boot."""
+    """Record the current boot id in ``root``, so that ``has_rebooted`` can detect a later reboot."""
     if (root / "boot-id").exists() and not has_rebooted(root):
         return
     try:

@@ -10,7 +10,7 @@ _LARGEST_PIPE = 1 << 20
 
 
 class Descriptor:
-    """A file descriptor that this object owns."""
+    """An owned file descriptor of a pipe or terminal, with asynchronous reads and writes."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -19,7 +19,7 @@ class Descriptor:
         os.set_blocking(number, False)
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Return at least one byte, or ``b""`` at the end; a terminal ends with EIO."""
+        """Read up to ``limit`` bytes, waiting for at least one; ``b""`` at EOF. A terminal's EIO counts as EOF."""
         while self.number >= 0:
             try:
                 return os.read(self.number, limit)

@@ -75,7 +75,7 @@ def unmount(target: Path) -> None:
 
 
 def is_shared(path: Path) -> bool:
-    """Whether mounts that a container makes below ``path`` can reach the host."""
+    """Whether ``path`` is on a mount with shared propagation, so that a container's mounts below it reach the host."""
     descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
     try:
         number = Path(f"/proc/self/fdinfo/{descriptor}").read_bytes().partition(b"mnt_id:")[2].split()[0]

@@ -52,7 +52,7 @@ class RecordStore:
         self._path(key).with_suffix(".new").unlink(missing_ok=True)
 
     def discard_debris(self) -> None:
-        """Delete half-written records and those that ``load`` has set aside."""
+        """Delete half-written record files, and the corrupt ones that ``load`` set aside."""
         for path in (*self.directory.glob("*.new"), *self.directory.glob("*.damaged")):
             path.unlink()
 

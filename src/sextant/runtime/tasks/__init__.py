@@ -1,1 +1,1 @@
-"""The processes of containers: the OCI runtime that makes them and the monitor that owns them."""
+"""Container processes (tasks): the OCI runtime that creates them, and the pod monitor (shim) that is their parent."""

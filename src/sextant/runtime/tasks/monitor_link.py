@@ -1,4 +1,4 @@
-"""The daemon's side of the monitor protocol."""
+"""The runtime daemon's client for starting and calling pod monitors (shims)."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ class MonitorGoneError(UnavailableError):
 
 
 async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
-    """Start a monitor that serves in ``directory``; returns its pid once it does."""
+    """Start a pod monitor (shim) for the sandbox ``directory``, and return its pid once it is serving."""
     (directory / "monitor.json").write_bytes(orjson.dumps(config))
     outcome = await run_program(sys.executable, "-I", "-E", "-S", str(_MAIN), str(directory))
     if outcome.code:
@@ -42,7 +42,7 @@ class MonitorLauncher:
         self._running: tuple[asyncio.subprocess.Process, socket.socket] | None = None
 
     async def start(self, directory: Path, config: dict[str, Any]) -> int:
-        """Return the pid of a new monitor once it serves."""
+        """Fork a pod monitor for ``directory``, and return its pid once it is serving."""
         (directory / "monitor.json").write_bytes(orjson.dumps(config))
         reader, writer = os.pipe()
         answer = Descriptor(reader)
@@ -124,7 +124,7 @@ class MonitorLink:
         return reply
 
     async def open(self, operation: str, fds: Sequence[int] = (), **fields: Any) -> "MonitorConnection":
-        """Send a request whose replies or frames are read one by one; ``fds`` go along."""
+        """Send a request with the file descriptors ``fds``; return the connection for its replies or frames."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         connection.setblocking(False)
         try:
@@ -160,7 +160,7 @@ class MonitorConnection:
             await asyncio.get_running_loop().sock_sendall(self._socket, data)
 
     async def line(self) -> dict[str, Any] | None:
-        """Return the next reply, None at the end."""
+        """Read the pod monitor's next JSON reply; None at EOF."""
         while b"\n" not in self._inbox:
             if not await self._fill():
                 return None
@@ -173,7 +173,7 @@ class MonitorConnection:
             yield document
 
     async def frame(self) -> tuple[int, bytes] | None:
-        """Return the next frame of an attached stream, None at the end."""
+        """Read the next attach frame as (stream number, data); None at EOF."""
         while len(self._inbox) < 5 or len(self._inbox) < 5 + struct.unpack_from(">BI", self._inbox)[1]:
             if not await self._fill():
                 return None

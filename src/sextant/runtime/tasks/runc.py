@@ -26,7 +26,7 @@ class Runc:
     platforms: tuple[Platform, ...] = ()
     """The image platforms that it can run in addition to the host's."""
     is_native = True
-    """Whether containers are processes of this kernel under the pids it reports, with joinable namespaces."""
+    """Whether containers are host processes, with real host pids and namespaces that can be joined."""
 
     def __init__(self, binary: str, root: Path) -> None:
         self.binary = binary

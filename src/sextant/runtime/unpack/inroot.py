@@ -27,7 +27,7 @@ class _OpenHow(ctypes.Structure):
 
 @functools.cache
 def has_openat2() -> bool:
-    """Whether the kernel resolves in-root itself (5.6 and later, unless a filter forbids it)."""
+    """Whether openat2(2) is available to confine path resolution to a root (Linux 5.6+, unless a filter blocks it)."""
     root = os.open("/", os.O_PATH)
     try:
         os.close(_openat2(root, b"."))
@@ -122,7 +122,7 @@ def _step(current: int, part: str, path: str, create: Callable[[int, str, str], 
 
 
 def _reopen(root: int, parts: list[str], current: int) -> int:
-    """Open real directories from the root again; none of ``parts`` is a link."""
+    """Reopen the directory at ``parts`` from the root and close ``current``. No component is a symbolic link."""
     fresh = os.open(".", _DIRECTORY_FLAGS, dir_fd=root)
     for part in parts:
         child = os.open(part, _DIRECTORY_FLAGS | os.O_NOFOLLOW, dir_fd=fresh)

@@ -48,7 +48,10 @@ class UnpackLimits:
 
 @dataclass(slots=True)
 class AppliedLayer:
-    """An applied layer's size, and its implicit directories, which inherit lower layers' attributes."""
+    """The result of unpacking a layer: its size, and the parent directories that had no tar entry.
+
+    Those inherit their attributes from lower layers.
+    """
 
     entries: int = 0
     size: int = 0
@@ -56,7 +59,7 @@ class AppliedLayer:
 
 
 class LayerApplier:
-    """Writes the entries of one layer below ``root``."""
+    """Extracts one image layer's tar entries below ``root``."""
 
     def __init__(self, root: Path, limits: UnpackLimits) -> None:
         self._root = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -76,7 +79,7 @@ class LayerApplier:
         os.close(self._root)
 
     def apply(self, reader: TarReader) -> AppliedLayer:
-        """Apply every entry; directory times come last, or later entries would change them."""
+        """Extract all of a layer's entries. Directory times are set last, since later entries would change them."""
         for entry in reader:
             self._count(entry)
             path = clean_path(entry.name, self._limits.path_bytes)
@@ -267,7 +270,7 @@ class LayerApplier:
             create()
 
     def _remove(self, parent: int, base: str) -> None:
-        """Remove what a later entry of the same name replaces. Cached directories may lie below it."""
+        """Remove a path that a later tar entry replaces, and drop cached directory descriptors that may be below it."""
         self._forget_other_directories(parent)
         if stat.S_ISDIR(os.stat(base, dir_fd=parent, follow_symlinks=False).st_mode):
             shutil.rmtree(base, dir_fd=parent)

@@ -1,4 +1,4 @@
-"""From a blob on disk to a stream of tar bytes: decompression and hashing in a thread beside the parser."""
+"""Streaming a layer blob as tar bytes. Decompression and hashing run in a thread, concurrently with the parser."""
 
 import contextlib
 import hashlib
@@ -49,7 +49,10 @@ def follow_pieces(blob: Path, ingest: Path, size: int) -> Iterator[bytes]:
 
 
 def decompress(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Decompress by the magic number; concatenated gzip members and zstd frames are one stream, as in Go."""
+    """Decompress a gzip or zstd stream, detected by its magic number.
+
+    As in Go, concatenated gzip members and zstd frames form one stream.
+    """
     first = next(pieces, b"")
     if first.startswith(_GZIP_MAGIC):
         return _gunzip(first, pieces)
@@ -128,7 +131,7 @@ class HashedStream:
             yield piece
 
     def digest(self) -> str:
-        """Return the digest of everything; valid once iteration has ended."""
+        """Return the SHA-256 digest of the decompressed stream. Valid only after iteration has ended."""
         self._thread.join()
         return "sha256:" + self._hash.hexdigest()
 

@@ -18,7 +18,7 @@ _XATTR_PREFIX = "SCHILY.xattr."
 
 
 class ByteSource:
-    """Exact reads over an iterator of pieces."""
+    """A reader over an iterator of byte chunks that supports reads of an exact size."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
@@ -62,7 +62,7 @@ class ByteSource:
             size -= len(taken)
 
     def drain(self) -> None:
-        """Read to the end: what follows the archive still counts for its digest."""
+        """Read and discard the rest of the stream, since bytes after the end of the archive count for its digest."""
         while self.read_some(1 << 20):
             pass
 
@@ -86,7 +86,7 @@ class Entry:
 
 
 class TarReader:
-    """Iterates over the members of an archive; ``read_data`` must be used up, or is skipped, before the next one."""
+    """A streaming iterator over a tar archive's members. Member data not consumed with ``read_data`` is skipped."""
 
     def __init__(self, source: ByteSource) -> None:
         self._source = source
@@ -217,7 +217,7 @@ class TarReader:
 
 
 def parse_pax(data: bytes) -> dict[str, bytes]:
-    """Read records of the form "length key=value" and a newline."""
+    """Parse a PAX extended header: newline-terminated records of the form "length key=value"."""
     values: dict[str, bytes] = {}
     pieces: list[bytes] = []
     position = 0
@@ -239,7 +239,10 @@ def parse_pax(data: bytes) -> dict[str, bytes]:
 
 
 def _byte_sum(block: bytes) -> int:
-    """``sum(block)``, quicker: the low half of Adler-32 is that sum, as long as 256 bytes cannot make it overflow."""
+    """Sum a tar header block's bytes for its checksum, faster than ``sum(block)``.
+
+    The low half of Adler-32 is that sum, and it cannot overflow for 256 bytes.
+    """
     return (zlib.adler32(block[:256], 0) & 0xFFFF) + (zlib.adler32(block[256:], 0) & 0xFFFF)
 
 

@@ -24,7 +24,7 @@ _CAPABILITY_VERSION_3 = 0x20080522
 
 
 def unpack_layer(blob: Path, target: Path, diff_id: str, pieces: Iterator[bytes] | None = None) -> dict[str, Any]:
-    """Unpack ``blob`` into the empty directory ``target`` and verify what was unpacked."""
+    """Unpack the layer ``blob`` into the empty directory ``target``, and verify its diff id."""
     stream = HashedStream(blob, pieces)
     try:
         source = ByteSource(iter(stream))
