@@ -85,7 +85,7 @@ def _cpu_metric(side: str, value: int) -> JSONObject:
 
 
 def _split_cpu(part: JSONObject, field: str, side: str, plain: str) -> None:
-    """Move the first CPU utilization of a metric list into the plain v1 field."""
+    """Move the first CPU utilization metric of a v2 HPA's metric list into the autoscaling/v1 field ``plain``."""
     rest = list(part.get(field) or [])
     for i, metric in enumerate(rest):
         resource = metric.get("resource") or {}

@@ -1,4 +1,4 @@
-"""OpenAPI schemas of the built-in kinds, from the packed asset.
+"""OpenAPI schemas of the built-in kinds, read from a compressed data file in the package (the asset).
 
 The asset is loaded on first use, in a few ms, and each definition is decoded on demand. Returned dicts are shared: do
 not modify them. References look like `#/components/schemas/<name>`.
@@ -50,7 +50,7 @@ def published(name: str) -> dict[str, Any]:
 
 @lru_cache(maxsize=1024)
 def definition(name: str) -> dict[str, Any]:
-    """Return the definition by which the server decodes, prunes, merges and type-checks (no `required`)."""
+    """Return the schema definition that the server uses to decode, prune, merge and type-check. It omits `required`."""
     node = _without_required(published(name))
     assert isinstance(node, dict)
     return node
@@ -66,7 +66,7 @@ def _without_required(node: Any) -> Any:
 
 
 def name_of(ref: str) -> str:
-    """Return the definition's name from any of the usual reference spellings, or the bare name itself."""
+    """Return the definition name in a `$ref` string. A bare name is returned unchanged."""
     return ref.rsplit("/", 1)[-1]
 
 
@@ -96,15 +96,15 @@ def enums(name: str) -> dict[str, list[str]]:
 
 
 def enforced(place: str) -> dict[str, list[str]]:
-    """Return the `required` fields and the `enums` that Kubernetes enforces at a place.
+    """Return the `required` fields and the `enums` that Kubernetes enforces for a struct.
 
-    A place is the definition of a kind, or `<definition>.<field>` for the struct that this field holds.
+    `place` is the definition name of a kind, or `<definition>.<field>` for the struct in that field.
     """
     return _constraints()["enforced"].get(place, {})
 
 
 def references(node: Any) -> set[str]:
-    """Names of the definitions a node refers to, not followed further."""
+    """Return the names of the definitions that a schema references directly."""
     found: set[str] = set()
     queue = [node]
     while queue:
@@ -120,7 +120,7 @@ def references(node: Any) -> set[str]:
 
 
 def closure(roots: Iterable[str]) -> list[str]:
-    """List the named definitions and all they refer to, sorted."""
+    """Return the sorted names of the ``roots`` definitions and of all that they reference, transitively."""
     seen: set[str] = set()
     queue = list(roots)
     while queue:
@@ -132,12 +132,18 @@ def closure(roots: Iterable[str]) -> list[str]:
 
 
 def openapi_v3_definitions(roots: Iterable[str]) -> dict[str, dict[str, Any]]:
-    """`components.schemas` of an OpenAPI v3 document: the roots and all they refer to, with descriptions."""
+    """Build `components.schemas` of an OpenAPI v3 document, with descriptions.
+
+    It holds the ``roots`` definitions and all that they reference.
+    """
     return {name: _with_texts(name, wrap_refs=True) for name in closure(roots)}
 
 
 def openapi_v2_definitions(roots: Iterable[str]) -> dict[str, dict[str, Any]]:
-    """`definitions` of an OpenAPI v2 document; the caller's references stay in the v2 spelling."""
+    """Build `definitions` of an OpenAPI v2 document, with references in the v2 form.
+
+    It holds the ``roots`` definitions and all that they reference.
+    """
     return {name: _with_texts(name, wrap_refs=False) for name in closure(roots)}
 
 

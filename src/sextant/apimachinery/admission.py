@@ -56,7 +56,10 @@ RuleFunction = Callable[[Review[Any]], Awaitable[None] | None]
 
 @dataclass(frozen=True, slots=True)
 class AdmissionRule:
-    """An admission rule, as built by a factory of the kind "admission"."""
+    """A Python function and its settings that run as an admission plug-in.
+
+    Factories of the kind "admission" build it.
+    """
 
     function: RuleFunction
     resources: tuple[str, ...]
@@ -74,10 +77,12 @@ def admission_rule(
     config: Callable[[], Any] = dict,
     timeout_seconds: float = 10.0,
 ) -> Callable[[RuleFunction], Factory[Any, AdmissionRule]]:
-    """Turn a function, plain or async, into the factory of a rule; ``name`` defaults to the function's.
+    """Decorator that turns a plain or async function into an admission rule factory.
 
-    ``resources`` are written ``pods``, ``deployments.apps``, ``pods/exec``, ``*`` or ``*/*``.
-    ``config`` is a dataclass or a ``msgspec.Struct`` whose fields all have defaults.
+    ``name`` defaults to the function's name.
+
+    ``resources`` are written ``pods``, ``deployments.apps``, ``pods/exec``, ``*`` or ``*/*``. ``config`` is a dataclass
+    or a ``msgspec.Struct`` whose fields all have defaults.
     """
     known = ("CREATE", "UPDATE", "DELETE", "CONNECT")
     if not resources or not all(isinstance(resource, str) for resource in resources):

@@ -52,7 +52,7 @@ OMITTED = _Omitted()
 
 
 class Path:
-    """A place in a document: ``Path("spec").child("ports").index(0).key("a")`` is ``spec.ports[0][a]``."""
+    """A field path for validation errors. ``Path("spec").child("ports").index(0).key("a")`` is ``spec.ports[0][a]``."""
 
     __slots__ = ("_text",)
 
@@ -76,7 +76,7 @@ class Path:
 
     @property
     def prefix(self) -> str:
-        """The text to put before a relative path; empty at the root."""
+        """Return the text to prepend to a relative field path. It is empty for the root."""
         return self._text
 
     def __repr__(self) -> str:
@@ -91,7 +91,10 @@ class Path:
 
 @dataclass(frozen=True, slots=True)
 class FieldError:
-    """One problem with one field; ``str`` is ``<field>: <title>: <value>: <detail>`` as upstream prints it."""
+    """A validation error of one field (field.Error).
+
+    ``str`` gives ``<field>: <title>: <value>: <detail>``, as upstream prints it.
+    """
 
     type: str
     field: str
@@ -100,7 +103,7 @@ class FieldError:
 
     @property
     def body(self) -> str:
-        """The text without the field, as it stands in ``details.causes[].message``."""
+        """Return the error message without the field path, as used in a Status's ``details.causes[].message``."""
         text = _TITLES.get(self.type, self.type)
         if self.type not in _WITHOUT_VALUE and self.bad_value is not OMITTED:
             text = f"{text}: {format_value(self.bad_value)}"
@@ -185,6 +188,6 @@ def immutable(path: Path | str, value: Any) -> FieldError:
 
 
 def aggregate(errors: Sequence[FieldError]) -> str:
-    """Return the text of several errors as one: repeated texts once, in brackets when there is more than one."""
+    """Join field errors into one message without duplicates. Several messages are enclosed in brackets."""
     texts = list(dict.fromkeys(str(error) for error in errors))
     return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]" if texts else ""

@@ -144,7 +144,7 @@ def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
 
 
 def without_trees(root: FieldSet, *paths: tuple[str, ...]) -> FieldSet:
-    """Return the set without the given paths and all below them."""
+    """Return the field set without the given paths and their descendants."""
     for path in paths:
         root = _without(root, path) or {}
     return root
@@ -163,7 +163,7 @@ def _without(node: FieldSet, path: tuple[str, ...]) -> FieldSet | None:
 
 
 def ordered(root: FieldSet) -> FieldSet:
-    """Return the same set in canonical order: ``.``, then fields, keys and values, each by text."""
+    """Return a field set in canonical order: ``.``, then fields, keys and values, each sorted as text."""
     return {element: ordered(root[element]) if root[element] else {} for element in sorted(root)}
 
 
@@ -179,7 +179,10 @@ def decode(text: bytes | str) -> FieldSet:
 
 
 def check(fields: Any, depth: int = 0) -> FieldSet:
-    """Return ``fields`` with keys and values in canonical JSON; elements of unknown kinds are dropped."""
+    """Validate a FieldsV1 document and return it as a field set.
+
+    The JSON in ``k:`` and ``v:`` elements is canonicalized, and elements with unknown prefixes are dropped.
+    """
     if not isinstance(fields, dict) or depth > DEEPEST:
         raise FieldSetError("error decoding set: expected an object" if depth <= DEEPEST else "exceeded max depth")
     out: FieldSet = {}

@@ -8,7 +8,10 @@ _STAGE = {"alpha": 1, "beta": 2, None: 3}
 
 
 def parse_api_version(api_version: str) -> tuple[str, str]:
-    """``("apps", "v1")`` for ``apps/v1``, ``("", "v1")`` for ``v1``; ``ValueError`` on more than one slash."""
+    """Split an apiVersion into group and version.
+
+    ``apps/v1`` gives ``("apps", "v1")`` and ``v1`` gives ``("", "v1")``. More than one slash raises ``ValueError``.
+    """
     if api_version.count("/") > 1:
         raise ValueError(f"unexpected GroupVersion string: {api_version}")
     group, slash, version = api_version.partition("/")

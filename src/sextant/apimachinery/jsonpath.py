@@ -33,7 +33,7 @@ _RELAXED = re.compile(r"\{\.?([^{}]+)\}|\.?([^{}]+)")
 
 
 class JSONPathError(ValueError):
-    """The template is malformed, or does not fit the object."""
+    """A JSONPath template is malformed, or cannot be evaluated against the object."""
 
 
 # A step turns a list of values into another; the flag says whether absent keys are fine.
@@ -74,7 +74,10 @@ def compile_template(text: str, *, allow_missing: bool = True) -> Template:
 
 
 def find(path: str, obj: Any) -> list[Any]:
-    """Return the values at a plain path such as ``.spec.x`` (printer columns); nothing where it does not fit."""
+    """Return the values at a JSONPath without braces, such as a printer column's ``.spec.x``.
+
+    Returns an empty list if the path is malformed or does not match.
+    """
     try:
         found = compile_template(f"{{{path if path[:1] in '.[$@' else '.' + path}}}").results(obj)
     except JSONPathError:
@@ -83,7 +86,7 @@ def find(path: str, obj: Any) -> list[Any]:
 
 
 def relaxed(text: str) -> str:
-    """Return a path that leaves out braces or the first dot (``x.y``, ``{.x.y}``) in its full form."""
+    """Normalize kubectl's relaxed JSONPath syntax to ``{.x.y}``. The braces and the leading dot are optional."""
     match = _RELAXED.fullmatch(text)
     if match is None:
         raise JSONPathError(
@@ -203,7 +206,7 @@ def _go_name(value: Any) -> str:
 
 
 def _union(parts: list[list[Step]]) -> Step:
-    """Return the results of each part in turn, each over all values."""
+    """Build the JSONPath union step. It applies each part to all values and concatenates the results."""
     return lambda values, missing: [found for part in parts for found in _walk(part, values, missing)]
 
 
@@ -345,7 +348,7 @@ class _Parser:
         return [_slice(text)]
 
     def _enclosed(self) -> str:
-        """Read a bracket with all inside it, quotes and inner brackets included."""
+        """Consume a ``[...]`` expression and return its content, which may contain quotes and nested brackets."""
         start, depth = self._at + 1, 0
         while char := self._peek():
             if char in "\"'":

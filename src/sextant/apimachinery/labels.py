@@ -96,12 +96,12 @@ def parse_selector(text: str) -> Selector:
 
 
 def selector_from_set(labels: Mapping[str, str]) -> Selector:
-    """Exactly these labels; values are not checked."""
+    """Return a selector that requires each of the given labels. The values are not validated."""
     return Selector(tuple(Requirement(key, "=", (labels[key],)) for key in sorted(labels)))
 
 
 def selector_from_label_selector(obj: JSONObject | None) -> Selector:
-    """Return a ``LabelSelector`` of a spec: absent matches nothing, empty matches everything."""
+    """Convert a ``LabelSelector`` object to a Selector. None matches nothing; an empty one matches everything."""
     if obj is None:
         return NOTHING
     found = [_requirement(key, "=", [value]) for key, value in (obj.get("matchLabels") or {}).items()]
@@ -203,7 +203,7 @@ def _check_key(key: str, place: str) -> None:
 
 
 def _requirement(key: str, operator: str, values: Iterable[str]) -> Requirement:
-    """Check what upstream's NewRequirement checks."""
+    """Build a selector requirement, validating it as upstream's NewRequirement does."""
     found = tuple(sorted(set(values)))
     _check_key(key, "key")
     if operator in {"in", "notin"} and not found:

@@ -48,7 +48,10 @@ _STRIPPED = fieldset.from_paths(
 
 
 class ManagerKey(NamedTuple):
-    """Identifies a field manager entry. An applier is the same in every API version; its entry has the last one."""
+    """The identity of a managedFields entry.
+
+    For Apply operations the API version is not part of the identity; the entry records the version used last.
+    """
 
     manager: str
     operation: str
@@ -109,7 +112,7 @@ def _entry(writer: ManagerKey, owned: VersionedSet) -> JSONObject:
 
 
 def is_reset(entries: Any) -> bool:
-    """Whether a client asks to forget all managers: an empty list, or one empty entry."""
+    """Whether a request's ``managedFields`` asks to clear all managers: it is ``[]`` or ``[{}]``."""
     return isinstance(entries, list) and (not entries or entries == [{}])
 
 
@@ -140,10 +143,11 @@ def track_update(
     now: str,
     subresource: str = "",
 ) -> None:
-    """Record in ``new`` what this create, update or patch changed against ``old``.
+    """Update the ``managedFields`` of ``new`` for a create, update or patch that is not an apply.
 
-    A time changes only when the operation changed something. An object that was stored without managers stays so
-    until it is first applied to. If the documents cannot be compared, the old entries are kept.
+    ``manager`` takes ownership of the fields that differ from ``old``. Its timestamp changes only if the operation
+    changed something. An object stored without managers stays so until its first apply. If the documents cannot be
+    compared, the old entries are kept.
     """
     managers = _managers_for_update(new, old, subresource)
     if not managers and old is not None and meta.uid(old):
@@ -158,7 +162,11 @@ def track_update(
 
 
 def _managers_for_update(new: JSONObject, old: JSONObject | None, subresource: str) -> Managers:
-    """Take the entries of the request, unless they are absent, malformed, or come through a subresource."""
+    """Return the field managers that an update starts from.
+
+    These are the request's ``managedFields``, or the live object's if those are absent, malformed or sent to a
+    subresource.
+    """
     live = meta.metadata(old or {}).get("managedFields")
     sent = meta.metadata(new).get("managedFields")
     if not subresource and is_reset(sent):
@@ -197,7 +205,7 @@ def _updated(
 
 
 def _taken_from(managers: Managers, taken: FieldSet, removed: FieldSet) -> Managers:
-    """Return the managers without the fields that another writer took or removed; an empty entry disappears."""
+    """Remove the fields that another manager took over or deleted from each entry. Entries left empty are dropped."""
     out: Managers = {}
     for writer, owned in managers.items():
         fields = fieldset.difference(fieldset.difference(owned.fields, taken), removed)
@@ -207,7 +215,7 @@ def _taken_from(managers: Managers, taken: FieldSet, removed: FieldSet) -> Manag
 
 
 def _capped(managers: Managers) -> Managers:
-    """Merge the oldest update entries of a version into one until few enough are left."""
+    """Limit the number of Update entries in managedFields by merging the oldest ones of each API version."""
     updaters = sorted(
         (writer for writer in managers if writer.operation == UPDATE), key=lambda w: (managers[w].time or "", w)
     )
@@ -250,11 +258,15 @@ def apply(
     subresource: str = "",
     reset_fields: Sequence[tuple[str, ...]] = (),
 ) -> JSONObject:
-    """Return ``live`` after a server-side apply of ``applied``, managed fields included.
+    """Perform a server-side apply of ``applied`` to ``live``; return the result with updated managedFields.
 
-    Fields that only this applier owned and that are missing now are removed. ``reset_fields`` are paths (such as
-    ``("status",)``) that this endpoint ignores, so nobody comes to own them. Raises ``StatusError``: 409 with a cause
-    per conflicting field unless ``force``, 400 for a wrong version, 500 with upstream's text for a misfit document.
+    Fields that only this manager owned and no longer applies are removed. ``reset_fields`` are paths (such as
+    ``("status",)``) that this endpoint ignores, so they get no owner.
+
+    Raises:
+        StatusError: 409 with a cause per conflicting field, unless ``force``; 400 for a wrong apiVersion; 500 with
+          upstream's message if the document does not match the schema.
+
     """
     _check_applied(applied, api_version)
     current = live if live is not None else {"apiVersion": api_version, "kind": applied.get("kind", "")}
@@ -334,9 +346,10 @@ class _Apply(NamedTuple):
         return _updated(live, empty, {}, writer, self.api_version, self.schema, self.now)
 
     def _pruned(self, merged: JSONObject, managers: Managers, last: FieldSet, applied: FieldSet) -> JSONObject:
-        """Prune the fields that this applier owned but no longer applies, unless another manager owns them.
+        """Prune the fields that this manager applied before but no longer applies, unless another manager owns them.
 
-        ``applied`` has the object's identity too, which nobody owns: it keeps ``metadata`` when its last label goes.
+        ``applied`` also includes the object's identity fields, which have no owner. This keeps ``metadata`` when its
+        last label is removed.
         """
         own = managers[_writer(self.manager, APPLY, self.api_version, self.subresource)].fields
         if last == own or not fieldset.difference(last, own):
@@ -379,7 +392,10 @@ class _Apply(NamedTuple):
         return _taken_from(others, taken, fieldset.without_trees(change.removed, *ignored))
 
     def _sync_last_applied(self, result: JSONObject, applied: JSONObject) -> None:
-        """Keep the annotation of client-side apply current, where there is one, so that users can go back to it."""
+        """Update kubectl's last-applied-configuration annotation, if present.
+
+        This lets users switch back to client-side apply.
+        """
         annotations = meta.annotations(result)
         if self.manager != "kubectl" or not annotations.get(LAST_APPLIED):
             return
@@ -393,7 +409,10 @@ class _Apply(NamedTuple):
 def _unresolved(
     conflicts: dict[ManagerKey, FieldSet], live: JSONObject, api_version: str, schema: Schema | None
 ) -> dict[ManagerKey, FieldSet] | None:
-    """Return the conflicts that are not merely with kubectl's own client-side apply; ``None`` if there was none."""
+    """Drop the conflicts on fields that are unchanged since kubectl's last client-side apply, and return the rest.
+
+    Returns None if the object has no usable last-applied-configuration annotation.
+    """
     try:
         document = orjson.loads(meta.annotations(live).get(LAST_APPLIED) or "null")
     except orjson.JSONDecodeError:

@@ -22,7 +22,7 @@ def metadata(obj: JSONObject) -> JSONObject:
 
 
 def key_of(obj: JSONObject) -> str:
-    """``namespace/name``, or ``name`` for a cluster-scoped object: the key of informers and work queues."""
+    """Return an object's informer and work queue key: ``namespace/name``, or ``name`` if it is cluster-scoped."""
     space, own = namespace(obj), name(obj)
     return f"{space}/{own}" if space else own
 
@@ -82,19 +82,22 @@ def partial_object_metadata(obj: JSONObject) -> JSONObject:
 
 
 def rfc3339(unix_seconds: float) -> str:
-    """``2026-01-01T00:00:00Z``: UTC, whole seconds, rounded down (metav1.Time)."""
+    """Format a Unix time as a metav1.Time, such as ``2026-01-01T00:00:00Z``: UTC, rounded down to seconds."""
     moment = EPOCH + dt.timedelta(seconds=unix_seconds // 1)
     return f"{moment:%Y-%m-%dT%H:%M:%S}Z".rjust(20, "0")
 
 
 def rfc3339_micro(unix_seconds: float) -> str:
-    """``2026-01-01T00:00:00.000000Z``: UTC with six digits (metav1.MicroTime)."""
+    """Format a Unix time as a metav1.MicroTime, such as ``2026-01-01T00:00:00.000000Z``: UTC with microseconds."""
     seconds, micros = divmod(round(unix_seconds * 1_000_000), 1_000_000)
     return f"{rfc3339(seconds)[:-1]}.{micros:06d}Z"
 
 
 def parse_rfc3339(text: str) -> float:
-    """Unix seconds of an RFC 3339 time with or without a fraction, in any offset; ``ValueError`` otherwise."""
+    """Parse an RFC 3339 time, with any fraction and offset, to Unix seconds.
+
+    Raises ``ValueError`` if it is malformed.
+    """
     match = _RFC3339.fullmatch(text)
     if match is None:
         raise ValueError(f"parsing time {text!r}: not of the form 2006-01-02T15:04:05Z07:00")
@@ -127,7 +130,7 @@ DEEPEST = 200
 
 
 def is_nested_deeper(value: Any, levels: int = DEEPEST) -> bool:
-    """Whether objects and lists in ``value`` stand more than ``levels`` deep; found without recursion."""
+    """Whether objects and lists in ``value`` are nested more than ``levels`` deep. Does not use recursion."""
     level = [value]
     for _ in range(levels + 1):
         level = [

@@ -1,4 +1,4 @@
-"""Names that the server makes from ``metadata.generateName``."""
+"""Generation of object names from ``metadata.generateName``."""
 
 import random
 

@@ -27,9 +27,11 @@ class QuantityError(ValueError):
 @total_ordering
 @dataclass(frozen=True, slots=True, eq=False)
 class Quantity:
-    """An amount in billionths, and the format in which it is written. Amounts compare and hash without the format.
+    """A Kubernetes resource quantity: an amount in nano-units, and its format.
 
-    Anything finer than a billionth is rounded away from zero, anything beyond 2**63-1 is capped, as upstream does.
+    Comparison and hashing ignore the format.
+
+    As upstream, precision beyond nano-units is rounded away from zero, and amounts beyond 2**63-1 are capped.
     """
 
     nanos: int
@@ -61,7 +63,7 @@ class Quantity:
         return _divide_away(self.nanos, _NANO)
 
     def milli_value(self) -> int:
-        """Thousandths, rounded away from zero."""
+        """Return the amount in milli-units, rounded away from zero."""
         return _divide_away(self.nanos, 10**6)
 
     def as_float(self) -> float:

@@ -34,7 +34,10 @@ class StatusError(SextantError):
 
 
 def failure(code: int, reason: str, message: str, details: JSONObject | None = None) -> StatusError:
-    """Any failing Status; empty details are left out as upstream's ``omitempty`` does."""
+    """Build a StatusError with the given code and reason.
+
+    Empty details are omitted, as with upstream's ``omitempty``.
+    """
     status: JSONObject = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
     status |= {"message": message, "reason": reason}
     kept = {key: value for key, value in (details or {}).items() if value}
@@ -60,7 +63,7 @@ def not_found(group_resource: GroupResource, name: str) -> StatusError:
 
 
 def page_not_found() -> StatusError:
-    """No such path at all; upstream's text for a route that does not exist."""
+    """Return the 404 error for a URL path that the server does not serve, with upstream's message."""
     return failure(404, "NotFound", "the server could not find the requested resource")
 
 
@@ -86,7 +89,7 @@ def apply_conflict(causes: Sequence[JSONObject], message: str) -> StatusError:
 
 
 def invalid(group_kind: GroupKind, name: str, errors: Sequence[FieldError]) -> StatusError:
-    """422 with one cause per error; the message repeats each distinct text once."""
+    """Return the 422 Invalid error, with one cause per field error. The message lists each distinct error once."""
     message = f"{group_kind} {quote(name)} is invalid"
     causes = [{"reason": error.type, "message": error.body, "field": error.field} for error in errors]
     details = {"name": name, "group": group_kind.group, "kind": group_kind.kind, "causes": causes}
@@ -140,7 +143,7 @@ def unsupported_media_type(message: str = "", accepted: Sequence[str] = ()) -> S
 
 
 def not_acceptable(message: str = "", accepted: Sequence[str] = ()) -> StatusError:
-    """406; without a message, upstream's text that lists what can be sent."""
+    """Return a 406 Not Acceptable error. The default message is upstream's, which lists the available media types."""
     return failure(
         406, "NotAcceptable", message or f"only the following media types are accepted: {', '.join(accepted)}"
     )

@@ -1,4 +1,4 @@
-"""Tables (meta.k8s.io/v1), the form in which servers answer ``kubectl get``."""
+"""The meta.k8s.io/v1 Table format, in which the server returns the output of ``kubectl get``."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -11,7 +11,11 @@ _MINUTE, _HOUR, _DAY = 60, 3600, 86400
 
 @dataclass(frozen=True, slots=True)
 class TableColumn:
-    """A column; priority 0 is always shown, more only with ``-o wide``; format ``name`` marks the identifying one."""
+    """A Table column definition.
+
+    Priority 0 is always shown, higher ones only with ``-o wide``. The format ``name`` marks the column that identifies
+    the object.
+    """
 
     name: str
     type: str = "string"
@@ -44,7 +48,10 @@ def build_table(
     list_metadata: JSONObject | None = None,
     with_columns: bool = True,
 ) -> JSONObject:
-    """Return a Table of rows from ``table_row``; a watch sends ``with_columns`` only in its first event."""
+    """Build a Table from ``table_row`` results.
+
+    ``with_columns`` includes the column definitions, which a watch sends only in its first event.
+    """
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",

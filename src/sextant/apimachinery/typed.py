@@ -1,7 +1,7 @@
 """Schema-aware operations for server-side apply: field sets, comparison and merging.
 
-Upstream counterpart: structured-merge-diff's typed values. Values that no schema describes are deduced: objects are
-granular, lists are atomic.
+Upstream counterpart: structured-merge-diff's typed values. For values without a schema, objects are granular and lists
+are atomic.
 """
 
 from typing import Any, NamedTuple
@@ -23,7 +23,7 @@ _SCALARS = frozenset({str, int, float, bool})
 
 
 class TypedError(ValueError):
-    """The document does not fit its schema; ``str`` lists every place as upstream does."""
+    """A document does not match its schema. ``str`` lists every mismatch, as upstream does."""
 
     def __init__(self, problems: list[str]) -> None:
         super().__init__(problems[0] if len(problems) == 1 else "\n  ".join(["errors:", *problems]))
@@ -93,7 +93,7 @@ def field_set(doc: JSONObject, schema: Schema | None, *, strict: bool = False) -
 def _fields(
     value: Any, schema: Schema | None, problems: list[str] | None, path: str | None, depth: int
 ) -> FieldSet | None:
-    """Return the node of one value; ``None`` when it holds no field."""
+    """Return the field set of one value, or None if the value contributes no fields."""
     _check(depth)
     if isinstance(value, dict) and not is_atomic_map(schema):
         return _map_fields(value, schema, problems, path, depth) or None
@@ -244,7 +244,10 @@ def _compare_lists(old: list[Any], new: list[Any], schema: Schema, depth: int) -
 
 
 def _compare_items(old: list[Any], new: list[Any], schema: Schema | None, depth: int) -> _Nodes:
-    """Compare the items of one key; several items that share it count as one opaque value."""
+    """Compare the old and new items of an associative list that have the same key.
+
+    Duplicates of a key are treated together as one atomic value.
+    """
     if len(old) <= 1 and len(new) <= 1:
         return _compare(old[0] if old else _MISSING, new[0] if new else _MISSING, schema, depth + 1)
     if len(old) > 1 and len(new) > 1:
@@ -255,7 +258,7 @@ def _compare_items(old: list[Any], new: list[Any], schema: Schema | None, depth:
 
 
 def _whole(value: Any, schema: Schema | None, depth: int) -> FieldSet:
-    """Return the set of every path of a value that exists on one side only, itself included."""
+    """Return the field set of a value that was added or removed entirely: the value itself and all its descendants."""
     _check(depth)
     out: FieldSet = {}
     if isinstance(value, dict) and not is_atomic_map(schema):
@@ -267,7 +270,10 @@ def _whole(value: Any, schema: Schema | None, depth: int) -> FieldSet:
 
 
 def merge(live: Any, applied: Any, schema: Schema | None, depth: int = 0) -> Any:
-    """Return ``live`` with ``applied`` laid over it, which has been checked by ``field_set(strict=True)``."""
+    """Merge ``applied`` into ``live`` and return the result.
+
+    ``applied`` must have passed ``field_set(strict=True)``.
+    """
     _check(depth)
     if isinstance(live, dict) and isinstance(applied, dict) and (live or applied) and not is_atomic_map(schema):
         out = dict(live)
@@ -282,7 +288,10 @@ def merge(live: Any, applied: Any, schema: Schema | None, depth: int = 0) -> Any
 
 
 def _merge_lists(live: list[Any], applied: list[Any], schema: Schema, depth: int) -> list[Any]:
-    """Merge items of equal keys; the applied order wins among applied items, live ones keep their places around it."""
+    """Merge two associative lists by item key.
+
+    Applied items follow the applied order, and items that are only in ``live`` keep their positions around them.
+    """
     left = [item_element(item, schema) for item in live]
     right = [item_element(item, schema) for item in applied]
     theirs, ours = dict(zip(right, applied, strict=True)), _unique(left, live)
@@ -317,7 +326,7 @@ def _merge_lists(live: list[Any], applied: list[Any], schema: Schema, depth: int
 
 
 def _unique(elements: list[str], items: list[Any]) -> dict[str, Any]:
-    """Map elements to items; one that several items share has no item to merge with."""
+    """Map each list item's path element to the item. A duplicated element maps to None, so that it is not merged."""
     found: dict[str, Any] = {}
     for element, item in zip(elements, items, strict=True):
         found[element] = None if element in found else item
@@ -325,9 +334,9 @@ def _unique(elements: list[str], items: list[Any]) -> dict[str, Any]:
 
 
 def remove(value: Any, gone: FieldSet, schema: Schema | None, owned: FieldSet | None = None) -> Any:
-    """Return ``value`` without the paths in ``gone``; an object or list that this empties is ``None``.
+    """Return ``value`` without the paths in the field set ``gone``, or None if that leaves it empty.
 
-    Inside, an emptied one stays as empty if it is itself in ``owned``, and disappears otherwise.
+    A nested object or list that becomes empty is kept if it is itself in ``owned``, and removed otherwise.
     """
     if isinstance(value, dict) and value and not is_atomic_map(schema):
         return _remove_fields(value, gone, schema, owned or {}) or None
@@ -365,7 +374,7 @@ def _remove_items(value: list[Any], gone: FieldSet, schema: Schema, owned: Field
 
 
 def with_named_fields(root: FieldSet, schema: Schema | None) -> FieldSet:
-    """Return the set with every declared field on the way to a member made a member too."""
+    """Return the field set with every schema-declared field that is an ancestor of a member added as a member."""
     out: FieldSet = {}
     for element, node in root.items():
         if element == SELF or not node:

@@ -1,4 +1,4 @@
-"""Names, labels and object metadata, checked with upstream's rules and texts."""
+"""Validation of names, labels and object metadata, with upstream's rules and messages."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -157,7 +157,7 @@ def port_name(name: str) -> list[str]:
 
 
 def invalid_each(path: Path, value: Any, problems: Iterable[str]) -> list[FieldError]:
-    """One ``Invalid value`` per problem text."""
+    """Return an ``Invalid value`` error for each message in ``problems``."""
     return [field.invalid(path, value, text) for text in problems]
 
 

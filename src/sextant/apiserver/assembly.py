@@ -99,7 +99,7 @@ class FeaturesConfig:
     seats: int = 600
     """Maximum number of concurrent requests. 0 disables API Priority and Fairness."""
     system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Further default RBAC rules by user name; see ``BootstrapConfig``."""
+    """Additional bootstrap RBAC rules, keyed by user name; see ``BootstrapConfig``."""
     endpoint: tuple[str, int] | None = None
     """On a shared store, this server's address and port in the kubernetes Service. Defaults to ``advertise``."""
 
@@ -157,7 +157,10 @@ class ControlPlaneFeatures:
             await self._endpoints.start()
 
     async def withdraw(self) -> None:
-        """Undo ``announce``. Call it before the server stops. Idempotent."""
+        """Remove the server from the endpoints of the kubernetes Service.
+
+        Call it before the server stops. Idempotent.
+        """
         endpoints, self._endpoints = self._endpoints, None
         if endpoints is not None:
             await endpoints.withdraw()
@@ -187,7 +190,7 @@ class ControlPlaneFeatures:
         )
 
     async def _follow(self, server: ApiServer) -> None:
-        """Keep the authorizers' indexes up to date."""
+        """Start the watches that keep the RBAC and node authorizers' indexes up to date."""
         registry = server.registry
         aggregation = RoleAggregation(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
 

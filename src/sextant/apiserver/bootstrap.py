@@ -47,7 +47,10 @@ class BootstrapConfig:
     system_roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Rules by user name. Each user gets a ClusterRole and a ClusterRoleBinding of that name."""
     is_only_server: bool = True
-    """If not, the endpoints of the kubernetes Service are left to the endpoint reconciler."""
+    """Whether this is the only API server.
+
+    If not, the endpoint reconciler manages the kubernetes Service's endpoints.
+    """
 
 
 class Bootstrap:
@@ -273,7 +276,10 @@ def _opts_out(live: JSONObject) -> bool:
 
 
 def _repair_rules(live: JSONObject, wanted: JSONObject) -> bool:
-    """Add default rules that are missing; those of aggregating roles come from the roles they select."""
+    """Add missing default rules to a bootstrap role, and return whether it changed.
+
+    Aggregated ClusterRoles and roles that opt out are skipped.
+    """
     if _opts_out(live) or wanted.get("aggregationRule"):
         return False
     return _append_missing(live, wanted, "rules")

@@ -26,7 +26,7 @@ Fingerprints = dict[str, list[str]]
 
 
 class ForeignKeysError(SextantError):
-    """A server's keys are not those of the cluster in the store."""
+    """An API server's CAs or token signing key differ from those recorded in the shared store."""
 
 
 async def require_cluster_keys(server: ApiServer, credentials: Credentials, directory: Path) -> None:
@@ -68,7 +68,10 @@ def _decoded(value: bytes) -> Fingerprints:
 
 
 async def _published(server: ApiServer) -> Fingerprints:
-    """Return the authorities of a cluster that has no record yet, such as one migrated from an embedded store."""
+    """Return the CA fingerprints from the extension-apiserver-authentication ConfigMap.
+
+    They are used if the store has no key record yet, as after a migration from an embedded store.
+    """
     try:
         found = await server.registry.store_of("", "configmaps").get(
             "kube-system", "extension-apiserver-authentication"

@@ -159,7 +159,10 @@ def group_document(group: ServedGroup) -> JSONObject:
 
 
 def _delegated_version(delegate: Delegate) -> JSONObject:
-    """Return aggregated discovery for a delegate. A subresource without a listed parent gets a kindless parent."""
+    """Build the aggregated discovery entry for a group version of an extension API server.
+
+    A subresource whose parent is not listed gets a placeholder parent without a kind.
+    """
     if delegate.resources is None:
         return {"version": delegate.version, "freshness": "Stale"}
     resources: dict[str, JSONObject] = {}

@@ -1,7 +1,8 @@
-"""What the API server publishes for the egress policy before it serves: exemptions, and the cluster's own registry.
+"""Startup publication of the ConfigMaps that the egress policy reads: exemptions and the local image registry.
 
-Exemptions are recorded once per store, at the first start of a release that has the policy. No request has been served
-by then, so no object can be created or edited into the record. docs/format/egress-exemptions.md describes it.
+Exemptions cover the destinations that stored objects already use. They are recorded once per store, at the first start
+of a release that has the policy. No request has been served by then, so nobody can gain an exemption by creating or
+editing an object. See docs/format/egress-exemptions.md.
 """
 
 import logging
@@ -19,7 +20,10 @@ from sextant.store.engine import PutRequest, RangeRequest
 from sextant.wire import egress
 
 RECORDED_KEY: Final = b"/sextant/egress-exemptions-recorded"
-"""Outside the API, so that deleting the ConfigMap ends the exemptions and does not renew them."""
+"""The store key that marks the egress exemptions as recorded.
+
+It is outside the API, so that deleting the ConfigMap ends the exemptions and does not cause them to be recorded again.
+"""
 
 _KINDS: Final = (
     ("serving.kserve.io", "inferenceservices"),
@@ -42,7 +46,10 @@ logger = logging.getLogger("sextant.apiserver")
 
 
 async def record_exemptions(server: ApiServer) -> None:
-    """Record what the stored objects name, unless that has been done. A store that takes no writes is still served."""
+    """Record the destinations that stored objects already use as egress policy exemptions, once per store.
+
+    If the store rejects writes, the server starts anyway.
+    """
     if (await server.engine.range(RangeRequest(RECORDED_KEY))).kvs:
         return
     try:
@@ -84,7 +91,10 @@ async def _registries_of_workloads(server: ApiServer) -> list[str]:
 
 
 def _entries(spec: object, status: JSONObject) -> list[str]:
-    """Return the allow-list entries for an object: none for a finished run, and of files only those it has loaded."""
+    """Return the egress allow-list entries for the destinations that an object uses.
+
+    A finished run gets none, and file locations count only if the object has already loaded them.
+    """
     if status.get("completionTime"):
         return []
     is_active = status.get("policyStatus") == "active"
@@ -106,7 +116,10 @@ def _locations(value: object, fields: frozenset[str] = _LOCATION_FIELDS) -> Iter
 
 
 async def publish_local_registry(address: str, server: ApiServer) -> None:
-    """Name the cluster's registry as KEP-1755 says; "" withdraws it. An administrator's own ConfigMap is left alone."""
+    """Publish the local image registry's address in the KEP-1755 ConfigMap; "" removes it.
+
+    A ConfigMap that an administrator created is left unchanged.
+    """
     store = server.registry.store_of("", "configmaps")
     namespace, name = egress.LOCAL_REGISTRY_NAMESPACE, egress.LOCAL_REGISTRY_NAME
     data = {egress.LOCAL_REGISTRY_KEY: f'host: "{address}"\n'}

@@ -22,7 +22,7 @@ class ServerConfig:
     core: ApiServerConfig = field(default_factory=ApiServerConfig)
     edges: FeaturesConfig = field(default_factory=FeaturesConfig)
     local_registry: str = ""
-    """``HOST:PORT`` of the cluster's own registry, if it has one."""
+    """``HOST:PORT`` of the cluster's local image registry, if it has one."""
 
 
 class CompleteApiServer:

@@ -24,7 +24,7 @@ KUBERNETES_VERSION = "v1.37.0"
 
 
 class Health:
-    """One health path and its checks; ``/<path>/<check>`` answers for one."""
+    """A health endpoint such as /readyz, with its named checks. ``/<path>/<check>`` runs a single check."""
 
     def __init__(self, path: str, checks: Mapping[str, Check]) -> None:
         self.path = path
@@ -77,7 +77,10 @@ async def version(_ctx: RequestContext) -> Reply:
 def metrics(
     stats: RequestStats, watchers: Callable[[], Mapping[str, int]], transport: Stats, engine: object = None
 ) -> ApiHandler:
-    """/metrics in the Prometheus text format, with upstream's names; it includes what else runs in the process."""
+    """Return the /metrics handler, which uses the Prometheus text format and upstream's metric names.
+
+    It includes the metrics of other components in the same process.
+    """
 
     async def serve(_ctx: RequestContext) -> Reply:
         lines = stats.lines()

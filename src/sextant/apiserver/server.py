@@ -100,12 +100,12 @@ class ApiServer:
 
     @property
     def handler(self) -> Handler:
-        """The whole chain, for callers in the same process."""
+        """Return the complete handler chain, for in-process callers."""
         return self.chain
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:
-        """Where the listeners serve, once started."""
+        """Return the addresses that the server listens on, once it has started."""
         return self._http.addresses
 
     async def start(self, host: Host) -> None:

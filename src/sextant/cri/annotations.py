@@ -1,4 +1,7 @@
-"""Annotations by which the node agent asks Sextant's runtime for more than the CRI has; others ignore them."""
+"""Annotations with which the node agent requests features beyond the CRI from Sextant's runtime.
+
+Other runtimes ignore them.
+"""
 
 from collections.abc import Mapping
 
@@ -6,6 +9,9 @@ LOG_MAX_BYTES, LOG_MAX_FILES = "sextant.dev/log-max-bytes", "sextant.dev/log-max
 
 
 def log_limits(annotations: Mapping[str, str]) -> list[int]:
-    """Return the size at which the runtime rotates a log by itself, and how many files it keeps; none if not asked."""
+    """Return the container log rotation limits in the annotations as [max bytes, max files], or [] if not set.
+
+    The runtime then rotates the log itself.
+    """
     values = [annotations.get(key, "") for key in (LOG_MAX_BYTES, LOG_MAX_FILES)]
     return list(map(int, values)) if all(map(str.isdecimal, values)) else []

@@ -13,5 +13,5 @@ SCHEMA = Schema(Path(__file__).with_name("api.z"), texts={"runtime.v1.KeyValue.v
 
 
 def code_name(code: str) -> str:
-    """A gRPC code's name as the specification writes it, ``NOT_FOUND``, out of Go's form ``NotFound`` too."""
+    """Normalize a gRPC status code name to the specification's form: Go's ``NotFound`` becomes ``NOT_FOUND``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", code).upper() or "UNKNOWN"

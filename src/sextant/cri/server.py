@@ -1,7 +1,7 @@
-"""Serving the CRI on a unix socket, as gRPC and as JSON over HTTP/1.1.
+"""Serves the CRI on a unix socket, as gRPC and as JSON over HTTP/1.1.
 
 The JSON form is ``POST /runtime.v1.<Service>/<Method>``; its errors are ``{"code": <gRPC code name>, "message": …}``.
-Only it has the methods that go beyond the CRI.
+Methods that go beyond the CRI are available only in the JSON form.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ class Backend(Protocol):
     """A runtime's CRI implementation, independent of the wire protocol."""
 
     async def call(self, service: str, method: str, request: JSONObject) -> JSONObject:
-        """Answer one call, or raise ``GrpcError``."""
+        """Handle one unary CRI call and return its response, or raise ``GrpcError``."""
         ...
 
     def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
@@ -58,7 +58,7 @@ class Backend(Protocol):
 
 
 def cri_server(backend: Backend, socket: Path) -> HttpServer:
-    """The component that serves ``backend``."""
+    """Build the server that exposes ``backend`` as a CRI endpoint on a unix socket."""
     services = Services(message_bytes=MESSAGE_BYTES)
     Health().register(services)
     serve_stream(services, SCHEMA, RUNTIME, _EVENTS, partial(_events, backend))

@@ -26,7 +26,7 @@ class SpdyTransport(Protocol):
     """A byte transport for SPDY."""
 
     async def receive(self) -> bytes:
-        """The next bytes, ``b""`` at the end."""
+        """Return the next received bytes, or ``b""`` at the end of the stream."""
         ...
 
     async def send(self, data: bytes) -> None: ...
@@ -35,7 +35,7 @@ class SpdyTransport(Protocol):
 
 
 class WebSocketSpdyTransport:
-    """SPDY bytes in binary WebSocket messages."""
+    """A transport that tunnels SPDY through binary WebSocket messages."""
 
     def __init__(self, socket: WebSocket) -> None:
         self._socket = socket
@@ -55,7 +55,7 @@ class WebSocketSpdyTransport:
 
 
 class RawSpdyTransport:
-    """SPDY bytes on the upgraded connection itself."""
+    """A transport that carries SPDY directly on an upgraded HTTP connection."""
 
     def __init__(self, stream: RawStream) -> None:
         self._stream = stream

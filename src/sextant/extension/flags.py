@@ -68,7 +68,7 @@ def component_parser(name: str, *, secure_port: int) -> argparse.ArgumentParser:
 
 
 def serving_options(flags: argparse.Namespace) -> SecureServingOptions | None:
-    """Return where to serve, or None for ``--secure-port=0``."""
+    """Build the HTTPS serving options from the parsed flags, or return None for ``--secure-port=0``."""
     if not 0 <= flags.secure_port <= 65535:
         raise ConfigError(f"--secure-port {flags.secure_port} must be between 0 and 65535, inclusive")
     if bool(flags.tls_cert_file) != bool(flags.tls_private_key_file):
@@ -79,7 +79,10 @@ def serving_options(flags: argparse.Namespace) -> SecureServingOptions | None:
 
 
 def client_config(kubeconfig: str, master: str) -> ClientConfig:
-    """Return the connection that ``--kubeconfig`` and ``--master`` describe; without both, the pod's."""
+    """Build the client configuration from ``--kubeconfig`` and ``--master``.
+
+    If neither is set, use the in-cluster one.
+    """
     if not kubeconfig:
         return ClientConfig(master) if master else in_cluster()
     found = load_file(Path(kubeconfig)).client_config()

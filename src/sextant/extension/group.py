@@ -41,7 +41,10 @@ Lister = Callable[[], Iterable[Any] | Awaitable[Iterable[Any]]]
 
 @dataclass(slots=True)
 class Source(Generic[Kind]):
-    """The handlers of one resource. They may be coroutine functions; plain functions run in a thread."""
+    """The handler functions of one resource of an extension API group.
+
+    They may be coroutine functions; plain functions run in a thread.
+    """
 
     kind: type[Kind]
     lister: Lister
@@ -65,7 +68,10 @@ class Source(Generic[Kind]):
         return function
 
     def subresource(self, name: str, method: str = "GET") -> Callable[[Function], Function]:
-        """Serve ``function(obj, call)``. It returns text, bytes, or anything that encodes as JSON."""
+        """Register ``function(obj, call)`` as the handler of a subresource.
+
+        It returns text, bytes, or anything that encodes as JSON.
+        """
 
         def register(function: Function) -> Function:
             self.subresources.setdefault(name, {})[method.upper()] = function
@@ -85,7 +91,7 @@ class Source(Generic[Kind]):
 
 @dataclass(slots=True)
 class ApiGroup:
-    """One version of an API group."""
+    """One version of an extension API group, on which resources are declared."""
 
     name: str
     version: str = "v1"

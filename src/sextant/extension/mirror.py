@@ -28,7 +28,7 @@ _log = logging.getLogger("sextant.extension")
 
 
 async def call(function: Callable[..., Any], *arguments: Any) -> Any:
-    """Call an author's function without blocking the loop."""
+    """Call an extension's handler without blocking the event loop. A plain function runs in a thread."""
     if inspect.iscoroutinefunction(function):
         return await function(*arguments)
     result = await asyncio.to_thread(function, *arguments)
@@ -36,9 +36,9 @@ async def call(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 class Mirror:
-    """A storage backend for the API server that mirrors one extension source.
+    """A storage backend that mirrors the objects listed by an extension resource's handler functions.
 
-    The source's functions are never called concurrently.
+    Those functions are never called concurrently.
     """
 
     def __init__(self, group: ApiGroup, source: Source[Any], clock: Clock) -> None:
@@ -92,7 +92,10 @@ class Mirror:
         return engine.RangeResponse(self._revision, found[: request.limit or None], len(found))
 
     async def txn(self, request: engine.TxnRequest) -> engine.TxnResponse:
-        """Do one put or delete, if its key is at the compared revision (0: absent)."""
+        """Run a single put or delete if its key is at the compared revision.
+
+        Revision 0 means that the key is absent.
+        """
         (compare,), (operation,) = request.compare, request.success
         async with self._lock:
             held = self._values.get(compare.key)

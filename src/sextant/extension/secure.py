@@ -1,4 +1,4 @@
-"""An HTTPS server that leaves authentication and authorization to the cluster."""
+"""An HTTPS server that delegates authentication and authorization to the cluster's API server."""
 
 import tempfile
 from contextlib import AsyncExitStack

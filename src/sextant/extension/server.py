@@ -1,4 +1,4 @@
-"""A group as a server of its own, registered with the cluster's aggregation layer."""
+"""Runs an API group as a standalone extension API server, registered with the cluster's aggregation layer."""
 
 import base64
 from contextlib import AsyncExitStack

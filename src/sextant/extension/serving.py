@@ -45,7 +45,10 @@ _log = logging.getLogger("sextant.extension")
 
 
 class GroupHandler:
-    """Answers authorized requests for a group, its discovery and its OpenAPI. Its tasks belong to ``host``."""
+    """Serves authorized requests for an extension API group, including discovery and OpenAPI.
+
+    Its background tasks run on ``host``.
+    """
 
     def __init__(self, group: ApiGroup, authorizer: Authorizer, host: Host) -> None:
         self.routes = Routes()
@@ -131,12 +134,15 @@ class InProcessServer(Protocol):
 
 
 def can_mount(endpoint: object) -> TypeGuard[InProcessServer]:
-    """Whether the ``apiserver`` that a system requires runs in this process."""
+    """Whether the ``apiserver`` endpoint runs in this process, so that an API group can be served inside it."""
     return isinstance(endpoint, InProcessServer)
 
 
 class Mounted:
-    """A Component: serves a group inside an API server of this process. An APIService of the same name overrides it."""
+    """A Component that serves an extension API group inside an API server of the same process.
+
+    An APIService for the same group version takes precedence.
+    """
 
     def __init__(self, group: ApiGroup, endpoint: InProcessServer) -> None:
         self._group = group

@@ -100,7 +100,10 @@ def cluster_roles(system_roles: Mapping[str, tuple[str, ...]] | None = None) -> 
 
 
 def aggregate(role: JSONObject, every: Iterable[JSONObject]) -> list[JSONObject]:
-    """Collect the rules of an aggregated ClusterRole: those of all roles it selects, each once, by role name."""
+    """Compute the rules of an aggregated ClusterRole from the roles that it selects.
+
+    They are deduplicated and ordered by role name.
+    """
     selectors = [
         selector_from_label_selector(row) for row in role.get("aggregationRule", {}).get("clusterRoleSelectors") or []
     ]

@@ -1,4 +1,4 @@
-"""Default cluster roles for users, nodes and components, in the notation of `rules`.
+"""The default ClusterRoles for users, nodes and components, written in the short notation of the `rules` module.
 
 Source: the bootstrap policy that a 1.37 API server reconciles at start (kubernetes/kubernetes, bootstrappolicy).
 """

@@ -22,7 +22,7 @@ AUTOUPDATE = {"rbac.authorization.kubernetes.io/autoupdate": "true"}
 
 
 def rule(text: str) -> JSONObject:
-    """Parse one rule; lists come out sorted, as upstream keeps them."""
+    """Parse an RBAC PolicyRule from this module's short notation. Its lists are sorted, as upstream's are."""
     parts = [part.split() for part in text.split("|")]
     verbs = sorted(parts[0])
     if len(parts) == 2:

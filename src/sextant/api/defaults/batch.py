@@ -1,4 +1,4 @@
-"""Defaults of batch, autoscaling and scheduling."""
+"""Defaulting functions for the batch, autoscaling and scheduling API groups."""
 
 from __future__ import annotations
 

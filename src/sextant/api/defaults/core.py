@@ -1,4 +1,4 @@
-"""Defaults of the core group without pods and workloads, and of storage."""
+"""Defaulting functions for the storage API group and the core kinds other than pods and workloads."""
 
 from __future__ import annotations
 

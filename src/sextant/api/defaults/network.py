@@ -1,4 +1,4 @@
-"""Defaults of networking, discovery, RBAC, flow control and device claims."""
+"""Defaulting functions for the networking, discovery, RBAC and flow control API groups, and for device claims."""
 
 from __future__ import annotations
 

@@ -96,7 +96,7 @@ def fill_volume(volume: JSONObject) -> None:
 
 
 def fill_volume_source(source: JSONObject) -> None:
-    """Fill the sources that pod volumes and persistent volumes share."""
+    """Apply the defaults of the volume sources that pod volumes and PersistentVolumes have in common."""
     if isinstance(source.get("hostPath"), dict):
         source["hostPath"].setdefault("type", "")
     for name, values in _SOURCE_DEFAULTS.items():
@@ -161,7 +161,7 @@ def _requests_from_limits(resources: JSONObject) -> None:
 
 
 def _fill_pod_level_requests(spec: JSONObject) -> None:
-    """Pod-level requests: the sum over containers where they have any, else the pod-level limit."""
+    """Default the pod-level requests to the containers' total if they set any, else to the pod-level limit."""
     resources = spec.get("resources")
     if not isinstance(resources, dict):
         return
@@ -178,7 +178,10 @@ def _fill_pod_level_requests(spec: JSONObject) -> None:
 
 
 def _container_total(spec: JSONObject, name: str) -> str | None:
-    """Effective request of all containers: running ones and restartable init containers add up, init ones overlap."""
+    """Return the effective request of a pod's containers for one resource, or None if none requests it.
+
+    Regular containers and sidecars are summed. Init containers run one at a time, so only their peak counts.
+    """
     running, peak, found = Quantity.parse("0"), Quantity.parse("0"), False
     for container in spec.get("initContainers") or []:
         value = _request(container, name)

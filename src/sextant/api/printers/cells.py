@@ -32,7 +32,10 @@ class Printer(NamedTuple):
 
 
 def columns(text: str, wide: str = "") -> tuple[TableColumn, ...]:
-    """Columns from a comma list; `:i`, `:b`, `:d` mark integers, booleans and dates; `wide` are priority 1."""
+    """Parse comma-separated column names into table columns.
+
+    The suffixes `:i`, `:b` and `:d` mark integers, booleans and dates. Columns in `wide` get priority 1 (`-o wide`).
+    """
     return tuple(_column(part, 0) for part in text.split(",")) + tuple(
         _column(part, 1) for part in wide.split(",") if wide
     )
@@ -110,7 +113,7 @@ def condition_is_true(obj: JSONObject, kind: str) -> bool:
 
 
 def part(obj: JSONObject, *path: str) -> Any:
-    """Follow a path of fields; an empty dict where one is missing."""
+    """Return the nested field of ``obj`` at ``path``, or an empty dict if it is missing."""
     value: Any = obj
     for step in path:
         value = value.get(step) if isinstance(value, dict) else None

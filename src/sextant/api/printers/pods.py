@@ -98,7 +98,10 @@ def _exit(terminated: JSONObject) -> str:
 
 
 def _main_reason(status: JSONObject, reason: str, counts: _Counts) -> tuple[str, int]:
-    """Return the reason of the first container that has one, and how many run and are ready."""
+    """Return a pod's STATUS reason and the number of its running, ready containers.
+
+    The reason is that of the first waiting or terminated container, or else ``reason``.
+    """
     running = 0
     for entry in reversed(status.get("containerStatuses") or []):
         counts.add(entry)

@@ -142,7 +142,10 @@ def _check_rule(rule: JSONObject, path: Path) -> Iterator[FieldError]:
 
 
 def _check_overlap(resources: list[str], path: Path) -> Iterator[FieldError]:
-    """Refuse resources that a wildcard of the same list covers. As upstream, the order of the list matters."""
+    """Reject entries in a rule's ``resources`` that a wildcard in the same list already covers.
+
+    As upstream, the order of the list matters.
+    """
     earlier: set[str] = set()
     for position, entry in enumerate(resources):
         resource, slash, subresource = entry.partition("/")

@@ -17,7 +17,10 @@ _SOURCES = {
     "Pods": ("pods", ("metric.name",), ("averageValue",)),
     "Resource": ("resource", ("name",), ("averageUtilization", "averageValue")),
 }
-"""Per metric source type: its field, its required names, and the target values of which one must be set."""
+"""For each HPA metric source type: its field name, its required name fields, and its target value fields.
+
+One of the target values must be set.
+"""
 
 
 def check_autoscaling(spec: JSONObject, path: Path) -> Iterator[FieldError]:

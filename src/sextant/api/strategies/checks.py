@@ -34,7 +34,7 @@ def one_of(value: Any, allowed: Sequence[str], path: Path, *, required: bool = T
 
 
 def present(obj: JSONObject, names: Iterable[str], path: Path) -> list[FieldError]:
-    """One `Required value` per named field that is absent or empty."""
+    """Return a `Required value` error for each named field that is absent or empty."""
     return [field.required(path.child(name), "") for name in names if obj.get(name) in (None, "", [], {})]
 
 
@@ -154,7 +154,7 @@ def selector(value: JSONObject | None, path: Path) -> list[FieldError]:
 
 
 def duplicates(values: Iterable[tuple[Path, Any]]) -> list[FieldError]:
-    """One `Duplicate value` for each value seen before."""
+    """Return a `Duplicate value` error for each repeated value."""
     seen: set[Any] = set()
     errors: list[FieldError] = []
     for path, value in values:
@@ -165,7 +165,7 @@ def duplicates(values: Iterable[tuple[Path, Any]]) -> list[FieldError]:
 
 
 def items(obj: JSONObject, name: str, path: Path) -> list[tuple[JSONObject, Path]]:
-    """Pair the objects of a list with their paths."""
+    """Return the objects in the list field ``name``, each with its field path."""
     if not (entries := obj.get(name)):
         return []
     where = path.child(name)
@@ -173,5 +173,5 @@ def items(obj: JSONObject, name: str, path: Path) -> list[tuple[JSONObject, Path
 
 
 def strings(obj: JSONObject, name: str, path: Path) -> list[tuple[str, Path]]:
-    """Pair the strings of a list with their paths."""
+    """Return the strings in the list field ``name``, each with its field path."""
     return [(entry or "", path.child(name).index(position)) for position, entry in enumerate(obj.get(name) or ())]

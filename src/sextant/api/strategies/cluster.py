@@ -90,7 +90,7 @@ class NodeStrategy(Strategy):
     creates_status = True
 
     def prepare_create(self, obj: JSONObject) -> None:
-        """Keep the status: kubelets register themselves with it."""
+        """Do nothing, so that a new Node keeps its status: kubelets send it when they register."""
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}

@@ -1,4 +1,7 @@
-"""Strategies of Event in its two groups. events.k8s.io is stricter than the core group, which old recorders use."""
+"""Strategies of Event in the core and events.k8s.io groups.
+
+Validation is laxer in the core group, which old event recorders use.
+"""
 
 from sextant.api.strategies import checks
 from sextant.api.strategies.generic import Strategy, unchanged

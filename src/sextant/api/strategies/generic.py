@@ -112,7 +112,10 @@ class Strategy:
         return errors + self._with_schema_violations(new, self.check_update(new, old))
 
     def _with_schema_violations(self, obj: JSONObject, errors: list[FieldError]) -> list[FieldError]:
-        """Add the errors of required fields and enums, except where the kind's own rules report one."""
+        """Add the schema's required-field and enum errors to ``errors``.
+
+        Fields for which the kind-specific validation already reports an error are skipped.
+        """
         generated = schema_violations(self.schema, obj) if self.schema else []
         if not generated:
             return errors
@@ -130,7 +133,10 @@ class Strategy:
         return errors + check_status(self.schema, new, old)
 
     def check(self, obj: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds with rules override
-        """Validate the kind's own rules: all but metadata, and the required fields and enums of its schema."""
+        """Run the kind-specific validation.
+
+        Metadata and the schema's required fields and enums are validated separately.
+        """
         return []
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:  # noqa: ARG002 - kinds compare with old
@@ -138,7 +144,7 @@ class Strategy:
         return self.check(new)
 
     def field_values(self, obj: JSONObject) -> dict[str, str]:
-        """Return the values that field selectors of this kind see."""
+        """Return the object's values for the fields that field selectors support."""
         meta = obj.get("metadata") or {}
         values = {"metadata.name": meta.get("name") or ""}
         if self.namespaced:
@@ -157,7 +163,10 @@ class Strategy:
 
 
 class CustomResourceStrategy(Strategy):
-    """Strategy of custom resources. All but metadata and status is desired state; /status cannot change metadata."""
+    """Strategy of custom resources.
+
+    Every field except metadata and status counts as desired state, and the status subresource cannot change metadata.
+    """
 
     def prepare_create(self, obj: JSONObject) -> None:
         obj.setdefault("metadata", {})["generation"] = 1
@@ -198,7 +207,7 @@ class CustomResourceStrategy(Strategy):
 
 
 def unchanged(new: JSONObject, old: JSONObject, names: tuple[str, ...], path: Path | None = None) -> list[FieldError]:
-    """One immutability error per named field that differs; a missing and an empty field are the same."""
+    """Return a "field is immutable" error for each named field that changed. Missing and empty count as equal."""
     return [
         field.immutable(path.child(name) if path else Path(name), new.get(name))
         for name in names

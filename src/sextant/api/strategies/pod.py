@@ -138,7 +138,10 @@ class PodStrategy(Strategy):
         return errors
 
     def validate_ephemeral_containers(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """Existing ephemeral containers stay as they are; new ones are checked like containers."""
+        """Validate an ephemeralcontainers update.
+
+        Existing ones must not change; new ones are validated like containers.
+        """
         if _MIRROR in (old["metadata"].get("annotations") or {}):
             return [field.forbidden(Path(""), "static pods do not support ephemeral containers")]
         after = {c.get("name"): c for c in (new.get("spec") or {}).get("ephemeralContainers") or []}
@@ -171,7 +174,7 @@ class PodStrategy(Strategy):
         return template_warnings(obj.get("spec") or {}, "spec")
 
     def warnings_on_update(self, new: JSONObject, old: JSONObject) -> list[str]:  # noqa: ARG002 - the base's
-        """Return no warnings: what they are about is immutable."""
+        """Return no warnings on update, because the fields that pod warnings concern are immutable."""
         return []
 
 
@@ -237,7 +240,7 @@ def _check_gates(after: JSONObject, before: JSONObject) -> list[FieldError]:
 
 
 def _check_narrowed_placement(after: JSONObject, before: JSONObject) -> list[FieldError]:
-    """Check that the node selector and the required node affinity of a gated pod only gain requirements."""
+    """Check that an update of a pod with scheduling gates only narrows its node selector and required node affinity."""
     errors = []
     selector = after.get("nodeSelector") or {}
     if not (before.get("nodeSelector") or {}).items() <= selector.items():
@@ -269,7 +272,7 @@ _MUTABLE_WHILE_GATED = frozenset({"nodeSelector", "affinity"})
 
 
 def _changed_fields(after: JSONObject, before: JSONObject) -> list[str]:
-    """Name the immutable fields that differ, images left out."""
+    """Return the names of the immutable pod spec fields that changed. Container images are ignored."""
     skipped = _MUTABLE | (_MUTABLE_WHILE_GATED if before.get("schedulingGates") else frozenset())
     new, old = _without_images(after), _without_images(before)
     if (before.get("terminationGracePeriodSeconds") or 0) < 0 and after.get("terminationGracePeriodSeconds") == 1:

@@ -30,7 +30,10 @@ _PREEMPTION = ("Never", "PreemptLowerPriority")
 
 
 class HorizontalPodAutoscalerStrategy(Strategy):
-    """Stored as autoscaling/v2; the v1 form has the same spec fields that are checked here."""
+    """Strategy of HorizontalPodAutoscaler, which is stored as autoscaling/v2.
+
+    The spec fields validated here are the same in v1.
+    """
 
     new_status: ClassVar[JSONObject] = {"desiredReplicas": 0}
 

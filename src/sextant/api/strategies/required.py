@@ -16,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass(frozen=True, slots=True)
 class _Rules:
-    """The rules of one struct, and of those of its fields that have any."""
+    """The required fields and enums of one struct, and the rules of the structs nested in it."""
 
     required: tuple[str, ...]
     enums: dict[str, list[str]]
@@ -42,7 +42,10 @@ def is_missing(value: Any) -> bool:
 
 @cache
 def _compile(place: str, definition: str) -> _Rules | None:
-    """Return the rules of a type at the place that refers to it, or None if nothing in or below it has any."""
+    """Compile the required-field and enum rules of the type ``definition`` where ``place`` uses it.
+
+    Returns None if neither it nor a nested type has any.
+    """
     children = {}
     for name, node in schemas.published(definition).get("properties", {}).items():
         target = schemas.name_of(node.get("items", node).get("$ref", ""))

@@ -150,7 +150,10 @@ def _check_load_balancer_fields(spec: JSONObject) -> list[FieldError]:
 
 
 def _check_families(spec: JSONObject) -> list[FieldError]:
-    """Refuse IPv6 as an IPv4 cluster does. A headless Service without a selector needs no address, and may name it."""
+    """Reject IPv6 and required dual-stack, as a single-stack IPv4 cluster does.
+
+    A headless Service without a selector is exempt, because it needs no address.
+    """
     families = checks.strings(spec, "ipFamilies", SPEC)
     errors = checks.duplicates((path, family) for family, path in families)
     if spec.get("clusterIP") == "None" and not spec.get("selector"):

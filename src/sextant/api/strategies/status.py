@@ -1,4 +1,4 @@
-"""Validation of what is written to the status subresource of the built-in kinds."""
+"""Validation of status updates of the built-in kinds."""
 
 from collections.abc import Callable, Iterator
 from functools import partial

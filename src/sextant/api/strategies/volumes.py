@@ -64,7 +64,7 @@ _NEEDS: dict[str, tuple[str, ...]] = {
 
 
 def check_volumes(spec: JSONObject, path: Path) -> tuple[list[FieldError], set[str]]:
-    """Check the volumes; also return their names, for the mounts."""
+    """Validate a pod spec's volumes. Returns the errors and the volume names, for validating volume mounts."""
     errors: list[FieldError] = []
     names: set[str] = set()
     for volume, where in checks.items(spec, "volumes", path):

@@ -55,7 +55,7 @@ class WorkloadStrategy(Strategy):
         return errors
 
     def template(self, spec: JSONObject) -> JSONObject:
-        """Return the pod template as its pods will have it."""
+        """Return the effective pod template, including anything that the controller adds to its pods."""
         return spec.get("template") or {}
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:

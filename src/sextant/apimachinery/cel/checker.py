@@ -41,7 +41,7 @@ TYPE_NAMES: Final = frozenset(
 )
 _DOTTED_TYPE_NAMES: Final = frozenset(("google.protobuf.Duration", "google.protobuf.Timestamp", "net.IP", "net.CIDR"))
 MIXING: Final = frozenset({"format"})
-"""Functions whose arguments may be literals with elements of several types."""
+"""Functions whose arguments may be heterogeneous literals, such as a list of mixed types."""
 _CHOICE: Final = "_?_:_"
 
 
@@ -149,7 +149,10 @@ class Checker:
         return self._overloaded(node, types)
 
     def _qualified(self, node: Call) -> str | None:
-        """Return the whole name of a function such as ``ip.isCanonical``, where no variable hides its first part."""
+        """Return the qualified name of a namespaced function such as ``ip.isCanonical``.
+
+        Returns None if the call is not one, or if a variable shadows the namespace.
+        """
         if not isinstance(node.target, Name) or node.target.name in self._variables:
             return None
         name = f"{node.target.name}.{node.function}"

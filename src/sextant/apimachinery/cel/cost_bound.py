@@ -37,7 +37,10 @@ class MinimumCost(NamedTuple):
 
 
 def least_cost(tree: Node, compiler: Compiler, variables: Mapping[str, Any]) -> MinimumCost:
-    """Return the minimum cost of ``tree``, compiled by ``compiler``. Macro-free parts run on a small budget."""
+    """Return a lower bound on the cost of evaluating a CEL expression with the given variables.
+
+    Subexpressions without comprehensions are evaluated, within a small budget, to find their values.
+    """
     known = {name: one.so_far() if isinstance(one, Lazy) else one for name, one in variables.items()}
     try:
         return _CostBounder(compiler).least(tree, known)

@@ -27,9 +27,9 @@ PER_CALL: Final = 1_000_000
 """The cost limit of a single evaluation, as in Kubernetes."""
 SLICE: Final = 5_000
 AFTER_SLICE: Final[ContextVar[Callable[[], None] | None]] = ContextVar("after_slice", default=None)
-"""A callback run after every ``SLICE`` of cost, which takes a few milliseconds."""
+"""A callback that the CEL evaluator runs after every ``SLICE`` cost units, that is, every few milliseconds."""
 FALLBACKS: Final = frozenset({"or", "orValue"})
-"""Methods of optionals whose argument is evaluated only where there is no value."""
+"""Methods of CEL optionals that evaluate their argument only if the optional is empty."""
 
 
 class CostLimitError(EvaluationError):
@@ -37,7 +37,10 @@ class CostLimitError(EvaluationError):
 
 
 class Budget:
-    """A cost budget shared by several evaluations. A step costs 1; ``review`` is called after each slice."""
+    """A CEL cost budget that several evaluations can share.
+
+    An evaluation step costs 1. The ``review`` callback runs after every ``SLICE`` cost units.
+    """
 
     __slots__ = ("_slice_left", "left", "review")
 
@@ -154,7 +157,10 @@ class Compiler:
         return lambda scope: _optionally(_present(operand(scope)), name, read)
 
     def _inlined(self, node: Node) -> Run:
-        """Compile a key or branch operand. As upstream, a path there is not charged for its variable."""
+        """Compile an index key or a conditional branch.
+
+        As in cel-go, a variable or field path there is not charged for the variable lookup.
+        """
         run = self.make(node)
 
         def refunded(scope: Scope) -> Any:
@@ -210,7 +216,7 @@ class Compiler:
         return self._ordered(run(scope), held)
 
     def _ordered(self, value: Any, held: Type | None) -> Any:
-        """Return a value with its sets and keyed lists in one fixed order."""
+        """Return a value with its lists of type set or map sorted, so that comparisons ignore their order."""
         if held is None:
             return value
         if isinstance(value, list):
@@ -350,7 +356,10 @@ class _Iterations:
 
 
 def _quantified(iterations: _Iterations, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
-    """``all`` and ``exists``: an error counts only if no other element decides."""
+    """Evaluate the ``all`` or ``exists`` macro.
+
+    An element's error is raised only if no other element determines the result.
+    """
     assert condition is not None, "the parser demands it"
     failure: EvaluationError | None = None
     for _turn in iterations:
@@ -443,7 +452,7 @@ def _applied(name: str, call: Callable[..., Any], cost: Cost | None, arguments: 
 
 
 def _constant_texts(node: Node) -> frozenset[str]:
-    """The elements of a list that has only literal strings."""
+    """Return the elements of a list literal if all are string literals, otherwise an empty set."""
     items = node.items if isinstance(node, ListOf) else []
     texts = [item.value for item in items if isinstance(item, Literal) and type(item.value) is str]
     return frozenset(texts if len(texts) == len(items) else ())
@@ -466,7 +475,7 @@ def _truth(value: Any) -> bool:
 
 
 def _logical(parts: Sequence[Run], *, decisive: bool) -> Run:
-    """Compile ``&&`` or ``||``. A decisive operand wins even if another operand fails."""
+    """Compile ``&&`` or ``||``. An operand that determines the result (``decisive``) overrides errors in the others."""
 
     def run(scope: Scope) -> bool:
         failure: EvaluationError | None = None
@@ -490,7 +499,7 @@ def _choice(condition: Run, yes: Run, no: Run) -> Run:
 
 
 class _MissingError(EvaluationError):
-    """There is nothing at this key or index."""
+    """A map key or list index does not exist."""
 
 
 def _at(held: Any, key: Any, read: Callable[[Any], Any] | None) -> Any:

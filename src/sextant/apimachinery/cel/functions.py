@@ -37,7 +37,7 @@ class Overload:
 
 
 class Library:
-    """A set of functions by name."""
+    """A CEL function library: the overloads of each function name."""
 
     def __init__(self) -> None:
         self.overloads: dict[str, list[Overload]] = {}

@@ -33,7 +33,7 @@ _NAME: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 
 
 def escape(name: str) -> str | None:
-    """Return a property's name as expressions write it; None for one that they cannot name."""
+    """Escape a schema property name as a CEL identifier. Returns None if CEL cannot access the property."""
     if name in _KEYWORDS:
         return f"__{name}__"
     escaped = re.sub(r"__|[.\-/]", lambda match: _MARKS[match[0]], name)
@@ -42,7 +42,7 @@ def escape(name: str) -> str | None:
 
 @lru_cache(maxsize=4096)
 def unescape(name: str) -> str:
-    """Return the property that an expression means by ``name``."""
+    """Convert an escaped CEL identifier back to the schema property name."""
     if name.startswith("__") and name.endswith("__") and name[2:-2] in _KEYWORDS:
         return name[2:-2]
     return re.sub("|".join(_ESCAPED), lambda match: _ESCAPED[match[0]], name)
@@ -68,7 +68,7 @@ def type_of_schema(schema: Mapping[str, Any], *, is_root: bool = False) -> Type:
 
 
 def least_bytes(schema: Mapping[str, Any]) -> int:
-    """Return the length of the shortest valid JSON, which bounds how many values fit into a request."""
+    """Return the minimum JSON size of a value of this schema. It bounds how many such values fit into one request."""
     if schema.get("type") != "object":
         return _LEAST_BYTES.get(schema.get("format", "")) or _LEAST_BYTES.get(schema.get("type", ""), 1)
     required = ((name, (schema.get("properties") or {}).get(name)) for name in schema.get("required") or ())

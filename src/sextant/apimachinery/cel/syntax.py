@@ -67,7 +67,10 @@ class Select(Node):
 
 @dataclass(slots=True, eq=False)
 class Call(Node):
-    """A function, a method of ``target``, or an operator, named ``_+_``, ``!_``, ``_[_]`` and so on."""
+    """A call of a function, of a method on ``target``, or of an operator.
+
+    Operators are named ``_+_``, ``!_``, ``_[_]`` and so on.
+    """
 
     function: str
     target: Node | None
@@ -83,7 +86,7 @@ class ListOf(Node):
 @dataclass(slots=True, eq=False)
 class MapOf(Node):
     entries: list[tuple[Node, Node, bool]]
-    """Key, value, and whether the value is an optional that may be left out."""
+    """The map literal's entries as (key, value, is_optional). An optional entry is omitted if its value is empty."""
     type_name: str = ""
     """The type name of a message literal, such as ``JSONPatch{op: "remove", path: "/spec/a"}``."""
 
@@ -101,7 +104,7 @@ class Comprehension(Node):
 
 @dataclass(slots=True, eq=False)
 class Let(Node):
-    """``cel.bind`` and ``optMap``: a name for a value within an expression."""
+    """A local variable binding, from ``cel.bind`` or ``optMap``: ``name`` is bound to ``value`` within ``result``."""
 
     name: str
     value: Node
@@ -180,7 +183,7 @@ def tokenize(source: str) -> list[Token]:
 
 
 def _dotted(node: Node) -> str:
-    """Return a name with its dots; "" for anything else."""
+    """Return the dotted name (``a.b.c``) that a chain of field selections spells, or "" for any other node."""
     if isinstance(node, Name):
         return node.name
     if isinstance(node, Select) and not (node.is_test or node.is_optional) and (before := _dotted(node.operand)):
@@ -189,7 +192,7 @@ def _dotted(node: Node) -> str:
 
 
 class Parser:
-    """Recursive descent; one instance reads one expression."""
+    """A recursive-descent parser for one CEL expression."""
 
     def __init__(self, source: str) -> None:
         self._source = source

@@ -1,4 +1,4 @@
-"""The types of the Common Expression Language, and which of them fit each other."""
+"""The CEL type system: types and their assignability."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -7,10 +7,10 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """A type by name, with the types of its elements: ``int``, ``list(string)``, ``map(string, dyn)``.
+    """A CEL type with its type arguments: ``int``, ``list(string)``, ``map(string, dyn)``.
 
-    ``fields`` are those of an object; without them any field may be asked for. A single capital letter is a parameter
-    of a function's declaration.
+    ``fields`` are the declared fields of an object type; without them any field may be selected. A name that is a
+    single capital letter is a type parameter of a function declaration.
     """
 
     name: str
@@ -62,7 +62,7 @@ def object_of(name: str, fields: Mapping[str, Type]) -> Type:
 
 
 def parse_type(text: str) -> Type:
-    """Read a type of a declaration: ``list<A>``, ``optional<string>``, ``duration``."""
+    """Parse a type in a function declaration, such as ``list<A>``, ``optional<string>`` or ``duration``."""
     found, rest = _parse(text.strip())
     if rest:
         raise ValueError(f"{text!r} is no type: {rest!r} is left over")
@@ -109,7 +109,7 @@ def _is_parameter(declared: Type) -> bool:
 
 
 def bound(declared: Type, bindings: Bindings) -> Type:
-    """Return a declared result with its parameters filled in."""
+    """Substitute the type parameters in ``declared`` from ``bindings``. Unbound ones become ``dyn``."""
     if _is_parameter(declared):
         return bindings.get(declared.name, DYN)
     if not declared.params:
@@ -118,7 +118,7 @@ def bound(declared: Type, bindings: Bindings) -> Type:
 
 
 def common(types: Sequence[Type]) -> Type | None:
-    """Return the type of a list of such elements; None if they have none in common."""
+    """Return the common type of a list's elements, or None if their types are incompatible."""
     known = [cel_type for cel_type in types if cel_type.name != "dyn"]
     if not known:
         return DYN

@@ -1,6 +1,6 @@
-"""Values of the language that Python has no type for, and how values compare.
+"""CEL values that have no native Python type, and CEL equality.
 
-``int`` is a Python int, ``double`` a float; text, bytes, lists, maps and null are what they are in JSON.
+``int`` is a Python int and ``double`` a float. Strings, bytes, lists, maps and null are the plain Python values.
 """
 
 import datetime as dt
@@ -23,19 +23,19 @@ class EvaluationError(SextantError):
 
 
 class UInt(int):
-    """An unsigned number."""
+    """A CEL ``uint`` value."""
 
     __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Duration:
-    """A length of time in nanoseconds."""
+    """A CEL duration, in nanoseconds."""
 
     nanos: int
 
     def __str__(self) -> str:
-        """``1.5s``: seconds, as ``string()`` writes them."""
+        """Format the duration in seconds, such as ``1.5s``, as CEL's ``string()`` does."""
         sign, nanos = ("-" if self.nanos < 0 else ""), abs(self.nanos)
         seconds, rest = divmod(nanos, NANOS)
         return f"{sign}{seconds}{f'.{rest:09d}'.rstrip('0') if rest else ''}s"
@@ -43,7 +43,7 @@ class Duration:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Timestamp:
-    """A moment in nanoseconds since 1970."""
+    """A CEL timestamp, in nanoseconds since the Unix epoch."""
 
     nanos: int
 
@@ -55,7 +55,7 @@ class Timestamp:
 
 @dataclass(frozen=True, slots=True)
 class Optional:
-    """A value that may be missing."""
+    """A CEL optional, which holds a value or is empty."""
 
     value: Any = None
     has_value: bool = False
@@ -72,7 +72,7 @@ class TypeValue:
 
 
 class Lazy(dict[str, Any]):
-    """Values that are computed on first access."""
+    """A CEL map whose values are computed on first access."""
 
     def __init__(self, makers: Mapping[str, Callable[[], Any]]) -> None:
         super().__init__()

@@ -7,7 +7,7 @@ from sextant.apimachinery.meta import DEEPEST, is_nested_deeper
 
 
 class PatchKind(Enum):
-    """Why a patch failed; the value is the HTTP code of the answer."""
+    """The reason why a patch failed. The value is the HTTP status code of the response."""
 
     INVALID = 400
     TOO_LARGE = 413

@@ -17,7 +17,7 @@ _MISSING = object()
 
 
 def apply(doc: Any, ops: Any) -> Any:
-    """Return ``doc`` with all operations applied in order; on a failure nothing of them counts."""
+    """Return ``doc`` with the JSON patch operations applied in order. If one fails, none takes effect."""
     if not isinstance(ops, list) or not all(isinstance(op, dict) for op in ops):
         raise PatchError("json: a JSON patch must be an array of operation objects")
     if len(ops) > MAXIMUM_OPERATIONS:
@@ -58,7 +58,10 @@ def _failed(message: str) -> PatchError:
 
 
 def _pointer(op: Mapping[str, Any], name: str) -> list[str]:
-    """Split a JSON pointer; the document itself stands under index 0 of a list, so that it too has a parent."""
+    """Parse the JSON pointer in the operation's field ``name`` into segments.
+
+    They address the document as element 0 of a wrapper list, so that the root has a parent too.
+    """
     text = op.get(name)
     if not isinstance(text, str):
         raise PatchError(f"{op.get('op')} operation: missing {name}")

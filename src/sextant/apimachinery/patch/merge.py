@@ -32,7 +32,10 @@ def _merge(target: JSONObject, patch: JSONObject) -> None:
 
 
 def diff(old: JSONObject, new: JSONObject) -> JSONObject:
-    """Return the smallest patch that turns ``old`` into ``new``; nulls inside ``new``'s objects cannot be expressed."""
+    """Return the smallest JSON merge patch that turns ``old`` into ``new``.
+
+    Null values inside ``new``'s objects cannot be expressed.
+    """
     patch: JSONObject = {key: None for key in old if key not in new}
     for key, value in new.items():
         before = old.get(key)
@@ -46,7 +49,7 @@ def diff(old: JSONObject, new: JSONObject) -> JSONObject:
 
 
 def differs(left: Any, right: Any) -> bool:
-    """Whether two JSON values differ; Python alone would call 1 and true the same."""
+    """Whether two JSON values differ. Unlike with Python's ``!=``, 1 and true are different."""
     if isinstance(left, dict) and isinstance(right, dict):
         return left.keys() != right.keys() or any(differs(left[key], right[key]) for key in left)
     if isinstance(left, list) and isinstance(right, list):

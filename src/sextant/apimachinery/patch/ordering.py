@@ -7,7 +7,7 @@ import orjson
 
 
 def identity(item: Any, key: str) -> Any:
-    """Return what makes two elements the same: the merge key's value of an object, else the value itself."""
+    """Return the key that identifies a list element in a merge: an object's merge key value, or else the element."""
     value = item.get(key) if key and isinstance(item, dict) else item
     # 1 and true are equal to Python, but not in JSON.
     return value if isinstance(value, str) else orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
@@ -22,9 +22,9 @@ def positions(items: Iterable[Any], key: str) -> dict[Any, int]:
 
 
 def normalize_order(merged: list[Any], wanted: list[Any], server: list[Any], key: str) -> list[Any]:
-    """Put the elements named in ``wanted`` into that order and the others where the server had them.
+    """Order a merged list: elements in ``wanted`` follow that order, and the others keep their order in ``server``.
 
-    Where nothing ties the two together, the wanted ones come first, as upstream does.
+    If the relative order of two elements is undetermined, the one in ``wanted`` comes first, as upstream.
     """
     order, before = positions(wanted, key), positions(server, key)
     ours = [item for item in merged if identity(item, key) in order]

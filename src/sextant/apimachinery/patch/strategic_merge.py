@@ -28,7 +28,7 @@ def apply(doc: JSONObject, patch: Any, schema: Schema | None) -> JSONObject:
 
 
 class _List(NamedTuple):
-    """How one list field merges."""
+    """The strategic merge rules of one list field."""
 
     merges: bool
     key: str
@@ -118,7 +118,7 @@ def _merge_ordered_lists(original: JSONObject, patch: JSONObject, schema: Schema
 
 
 def _check_order(change: Any, order: list[Any], key: str, directive: str) -> None:
-    """Refuse a patch whose elements stand in another order than the order list, or are missing from it."""
+    """Reject a patch list whose elements are missing from its ``$setElementOrder`` list or are in a different order."""
     kept = [item for item in change if not (isinstance(item, dict) and _PATCH in item)]
     wanted = positions(order, key)
     found = [wanted.get(identity(item, key), -1) for item in kept]

@@ -10,9 +10,10 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def three_way(original: JSONObject, modified: JSONObject, current: JSONObject, schema: Schema | None) -> JSONObject:
-    """Return the patch for ``current``: additions and changes towards ``modified``, deletions since ``original``.
+    """Compute the three-way merge patch of client-side apply, to be applied to the live object ``current``.
 
-    Fields that only others set are left alone. ``original`` is what was applied last (empty if unknown).
+    It adds and changes fields to match ``modified``, and deletes those removed since ``original``, the last applied
+    configuration (empty if unknown). Fields that only others set are left alone.
     """
     return _diff_map(original, modified, current, schema)
 

@@ -1,7 +1,8 @@
-"""Kubernetes' protobuf form of the built-in kinds, which Go programs send and kubectl's libraries prefer.
+"""The protobuf wire format of the built-in kinds, which Go clients send and kubectl's libraries prefer.
 
-The envelope is four bytes (``k8s`` and a zero) and a runtime.Unknown; inside lies a message whose fields the asset
-numbers (see scripts/build_protobuf_fields.py). Documents on this side are the JSON that Go would print for the message.
+A body is a four-byte prefix (``k8s`` and a zero byte) and a runtime.Unknown envelope that holds the object's message.
+Field numbers come from a generated data file (see scripts/build_protobuf_fields.py). In Python, an object is the JSON
+document that Go would produce for the message.
 """
 
 from sextant.apimachinery.protobuf.decoding import decode_envelope, decode_message

@@ -27,10 +27,10 @@ Decode = Callable[[Any, int], Any]
 
 
 def decode_envelope(body: bytes) -> JSONObject:
-    """The document inside a Kubernetes protobuf body, with its apiVersion and kind.
+    """Decode a Kubernetes protobuf body into a JSON document, including its apiVersion and kind.
 
     Raises:
-        ProtobufError: no envelope, an unknown kind, or broken bytes.
+        ProtobufError: the envelope is missing, the kind is unknown, or the data is malformed.
 
     """
     if not body.startswith(MAGIC):

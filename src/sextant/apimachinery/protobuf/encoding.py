@@ -24,7 +24,7 @@ _VARINT, _FIXED64, _DELIMITED = 0, 1, 2
 
 
 def encode_envelope(document: JSONObject) -> bytes:
-    """A whole body: the document's message, and around it the kind it is of.
+    """Encode an object as a Kubernetes protobuf body: its message in a runtime.Unknown envelope that names its kind.
 
     Raises:
         ProtobufError: the kind has no protobuf form.
@@ -41,7 +41,7 @@ def encode_message(name: str, document: Any) -> bytes:
 
 
 def watch_frame(type_: str, document: JSONObject) -> bytes:
-    """One event of a watch: its length in four bytes, and a WatchEvent whose object is a body of its own."""
+    """Encode a protobuf watch event: a four-byte length, then a WatchEvent whose object has its own envelope."""
     embedded = _delimited(1, encode_envelope(document))
     event = _delimited(1, type_.encode()) + _delimited(2, embedded)
     return len(event).to_bytes(4, "big") + event

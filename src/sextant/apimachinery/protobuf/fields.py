@@ -47,12 +47,12 @@ class Field:
 
     @property
     def keeps_zero(self) -> bool:
-        """Whether JSON shows the field when it is zero: a pointer's zero is a value, not an absence."""
+        """Whether the field's zero value appears in JSON, as for a Go pointer field, where zero differs from unset."""
         return "p" in self.marks or "z" in self.marks
 
     @property
     def value_type(self) -> str:
-        """The type of a map's values, else the field's own."""
+        """Return the value type of a map field, or the field's own type otherwise."""
         return self.type.removesuffix(">").partition(",")[2] if self.is_map else self.type
 
 
@@ -74,16 +74,16 @@ def is_plain_list(message: str) -> bool:
 
 
 def resolve(owner: str, type_: str) -> str:
-    """The full name of a message that a field of ``owner`` names."""
+    """Resolve a message type name used by a field of the message ``owner`` to its fully qualified name."""
     name = type_.removeprefix(".")
     return name if name in _table() else f"{owner.rpartition('.')[0]}.{name}"
 
 
 def message_of(api_version: str, kind: str) -> str:
-    """The protobuf message of a kind.
+    """Return the fully qualified protobuf message name of a kind.
 
     Raises:
-        ProtobufError: there is none.
+        ProtobufError: the kind has no protobuf message.
 
     """
     group, _, version = api_version.rpartition("/")

@@ -1,8 +1,9 @@
-"""OpenAPI schemas compiled to walkers that decode, validate, default and prune JSON documents.
+"""Decoding, validation, defaulting and pruning of JSON documents by OpenAPI schemas.
 
-Nodes are compiled lazily, so an unused schema costs nothing. Walkers never raise on a JSON value; excessive nesting is
-reported as an error of the document. Messages are Kubernetes' own. CEL rules are evaluated elsewhere (`has_cel` detects
-them). Upstream counterpart: apiextensions-apiserver's structural schemas, kube-openapi's validator, Go's JSON decoder.
+Each schema is compiled to walkers: functions that traverse a document. Nodes are compiled lazily, so an unused schema
+costs nothing. Walkers never raise on a JSON value; excessive nesting is reported as an error of the document. Messages
+are Kubernetes' own. CEL rules are evaluated elsewhere (`has_cel` detects them). Upstream counterpart:
+apiextensions-apiserver's structural schemas, kube-openapi's validator, Go's JSON decoder.
 """
 
 from sextant.apimachinery.schema.decoding import DecodeError

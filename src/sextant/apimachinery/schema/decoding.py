@@ -39,7 +39,7 @@ class DecodeError:
 
     @property
     def message(self) -> str:
-        """Go's own text, without the ``<Kind> in version "v1" cannot be handled as a <Kind>: `` before it."""
+        """Return Go's error message, without the prefix ``<Kind> in version "v1" cannot be handled as a <Kind>:``."""
         if self.detail:
             return self.detail
         if not self.struct:
@@ -53,7 +53,7 @@ class DecodeError:
 
 
 class Rewrite(NamedTuple):
-    """A leaf check's result that replaces the value with its canonical text."""
+    """A result of checking a scalar that tells the decoder to replace it with canonical text, as for a quantity."""
 
     text: str
 
@@ -67,7 +67,10 @@ _DATE_LAYOUTS = frozenset({"date-time", "datetime", "micro-time"})
 
 
 def build_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
-    """Build the walker of an object, list or map; leaves are handled by their parents."""
+    """Build the function that decodes an object, list or map of this schema.
+
+    Scalars are checked by the decoder of their parent.
+    """
     if schema.preserves_unknown:
         return _opaque
     if schema.kind_of == "object":
@@ -115,7 +118,11 @@ def go_type(schema: SchemaNode | None) -> str:
 
 
 class _Step(NamedTuple):
-    """How a parent treats a child: ``plain`` accepts that Python type at once, ``leaf`` checks, ``child`` descends."""
+    """The precomputed way to decode one field or item.
+
+    Values of the Python type ``plain`` are accepted at once, ``leaf`` checks a scalar, and ``child`` is the schema to
+    recurse into.
+    """
 
     plain: type | None
     leaf: Leaf | None
@@ -193,7 +200,10 @@ def _zero_value(schema: SchemaNode | None) -> Any:
 
 
 def _is_empty(item: Any, child: SchemaNode) -> bool:
-    """Whether Go would leave an optional list or map out when it writes it. An empty struct stays: it is a choice."""
+    """Whether an empty value is a list or map, which Go's ``omitempty`` drops.
+
+    An empty struct is kept, because its presence is meaningful.
+    """
     if child.kind_of == "array":
         return type(item) is list
     return type(item) is dict and child.additional is not None

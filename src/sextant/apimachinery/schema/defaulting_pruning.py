@@ -1,7 +1,7 @@
-"""Walkers that change documents: defaults and pruning.
+"""Schema-based defaulting and pruning of documents.
 
-A walker returns nothing, or the paths it dropped, each relative to its own value; a parent puts its own part in
-front. So the common case, nothing to report, never builds a path.
+A schema is compiled to functions that walk a document. Each returns None or the paths that it pruned, relative to its
+own value, and its parent prepends its own segment. So no path is built in the common case that nothing is pruned.
 """
 
 import copy
@@ -19,7 +19,7 @@ _TYPE_FIELDS = ("apiVersion", "kind", "metadata")
 
 
 def ignore(_value: Any) -> None:
-    """The no-op walker, for nodes that need no change."""
+    """The no-op defaulter or pruner, for schema nodes that need no change."""
 
 
 def is_leaf(schema: SchemaNode) -> bool:
@@ -51,7 +51,7 @@ def build_defaulter(schema: SchemaNode) -> Defaulter:
 
 
 def _drop_nulls(value: JSONObject, schema: SchemaNode, refused: frozenset[str]) -> None:
-    """Drop nulls of fields that may not be null; a default then fills the place."""
+    """Drop null values of non-nullable fields, so that their defaults apply."""
     additional = schema.additional
     for key in [key for key, item in value.items() if item is None]:
         if key in refused:
@@ -72,7 +72,10 @@ def _default_items(value: list[Any], items: SchemaNode) -> None:
 
 
 def build_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Pruner:
-    """Build the walker that drops (or only finds) unknown fields; ``root`` spares the fields every object has."""
+    """Build the function that prunes unknown fields, or only reports them unless ``remove`` is set.
+
+    With ``root``, apiVersion, kind and metadata are kept.
+    """
     if not root and is_leaf(schema) and schema.preserves_unknown:
         return ignore
     walk = _object_pruner(schema, remove=remove, root=root)
@@ -143,7 +146,7 @@ def _prune_items(value: list[Any], items: SchemaNode | None, *, remove: bool, ke
 
 
 def _prune_unknown(value: Any, *, remove: bool) -> list[str] | None:
-    """Drop everything below a list that the schema does not describe."""
+    """Prune all fields inside a list item that has no schema, and return their paths."""
     if type(value) is dict:
         found = [f".{key}" for key in value]
         if remove:

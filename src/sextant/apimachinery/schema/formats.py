@@ -117,16 +117,19 @@ FORMATS: dict[str, Callable[[str], bool]] = {
 
 
 def string_format(name: str) -> Callable[[str], bool] | None:
-    """Return the check for a format; unknown formats are not checked, dashes in names do not count."""
+    """Return the validator of an OpenAPI string format, or None for an unknown format, which is not checked.
+
+    Dashes in the name are ignored.
+    """
     return FORMATS.get(name.replace("-", ""))
 
 
 @lru_cache(maxsize=256)
 def compile_pattern(pattern: str) -> Regex:
-    """The pattern, ready to be searched for.
+    """Compile the regular expression of a schema's ``pattern``.
 
     Raises:
-        PatternError: RE2 has no such pattern.
+        PatternError: it is not valid RE2 syntax.
 
     """
     return Regex(pattern)

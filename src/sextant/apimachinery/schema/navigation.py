@@ -68,7 +68,7 @@ class References(Generic[Node]):
 
 
 class SchemaNode:
-    """A node as the builders of walkers see it."""
+    """A node of an OpenAPI schema, with accessors for its type, children and Kubernetes extensions."""
 
     # The compiled walkers, which parents call on their children; Schema builds them on first use.
     validator: "cached_property[Callable[[Any], Any]]"
@@ -87,12 +87,12 @@ class SchemaNode:
 
     @cached_property
     def node(self) -> JSONObject:
-        """The schema as a dict, references followed on this level."""
+        """Return this node's schema as a dict, with its own ``$ref`` resolved but not those of its children."""
         return self._references.resolve(self._raw)
 
     @cached_property
     def type_name(self) -> str:
-        """The last segment of the reference this node came by (``PodSpec``), or empty."""
+        """Return the type name in this node's ``$ref``, such as ``PodSpec``, or "" if it is not a reference."""
         return str(self._raw.get("$ref", "")).rpartition("/")[2].rpartition(".")[2]
 
     @cached_property
@@ -131,7 +131,7 @@ class SchemaNode:
         return self.properties.get(key) or self.additional
 
     def derived(self, raw: JSONObject) -> Self:
-        """Return a schema for a part of this one (``allOf`` and its like), in the same family."""
+        """Return the node for a subschema, such as an ``allOf`` branch. It shares this node's reference resolver."""
         return self._references.node(raw)
 
     @cached_property
@@ -161,7 +161,7 @@ class SchemaNode:
 
     @cached_property
     def patch_strategy(self) -> frozenset[str]:
-        """Any of ``merge``, ``replace``, ``retainKeys``."""
+        """Return the x-kubernetes-patch-strategy values: any of ``merge``, ``replace`` and ``retainKeys``."""
         return frozenset(part for part in str(self.node.get("x-kubernetes-patch-strategy") or "").split(",") if part)
 
     @cached_property
@@ -170,7 +170,7 @@ class SchemaNode:
 
     @cached_property
     def preserves_unknown(self) -> bool:
-        """Whether unknown fields stay: said so, or an object or any-typed node that declares no fields at all."""
+        """Whether the node sets x-kubernetes-preserve-unknown-fields, so that unknown fields are not pruned."""
         return bool(self.node.get("x-kubernetes-preserve-unknown-fields"))
 
     @cached_property

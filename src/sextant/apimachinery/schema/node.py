@@ -1,4 +1,4 @@
-"""A schema with the walkers compiled from it."""
+"""The compiled OpenAPI schema, which validates, defaults, prunes and decodes documents."""
 
 from collections.abc import Callable
 from functools import cached_property, lru_cache
@@ -18,7 +18,7 @@ Result = TypeVar("Result")
 
 
 class NestingError(ValueError):
-    """The document is nested more deeply than the walkers can follow."""
+    """The document is nested too deeply to be processed."""
 
 
 class References(Family["Schema"]):
@@ -30,7 +30,10 @@ class References(Family["Schema"]):
 
 
 def compile_schema(openapi: JSONObject, resolve: Resolve | None = None) -> "Schema":
-    """Wrap a schema; nothing is compiled before it is used, and ``$ref`` targets are shared per ``resolve``."""
+    """Return the Schema for an OpenAPI schema dict.
+
+    It is compiled lazily, and schemas with the same ``resolve`` function share their ``$ref`` targets.
+    """
     return (References({}, None) if resolve is None else _references(resolve)).node(openapi)
 
 
@@ -40,9 +43,9 @@ def _references(resolve: Resolve) -> References:
 
 
 class Schema(SchemaNode):
-    """A schema node. Its properties serve patching and server-side apply; its methods walk whole documents.
+    """A compiled OpenAPI schema node. Its properties serve patching and server-side apply.
 
-    Walkers take the document's root; ``prune``, ``default`` and ``decode`` change it in place.
+    Its methods take the root of a document; ``prune``, ``default`` and ``decode`` change it in place.
     """
 
     def validate(self, doc: Any, path: Path | None = None) -> list[FieldError]:
@@ -59,7 +62,10 @@ class Schema(SchemaNode):
         self._walk(self.defaulter, doc)
 
     def prune(self, doc: Any) -> list[str]:
-        """Remove unknown fields and return their paths, sorted; root type and object metadata always stay."""
+        """Remove unknown fields and return their paths, sorted.
+
+        The root's apiVersion, kind and metadata are always kept.
+        """
         return sorted(path.removeprefix(".") for path in self._walk(self.pruner, doc) or ())
 
     def unknown_fields(self, doc: Any) -> list[str]:
@@ -67,10 +73,10 @@ class Schema(SchemaNode):
         return sorted(path.removeprefix(".") for path in self._walk(self.unknown_finder, doc) or ())
 
     def decode(self, doc: Any) -> tuple[list[str], list[DecodeError]]:
-        """Do to a built-in kind what decoding into Go structs does, in one walk and in place.
+        """Normalize an object of a built-in kind in place, as decoding it into Go structs would.
 
-        Unknown fields and nulls are removed, quantities become canonical; returns the unknown paths (sorted) and
-        the values of a wrong type, in document order. On a decode error the document must not be used.
+        Unknown fields and nulls are removed, and quantities become canonical. Returns the paths of the unknown fields
+        (sorted) and the type errors (in document order). After a type error the document must not be used.
         """
         unknown: list[str] = []
         errors: list[DecodeError] = []
@@ -82,7 +88,10 @@ class Schema(SchemaNode):
         return sorted(unknown), errors
 
     def decode_errors(self, doc: Any) -> list[DecodeError]:
-        """Return what Go's decoder would refuse (the server answers 400 with the first); ``doc`` is not changed."""
+        """Return the type errors that Go's JSON decoder would report, without changing ``doc``.
+
+        The server responds 400 with the first.
+        """
         found = self._walk(self.type_finder, doc) or ()
         return [problem.at(suffix.removeprefix(".")) for suffix, problem in found if problem is not None]
 

@@ -1,4 +1,7 @@
-"""A parsed pattern as instructions: character sets, branches and assertions, numbered (Thompson's construction)."""
+"""Compiles a parsed regular expression to an NFA (Thompson's construction).
+
+Its numbered instructions are character sets, branches and assertions.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -54,14 +57,20 @@ class Program:
 
 
 def assemble(node: Node) -> Program:
-    """The program of a pattern; built from its end to its beginning, so that every target is known."""
+    """Compile a regex syntax tree to an NFA program.
+
+    It is built back to front, so every jump target is already known.
+    """
     program = Program()
     program.start = _emit(program, node, program.end)
     return program
 
 
 def _emit(program: Program, node: Node, following: int) -> int:
-    """Add ``node`` before the instruction ``following``; the number to enter it at."""
+    """Emit the NFA instructions for ``node``, which continue at ``following``.
+
+    Returns the entry instruction's index.
+    """
     if isinstance(node, CharSet):
         place = program.new()
         program.sets[place], program.targets[place] = node, following

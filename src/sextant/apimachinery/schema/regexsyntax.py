@@ -1,4 +1,4 @@
-"""The syntax of RE2 patterns, with the refusals of Go's ``regexp/syntax``."""
+"""A parser for RE2 regular expressions, with the errors of Go's ``regexp/syntax``."""
 
 import unicodedata
 from dataclasses import dataclass, replace
@@ -124,10 +124,10 @@ def _outside(ranges: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
 
 # --------------------------------------------------------------------------------------------------------------- parser
 def parse(pattern: str) -> Node:
-    """The pattern as a tree.
+    """Parse a regular expression into a syntax tree.
 
     Raises:
-        PatternError: RE2 has no such pattern, or it is too large.
+        PatternError: it is not valid RE2 syntax, or is too large.
 
     """
     if len(pattern) > MAX_PATTERN_LENGTH:
@@ -140,7 +140,7 @@ def parse(pattern: str) -> Node:
 
 
 class _Parser:
-    """Recursive descent: alternation, sequence, repetition, atom."""
+    """A recursive-descent regex parser. Its levels are alternation, sequence, repetition and atom."""
 
     def __init__(self, pattern: str) -> None:
         self._text = pattern
@@ -211,7 +211,10 @@ class _Parser:
         return simple
 
     def _counted(self) -> tuple[int, int | None] | None:
-        """``{n}``, ``{n,}`` or ``{n,m}``; anything else after a brace is literal."""
+        """Parse a repetition count ``{n}``, ``{n,}`` or ``{n,m}``.
+
+        Returns None for anything else; the brace is a literal.
+        """
         end = self._text.find("}", self._at)
         least, comma, most = self._text[self._at + 1 : end].partition(",") if end > 0 else ("", "", "")
         if not _is_number(least) or (most and not _is_number(most)):
@@ -232,7 +235,7 @@ class _Parser:
 
     # ---------------------------------------------------------------------------------------------------------- groups
     def _is_named_group(self) -> bool:
-        """Step over ``P<name>`` or ``<name>``, after ``(?``."""
+        """Consume a group name, ``P<name>`` or ``<name>``, after ``(?``. Returns whether there was one."""
         head = "P<" if self._text.startswith("P<", self._at) else "<"
         if not self._text.startswith(head, self._at) or self._text[self._at + 1 : self._at + 2] in {"=", "!"}:
             return False
@@ -244,7 +247,10 @@ class _Parser:
         return True
 
     def _flags(self, flags: _Flags, began: int) -> tuple[_Flags, list[_Flags]]:
-        """After ``(?``: the flags from here on, and those inside where a group is opened."""
+        """Parse the flags after ``(?``, as in ``(?i)`` or ``(?i:...)``.
+
+        Returns the flags for the rest of the current group, and a list with those of the new group if one is opened.
+        """
         changed, value, is_any = flags, True, False
         while char := self._peek():
             self._at += 1
@@ -301,7 +307,7 @@ class _Parser:
         return [_literal(self._escaped_char(), flags)]
 
     def _named_set(self) -> CharSet | None:
-        """The set of ``d`` and its like, or of ``p{Lu}``, after the backslash."""
+        """Parse a Perl class such as ``d`` or a Unicode class such as ``p{Lu}`` after a backslash; else return None."""
         char = self._peek()
         if char.lower() in _PERL and char:
             self._at += 1
@@ -423,7 +429,7 @@ def _repeated(part: Node, bounds: tuple[int, int | None], culprit: str) -> Repet
 
 
 def _is_repeat_valid(node: Node, budget: int) -> bool:
-    """Whether counted repetitions within each other make at most ``budget`` copies."""
+    """Whether nested counted repetitions, such as ``(a{10}){10}``, expand to at most ``budget`` copies."""
     if isinstance(node, Repetition):
         copies = node.least if node.most is None else node.most
         if copies > budget:

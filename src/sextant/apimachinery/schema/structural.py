@@ -35,7 +35,10 @@ _PLAIN_KEYWORDS = frozenset(
 
 
 def is_plain(node: Any) -> bool:
-    """Whether a node is a scalar with nothing to check, default or compile. Most are, and walks pass them by."""
+    """Whether a schema node is a scalar without validations, defaults or CEL rules.
+
+    Most are, and traversals skip them.
+    """
     return isinstance(node, dict) and node.get("type") in _SCALARS and _PLAIN_KEYWORDS.issuperset(node)
 
 
@@ -54,7 +57,10 @@ def has_cel(openapi: Any) -> bool:
 
 
 def check_structural(openapi: JSONObject, path: Path | None = None) -> list[FieldError]:
-    """Return every violation, sorted by text as upstream does; ``path`` is where the schema stands in the CRD."""
+    """Check that a CRD schema is structural; return the violations, sorted by message as upstream does.
+
+    ``path`` is the schema's location in the CRD.
+    """
     start = path or Path("openAPIV3Schema")
     if _is_too_deep(openapi):
         return [field.invalid(start, "", f"must not be nested more than {_DEEPEST} levels deep")]
@@ -226,7 +232,7 @@ def _check_values(node: JSONObject, path: Path, *, top: bool) -> Iterator[FieldE
 
 
 def _is_int_or_string(node: JSONObject, junctor: str, position: int) -> bool:
-    """Whether this is the spelled-out union that ``x-kubernetes-int-or-string`` may carry."""
+    """Whether this is the ``anyOf`` of integer and string that is allowed with ``x-kubernetes-int-or-string``."""
     if junctor == "anyOf":
         return bool(node["anyOf"] == _INT_OR_STRING)
     return junctor == "allOf" and position == 0 and bool(node["allOf"][0].get("anyOf") == _INT_OR_STRING)
@@ -250,7 +256,7 @@ def _check_nested(node: JSONObject, path: Path) -> Iterator[FieldError]:
 
 
 def _check_completeness(node: JSONObject, outside: JSONObject | None, path: Path) -> Iterator[FieldError]:
-    """Check that every field or item which a junctor mentions is also specified outside of junctors."""
+    """Check that every field or item specified inside allOf, anyOf, oneOf or not is also specified outside them."""
     for junctor in _JUNCTORS:
         for position, part in enumerate(node.get(junctor) or []):
             if isinstance(part, dict):

@@ -1,4 +1,4 @@
-"""Lists that promise distinct items: ``x-kubernetes-list-type: set`` and ``map``."""
+"""Duplicate detection for lists with ``x-kubernetes-list-type`` ``set`` or ``map``."""
 
 from collections.abc import Callable
 from typing import Any
@@ -12,7 +12,7 @@ Problem = tuple[str, Callable[[str], FieldError]]
 
 
 def _duplicates(keys: list[Any]) -> list[int]:
-    """Return the second position of each value that occurs more than once; later ones are not repeated."""
+    """Return the index of the second occurrence of each duplicated value. Further occurrences are not reported."""
     seen: dict[bytes, int] = {}
     found = []
     for position, key in enumerate(keys):
@@ -34,7 +34,10 @@ def list_set_problems(value: list[Any]) -> list[Problem] | None:
 
 
 def list_map_problems(keys: tuple[str, ...]) -> Callable[[list[Any]], list[Problem] | None]:
-    """Build the check that no two items share the values of ``keys``; an absent key is a value of its own."""
+    """Build the check that no two items of a list-map have the same values for ``keys``.
+
+    Two items that both omit a key are equal in that key.
+    """
 
     def check(value: list[Any]) -> list[Problem] | None:
         for position, item in enumerate(value):

@@ -59,7 +59,7 @@ def _joined(found: list[Problem] | None, more: Iterable[Problem]) -> list[Proble
 
 
 def _rules_by_type(schema: SchemaNode) -> dict[type, list[Rule]]:
-    """Order the rules of each JSON type as upstream runs its validators."""
+    """Return a schema node's validation rules for each JSON type, in the order in which upstream runs them."""
     node = schema.node
     any_value, enum = _junctors(schema), _enum(node)
     specific: dict[type, list[Rule]] = {
@@ -82,7 +82,7 @@ def _problem(build: Build) -> list[Problem]:
 
 
 def _invalid(value: Any, text: str) -> list[Problem]:
-    """Build ``<path> in body <text>`` as an invalid value."""
+    """Build an Invalid value error with kube-openapi's message ``<path> in body <text>``."""
     return _problem(lambda path: field.invalid(path or "<nil>", value, f"{path} in body {text}"))
 
 
@@ -128,7 +128,7 @@ def _enum(node: "JSONObject") -> list[Rule]:
 
 
 def _identity(value: Any) -> Any:
-    """Return what makes two JSON values equal; Python would call 1 and true the same."""
+    """Return a hashable key for JSON equality. Unlike in Python, 1 and true get different keys."""
     if type(value) is str:
         return value
     if type(value) is float and value.is_integer():
@@ -210,7 +210,7 @@ def _bound(word: str, limit: float, broken: Callable[[Any], bool], *, strict: bo
 
 
 def _shown(limit: float, value: Any) -> str:
-    """Format a limit in the value's own number type."""
+    """Format a schema's numeric bound for an error message, as an integer if ``value`` is one, otherwise as a float."""
     return str(int(limit)) if isinstance(value, int) else field.format_float(float(limit))
 
 
@@ -277,7 +277,7 @@ _CONSTRAINTS = ("enum", "pattern", "minLength", "maxLength", "format", "allOf", 
 
 
 def _plain_type(schema: SchemaNode) -> type | None:
-    """Return the Python type whose every value is valid, if there is one."""
+    """Return the Python type of a schema node that has no constraints, so that a type check suffices; else None."""
     if any(key in schema.node for key in _CONSTRAINTS):
         return None
     return _PLAIN.get(schema.kind_of)
@@ -371,7 +371,7 @@ def _moved(error: FieldError, path: str) -> FieldError:
 
 
 def _junctors(schema: SchemaNode) -> list[Rule]:
-    """Collect ``allOf anyOf oneOf not``, in the order in which upstream evaluates them."""
+    """Build the validation rules for ``allOf``, ``anyOf``, ``oneOf`` and ``not``, in upstream's evaluation order."""
     node = schema.node
     rules: list[Rule] = []
     parts = {key: [schema.derived(part) for part in node[key]] for key in ("anyOf", "oneOf", "allOf") if node.get(key)}
@@ -389,7 +389,10 @@ def _junctors(schema: SchemaNode) -> list[Rule]:
 
 
 def _composite(text: str) -> list[Problem]:
-    """Build an error of a junctor; upstream gives it no field, only the path in quotes."""
+    """Build the error for a failed allOf, anyOf, oneOf or not.
+
+    As upstream, it has no field and quotes the path in its message.
+    """
     return _problem(lambda path: FieldError(field.INVALID, "<nil>", "", f"{quote(path)} {text}"))
 
 

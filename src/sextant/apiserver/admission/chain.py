@@ -51,7 +51,7 @@ class AdmissionRequest:
     on_reply: list[Callable[[Reply], None]] = field(default_factory=list)
     """Callbacks that receive the response to the request, including error responses."""
     reservations: list[Reservation] = field(default_factory=list)
-    """What the write requires of a shared store."""
+    """Reservations, such as quota, that must still hold when the object is written to a shared store."""
 
     @property
     def subject(self) -> JSONObject:
@@ -88,12 +88,12 @@ class AdmissionRequest:
         return GroupResource(resource.group, resource.plural)
 
     def concerns(self, group: str, *plurals: str, subresource: str = "") -> bool:
-        """Whether the request is about one of these resources itself (or the named subresource of one)."""
+        """Whether the request targets one of the given resources of ``group``, with exactly this ``subresource``."""
         resource = self.registered.resource
         return resource.group == group and resource.plural in plurals and self.subresource == subresource
 
     def spec(self) -> dict[str, Any]:
-        """The new object's spec, created where it is missing."""
+        """Return the spec of the new object, adding an empty one if it is missing."""
         assert self.new is not None
         found = self.new.get("spec")
         if not isinstance(found, dict):
@@ -170,7 +170,7 @@ class AdmissionChain:
 
 
 class RequestHooks:
-    """AdmissionHooks of one request."""
+    """Runs the admission chain for one request. Implements the AdmissionHooks that a resource store calls."""
 
     def __init__(
         self,

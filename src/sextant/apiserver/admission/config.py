@@ -1,4 +1,4 @@
-"""Which admission plug-ins run, and their settings."""
+"""Admission configuration: the enabled and disabled plug-ins, and their settings."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -57,7 +57,7 @@ class _File(ConfigFile):
 
 
 def read_admission_settings(file: Path) -> dict[str, JSONObject]:
-    """Return the settings of an AdmissionConfiguration by plug-in.
+    """Read an AdmissionConfiguration file and return each plug-in's settings, keyed by plug-in name.
 
     Raises:
         ConfigError: the file, or one that it names, is wrong.

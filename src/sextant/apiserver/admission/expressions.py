@@ -105,7 +105,7 @@ def resource_of(registered: RegisteredResource) -> JSONObject:
 
 
 def request_document(request: AdmissionRequest, seen: RegisteredResource) -> JSONObject:
-    """Return the AdmissionRequest document for webhooks and CEL, without the objects."""
+    """Build the AdmissionRequest document for webhooks and CEL, without ``object`` and ``oldObject``."""
     user = request.user
     info: JSONObject = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
     if user.extra:
@@ -140,7 +140,7 @@ def variables_of(
     old: JSONObject | None,
     allowed: Authorizer,
 ) -> dict[str, Any]:
-    """Return the values of ``VARIABLES``; ``new`` and ``old`` are in the version ``seen``."""
+    """Build the CEL variables for an admission request. ``seen`` is the API version that ``new`` and ``old`` are in."""
     document = request_document(request, seen)
     for part in ("name", "namespace", "subResource", "requestSubResource"):
         document.setdefault(part, "")

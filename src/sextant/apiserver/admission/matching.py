@@ -30,7 +30,9 @@ class Matcher:
     async def match(
         self, wanted: JSONObject, request: AdmissionRequest, rules: str = "rules"
     ) -> RegisteredResource | None:
-        """Return the resource version in which ``wanted`` must see the request, or None if it does not match.
+        """Match a request against the rules and selectors of ``wanted``, a webhook or a policy.
+
+        Returns the resource version to convert the request to, or None if it does not match.
 
         Raises:
             StatusError: the request's namespace does not exist.

@@ -14,7 +14,7 @@ class VersionConverter:
         self._registry = registry
 
     def others(self, registered: RegisteredResource) -> Iterator[RegisteredResource]:
-        """The same resource in its other served versions."""
+        """Yield the other served API versions of a resource."""
         group, version, plural = registered.key
         for sibling in self._registry.all():
             if sibling.key[0] == group and sibling.key[2] == plural and sibling.key[1] != version:

@@ -1,4 +1,4 @@
-"""Keeps an APIService for each group version that this server serves itself."""
+"""The auto-registration controller: maintains a local APIService for each group version that this server serves."""
 
 import asyncio
 import logging

@@ -24,7 +24,7 @@ _log = logging.getLogger("sextant.apiserver.aggregation")
 
 
 class RemoteAvailabilityController:
-    """Maintains the proxy delegate and the Available condition of each remote APIService."""
+    """Maintains the proxy route and the Available condition of each APIService that is backed by a Service."""
 
     def __init__(self, server: ApiServer, services: ServiceResolver, proxy: FrontProxy) -> None:
         self._server = server
@@ -60,7 +60,7 @@ class RemoteAvailabilityController:
             self._server.spawn(self._follow(name, backend, delegate, changed), f"API service {name}")
 
     async def _follow(self, name: str, backend: APIServiceProxy, delegate: Delegate, changed: asyncio.Event) -> None:
-        """Check a backend until its APIService has ``changed``."""
+        """Check an extension API server's availability periodically, until its APIService has ``changed``."""
         clock, openapi_due = self._server.clock, 0.0
         try:
             while not changed.is_set():

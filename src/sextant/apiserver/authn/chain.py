@@ -1,4 +1,4 @@
-"""All ways to authenticate, in order: client certificate, bearer token, anonymous."""
+"""The authenticator chain. It tries the client certificate, then the bearer token, then anonymous access."""
 
 import hashlib
 from collections.abc import Sequence
@@ -74,7 +74,10 @@ class RequestAuthenticator:
 
 
 def certificate_user(request: Request) -> UserInfo | None:
-    """The owner of the verified client certificate: the common name is the user, organizations are the groups."""
+    """Authenticate a request by its verified client certificate; return None if it has none.
+
+    The common name is the user name, and the organizations are the groups.
+    """
     identity = request.peer.identity
     if identity is None or not identity.common_name:
         return None
@@ -83,7 +86,7 @@ def certificate_user(request: Request) -> UserInfo | None:
 
 
 def bearer_token(request: Request) -> str:
-    """The token the request carries, "" when none."""
+    """Return the bearer token from the Authorization header or the WebSocket handshake, or "" if there is none."""
     scheme, _, token = request.headers.get("authorization").strip().partition(" ")
     if scheme.lower() == "bearer" and token.strip():
         return token.strip()

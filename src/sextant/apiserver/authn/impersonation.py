@@ -78,7 +78,7 @@ def wanted(headers: Headers) -> ImpersonationRequest | None:
 
 
 class Impersonation:
-    """Exchanges the user of a request for the impersonated one."""
+    """Impersonation middleware: replaces the user of a request with the one in its Impersonate-* headers."""
 
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer

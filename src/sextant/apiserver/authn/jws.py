@@ -68,7 +68,7 @@ def unverified_claims(token: str) -> dict[str, Any]:
 
 
 def verify(token: str, keys: Mapping[str, PublicKey], algorithms: Sequence[str] = ALGORITHMS) -> dict[str, Any]:
-    """The claims of a token signed by one of ``keys`` (by key id).
+    """Verify a token's signature against ``keys``, which are indexed by key ID, and return its claims.
 
     Raises:
         TokenError: malformed, an unknown key, another algorithm than the key's, or a wrong signature.
@@ -91,7 +91,7 @@ def key_set(keys: Mapping[str, PublicKey]) -> dict[str, Any]:
 
 
 def read_key_set(document: Mapping[str, Any]) -> dict[str, PublicKey]:
-    """The signing keys of a JSON Web Key Set; keys of other kinds are passed over.
+    """Parse a JSON Web Key Set and return its signing keys by key ID. Other keys are ignored.
 
     Raises:
         TokenError: it is malformed.

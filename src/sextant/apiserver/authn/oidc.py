@@ -73,7 +73,7 @@ class IssuerKeys:
 
 
 class OIDCTokens:
-    """A TokenAuthenticator for one issuer."""
+    """Authenticates the OpenID Connect ID tokens of one issuer."""
 
     def __init__(self, config: JWTConfig, clock: Clock, algorithms: Sequence[str] = jws.ALGORITHMS) -> None:
         self._config = config

@@ -30,7 +30,7 @@ def user_name(namespace: str, name: str) -> str:
 
 
 def split_user_name(user: str) -> tuple[str, str] | None:
-    """Namespace and name of a service account's user name; None for other users."""
+    """Split a service account's user name into namespace and name. Returns None for other users."""
     parts = user.removeprefix(USER_PREFIX).split(":")
     if not user.startswith(USER_PREFIX) or len(parts) != 2 or not all(parts):
         return None
@@ -43,7 +43,7 @@ def groups_of(namespace: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class BoundObjectReference:
-    """An object a token is bound to."""
+    """A reference to the object that a service-account token is bound to. The token is valid only while it exists."""
 
     name: str
     uid: str
@@ -94,7 +94,7 @@ class TokenIssuer:
 
 
 class ServiceAccountTokens:
-    """Accepts the tokens of one issuer."""
+    """Authenticates the service-account tokens of one issuer."""
 
     def __init__(
         self,

@@ -78,7 +78,10 @@ class StaticTokens:
 
 
 class BootstrapTokens:
-    """Tokens ``id.secret`` kept in kube-system as Secrets of type ``bootstrap.kubernetes.io/token``."""
+    """Authenticates bootstrap tokens (``id.secret``).
+
+    They are stored in kube-system as Secrets of type ``bootstrap.kubernetes.io/token``.
+    """
 
     def __init__(self, objects: ObjectLookup, clock: Clock) -> None:
         self._objects = objects

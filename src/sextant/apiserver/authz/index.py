@@ -101,7 +101,7 @@ class RoleIndex:
                 self._by_subject.setdefault(subject, {})[binding.key] = binding
 
     def role_rules(self, kind: str, namespace: str, name: str) -> tuple[Rule, ...] | None:
-        """The rules of a role, those aggregated into it included; None when it does not exist."""
+        """Return the rules of a Role or ClusterRole, including aggregated ones, or None if the role does not exist."""
         if kind == "Role":
             return self._roles.get((namespace, name))
         role = self._cluster_roles.get(name)
@@ -115,7 +115,10 @@ class RoleIndex:
         return self._aggregated[name]
 
     def aggregated_documents(self, name: str) -> list[JSONObject] | None:
-        """The rules an aggregating ClusterRole should show, in order of the roles' names; None for other roles."""
+        """Return the ``rules`` of an aggregated ClusterRole, ordered by source role name.
+
+        Returns None if the role has no aggregationRule.
+        """
         role = self._cluster_roles.get(name)
         if role is None or not role.selectors:
             return None

@@ -93,7 +93,7 @@ class NodeIndex:
         return self._node_of_volume.get(volume) == node
 
     def node_of_pod(self, namespace: str, name: str) -> str | None:
-        """The node a pod is bound to ("" when to none), None when there is no such pod."""
+        """Return the name of a pod's node: "" if the pod is not scheduled, None if it does not exist."""
         known = self._pods.get((namespace, name))
         return None if known is None else known[0]
 
@@ -177,7 +177,7 @@ def _is_own_node_object(node: str, asked: Attributes) -> bool:
 
 
 def references_of(pod: JSONObject) -> Iterator[Reference]:
-    """Everything in the pod's namespace that its node must read to run it."""
+    """Yield the objects in a pod's namespace that its node must read to run it, such as Secrets and ConfigMaps."""
     namespace, spec = meta.namespace(pod), pod.get("spec") or {}
     if spec.get("serviceAccountName"):  # mirror pods have none, not even the default one
         yield "serviceaccounts", namespace, spec["serviceAccountName"]

@@ -14,7 +14,7 @@ MAX_SINGLE_GRANTS = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One PolicyRule, its lists as sets."""
+    """An RBAC PolicyRule, with its lists converted to sets."""
 
     verbs: frozenset[str]
     groups: frozenset[str] = frozenset()
@@ -59,7 +59,7 @@ class Rule:
         )
 
     def grants(self) -> Iterator["Grant"]:
-        """Expand the rule into atomic grants, one per combination."""
+        """Expand the rule into single permissions, one per combination of verb and resource (and name) or URL."""
         for verb, url in itertools.product(sorted(self.verbs), sorted(self.urls)):
             yield Grant(verb, url=url)
         names = sorted(self.names) or [""]
@@ -75,7 +75,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The smallest permission: one verb on one resource (and name), or on one path."""
+    """A single RBAC permission: one verb on one resource (optionally one named object) or on one non-resource URL."""
 
     verb: str
     group: str = ""
@@ -85,7 +85,7 @@ class Grant:
 
 
 def url_matches(pattern: str, path: str) -> bool:
-    """Whether a nonResourceURL holds for ``path``; only a final ``*`` is a wildcard."""
+    """Whether a nonResourceURLs pattern matches ``path``. Only a trailing ``*`` is a wildcard."""
     if pattern in {ALL, path}:
         return True
     return pattern.endswith(ALL) and path.startswith(pattern.rstrip(ALL))
@@ -123,7 +123,7 @@ def uncovered(owned: Sequence[Rule], wanted: Iterable[Rule]) -> list[Grant]:
 
 
 def _contains(owner: Rule, rule: Rule) -> bool:
-    """A quick sufficient test that ``owner`` covers the whole of ``rule``."""
+    """Fast path of the RBAC coverage check. True means that ``owner`` covers all of ``rule``; False is inconclusive."""
     return (
         (ALL in owner.verbs or rule.verbs <= owner.verbs)
         and (ALL in owner.groups or rule.groups <= owner.groups)
@@ -134,7 +134,7 @@ def _contains(owner: Rule, rule: Rule) -> bool:
 
 
 def describe(grants: Iterable[Grant]) -> list[str]:
-    """Grants as upstream prints rules: verbs of the same thing joined in one line each."""
+    """Format permissions like RBAC rules in upstream's errors: one line per resource or URL, with its verbs merged."""
     merged: dict[tuple[str, str, str, str], list[str]] = {}
     for grant in grants:
         merged.setdefault((grant.group, grant.resource, grant.name, grant.url), []).append(grant.verb)

@@ -56,7 +56,7 @@ logger = logging.getLogger("sextant.apiserver.cache.cacher")
 class Change:
     """A watch cache event.
 
-    For DELETED, ``new`` is the last state with the deletion's revision. ``frames`` caches its encodings.
+    For DELETED, ``new`` is the last state with the deletion's revision. ``frames`` caches the encoded watch events.
     """
 
     __slots__ = ("_left", "at", "frames", "new", "old", "revision", "type")
@@ -87,7 +87,7 @@ class Listener(Protocol):
     def on_reset(self) -> None:
         """Called when a compaction forces the cache to relist.
 
-        The following changes reach the current state, with gaps.
+        The changes delivered afterwards lead to the current state, but may skip intermediate revisions.
         """
         ...
 
@@ -150,10 +150,10 @@ class WatchCache:
         }
 
     def changes_after(self, revision: int) -> list[Change]:
-        """The changes after a revision.
+        """Return the buffered changes after a revision.
 
         Raises:
-            StatusError: 410, the ring does not reach back that far.
+            StatusError: 410, the revision is older than the ring buffer.
 
         """
         if revision < self._oldest:
@@ -167,7 +167,7 @@ class WatchCache:
         return found
 
     def attach(self, listener: Listener) -> None:
-        """Tell ``listener`` of every change from now on."""
+        """Register a listener for all future changes."""
         self._listeners[listener] = None
 
     def detach(self, listener: Listener) -> None:
@@ -264,9 +264,9 @@ class WatchCache:
                 return
 
     async def _recover(self, exc: status.StatusError) -> None:
-        """Handle a feed failure.
+        """Recover from a failure of the cache's list and watch on the store.
 
-        The first retry skips history, which may need a removed encryption key or API version.
+        The first retry loads no history, because old revisions may need a removed encryption key or API version.
         """
         logger.warning("watch cache restarts prefix=%s error=%s", self._prefix.decode(), exc)
         self._reset()
@@ -304,7 +304,10 @@ class WatchCache:
             self._watch = None
 
     async def _load(self) -> tuple[int, int]:
-        """List at a slightly older revision, to have history; return that revision and the store's current one."""
+        """Fill the cache by listing at a slightly older revision, so that it starts with some event history.
+
+        Returns that revision and the store's current one.
+        """
         present = await latest_revision(self._engine)
         base = max(present - self._history, min(self.first_revision, present))
         try:

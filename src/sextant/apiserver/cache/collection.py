@@ -53,7 +53,7 @@ class ResourceStorage:
         self.cache.close()
 
     async def follow(self, view: "VersionView") -> None:
-        """Keep all cached objects, current and future, converted to a view's version.
+        """Keep all cached objects, current and future, converted to the API version of ``view``.
 
         Unwatched versions are not converted, so an unavailable conversion webhook does not block the storage version.
         """

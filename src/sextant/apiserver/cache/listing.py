@@ -34,7 +34,7 @@ EXPIRED_LIST = "The resourceVersion for the provided list is too old."
 
 @dataclass(frozen=True, slots=True)
 class ListOptions:
-    """ListOptions of meta/v1, unparsed."""
+    """The meta/v1 ListOptions of a request, before its selectors, resourceVersion and continue token are parsed."""
 
     label_selector: str = ""
     field_selector: str = ""
@@ -98,7 +98,7 @@ def plan_list(options: ListOptions, supported_fields: tuple[str, ...]) -> ListPl
 
 
 def check_watch(options: ListOptions) -> None:
-    """Refuse contradictory options of a watch (422)."""
+    """Validate the ListOptions of a watch. Contradictory options are rejected with 422."""
     errors: list[FieldError] = []
     match = options.resource_version_match
     if options.send_initial_events is None:
@@ -120,10 +120,10 @@ def check_watch(options: ListOptions) -> None:
 
 
 def selectors(options: ListOptions, supported_fields: tuple[str, ...]) -> tuple[Selector, FieldSelector]:
-    """Parse both selectors.
+    """Parse the label selector and the field selector of ListOptions.
 
     Raises:
-        StatusError: 400, with the parser's text or the field that cannot be selected by.
+        StatusError: 400, a selector is malformed or uses an unsupported field.
 
     """
     try:

@@ -1,4 +1,4 @@
-"""Lists: from the watch cache where it can serve them, else from the store at a revision, page by page."""
+"""Serves list requests from the watch cache where possible, otherwise by paginated store reads at one revision."""
 
 from dataclasses import dataclass
 
@@ -17,7 +17,7 @@ _FETCH_FACTOR = 4  # with a selector, pages are fetched this much larger than wh
 
 @dataclass(frozen=True, slots=True)
 class ListResult:
-    """The result of a list; ``remaining`` is None where it is not known."""
+    """The result of a list request. ``remaining`` is the remainingItemCount, or None if it is unknown."""
 
     items: list[StoredObject]
     revision: int
@@ -25,7 +25,7 @@ class ListResult:
     remaining: int | None = None
 
     def metadata(self) -> JSONObject:
-        """The ListMeta."""
+        """Return the ListMeta: resourceVersion, continue token and remainingItemCount."""
         metadata: JSONObject = {"resourceVersion": str(self.revision)}
         if self.continue_token:
             metadata["continue"] = self.continue_token
@@ -113,7 +113,7 @@ class ListReader:
 
 
 def _candidates(kind: ResourceStorage, namespace: str, plan: ListPlan, *, namespaced: bool) -> list[StoredObject]:
-    """The objects to match: a selector that fixes the name of one object needs no scan."""
+    """Return the cached objects to filter for a list. A ``metadata.name`` field selector uses a lookup, not a scan."""
     name = plan.fields.exact("metadata.name")
     if name is None or (namespaced and not namespace):
         return kind.cache.snapshot(namespace)

@@ -36,13 +36,13 @@ class Encoder(Protocol):
     def bookmark(self, revision: int, *, initial_end: bool) -> bytes: ...
 
     def error(self, failure: JSONObject) -> bytes:
-        """The event that ends a watch; ``failure`` is a Status."""
+        """Encode the ERROR event that ends a watch. ``failure`` is a Status object."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The objects that a watch selects. ``key_prefix`` is that of the resource or of one namespace."""
+    """The filter of a watch: a key prefix and selectors. The prefix covers the whole resource or one namespace."""
 
     key_prefix: bytes
     api_version: str
@@ -115,7 +115,7 @@ class Watcher:
 
 
 class WatchGroup:
-    """The watchers of one selection."""
+    """The watchers that have the same key prefix and selectors, so that each event is matched once for all of them."""
 
     def __init__(self, selection: Selection) -> None:
         self.selection = selection
@@ -280,7 +280,7 @@ class WatchTimers:
         heapq.heappush(self._due, (due, next(self._order), watcher, hub))
 
     async def run(self) -> None:
-        """Serve the timers until cancelled."""
+        """Send due bookmarks and close timed-out watches, until cancelled."""
         while True:
             await self._clock.sleep(_TICK_SECONDS)
             soon = self._clock.monotonic() + _TICK_SECONDS

@@ -20,7 +20,7 @@ _AGE: JSONObject = {
 
 
 class CustomColumns:
-    """The columns of one version."""
+    """The Table columns (``kubectl get`` output) of one CRD version."""
 
     def __init__(self, listed: Sequence[JSONObject]) -> None:
         self._listed = list(listed) or [_AGE]

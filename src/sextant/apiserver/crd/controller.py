@@ -67,7 +67,7 @@ class CRDController:
         self._spawn(self._work(), "custom resource definitions")
 
     def openapi(self, resource: Resource) -> JSONObject | None:
-        """The schema a custom resource's version is published with."""
+        """Return the OpenAPI schema of a custom resource version, or None if it is not served."""
         compiled = self._versions.get((resource.group, resource.version, resource.plural))
         return compiled.raw if compiled is not None else None
 

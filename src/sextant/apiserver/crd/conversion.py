@@ -12,7 +12,7 @@ _GROUP: Final = "apiextensions.k8s.io"
 _KNOWN: Final = ("v1", "v1beta1")
 _SECONDS: Final = 30
 _FREE: Final = ("labels", "annotations")
-"""The metadata that a conversion may change."""
+"""The metadata fields that a conversion webhook may change."""
 
 
 class WebhookConverter:

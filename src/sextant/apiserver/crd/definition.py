@@ -36,13 +36,13 @@ def versions(crd: JSONObject) -> list[JSONObject]:
 
 
 def outline(crd: JSONObject) -> JSONObject:
-    """The definition without its schemas, which make up nearly all of it."""
+    """Return a copy of a CRD without its schemas and managedFields. The schemas make up nearly all of its size."""
     plain = [{key: value for key, value in version.items() if key != "schema"} for version in versions(crd)]
     return {**crd, "spec": {**spec(crd), "versions": plain}, "metadata": {**crd["metadata"], "managedFields": []}}
 
 
 def storage_version(crd: JSONObject) -> str:
-    """The name of the version objects are stored in, "" when none is marked."""
+    """Return the name of the CRD's storage version, or "" if none is marked."""
     return next((str(version.get("name")) for version in versions(crd) if version.get("storage")), "")
 
 
@@ -67,7 +67,10 @@ def has_condition(crd: JSONObject, type_: str) -> bool:
 
 
 def with_condition(present: list[JSONObject], condition: JSONObject, now: str) -> list[JSONObject]:
-    """The conditions with one set; its transition time changes only with its status."""
+    """Return a copy of the conditions with ``condition`` added or replaced.
+
+    lastTransitionTime changes only if the status does.
+    """
     updated = list(present)
     for position, item in enumerate(updated):
         if item.get("type") == condition["type"]:
@@ -78,7 +81,7 @@ def with_condition(present: list[JSONObject], condition: JSONObject, now: str) -
 
 
 def nodes(schema: Any) -> Iterator[JSONObject]:
-    """Every schema node below (and with) a schema."""
+    """Yield an OpenAPI schema and all schemas nested in it."""
     queue = [schema]
     while queue:
         node = queue.pop()

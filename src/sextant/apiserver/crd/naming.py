@@ -13,7 +13,7 @@ _FORMER_CONDITION = "ConversionWebhookReady"
 
 
 def status_of(crd: JSONObject, others: Iterable[JSONObject], now: str) -> JSONObject:
-    """Compute a CRD's status, given the ``others`` in the cluster."""
+    """Compute a CRD's accepted names and conditions, checking for name conflicts with the ``others`` CRDs."""
     status: JSONObject = dict(crd.get("status") or {})
     accepted, conflict = _accept(crd, others)
     conditions = list(status.get("conditions") or [])
@@ -45,7 +45,7 @@ def _condition(type_: str, holds: bool, reason: str, message: str) -> JSONObject
 
 
 def _accept(crd: JSONObject, others: Iterable[JSONObject]) -> tuple[JSONObject, tuple[str, str] | None]:
-    """The accepted names, and reason and text of the first conflict."""
+    """Return a CRD's acceptedNames, and the reason and message of its first name conflict, if any."""
     taken_names: dict[str, str] = {}
     taken_kinds: dict[str, str] = {}
     group = definition.group(crd)

@@ -16,10 +16,10 @@ _SCHEMA_LIMIT: Final = 100_000_000
 
 
 class _SchemaLocation(NamedTuple):
-    """A schema location.
+    """A position in a CRD schema, as context for checking its CEL rules.
 
-    ``occurrences`` is its maximum cardinality in an object, None if unbounded. oldSelf is unavailable below
-    ``uncorrelated``.
+    ``occurrences`` is its maximum cardinality in an object, None if unbounded. ``uncorrelated`` is the path below which
+    old and new values cannot be correlated, so that ``oldSelf`` is unavailable.
     """
 
     schema: Schema

@@ -86,7 +86,7 @@ class RuleNode:
     each: "RuleNode | None" = None
     """The rules for every list item or map value."""
     others: list["RuleNode"] = attribute(default_factory=list)
-    """The rules of ``allOf``, for the same value."""
+    """The rules from ``allOf`` branches, which apply to the same value."""
     faults: list[str] = attribute(default_factory=list)
     """Compile errors. They occur only in CRDs stored before rules were validated."""
 
@@ -96,7 +96,10 @@ class RuleNode:
 
 
 def compile_rules(schema: Schema, *, is_root: bool = True, carrier: Schema | None = None) -> RuleNode | None:
-    """Compile a schema's rules; None if it has none. ``carrier`` supplies the types for an ``allOf`` branch."""
+    """Compile the CEL validation rules of a schema; return None if it has none.
+
+    For an ``allOf`` branch, ``carrier`` is the enclosing schema, which declares the types.
+    """
     typed = carrier if carrier is not None else schema
     node = RuleNode([], typed)
     if schema.get(RULES) and (held := type_of_schema(typed, is_root=is_root)) is not None:

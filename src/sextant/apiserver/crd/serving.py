@@ -30,7 +30,7 @@ _OBJECT_META = {"$ref": f"{schemas.REF_PREFIX}io.k8s.apimachinery.pkg.apis.meta.
 
 
 class CustomStrategy(CustomResourceStrategy):
-    """The strategy of one custom kind: the generic rules plus its selectable fields and scale paths."""
+    """The REST strategy of a custom resource: the generic behaviour plus its selectable fields and scale paths."""
 
     def __init__(self, version: JSONObject, *, namespaced: bool, has_status: bool) -> None:
         super().__init__(namespaced=namespaced, has_status=has_status)
@@ -112,7 +112,7 @@ def served_versions(crd: JSONObject) -> list[JSONObject]:
 
 
 def resource_of(crd: JSONObject, version: JSONObject) -> Resource:
-    """Return the catalogue entry of one CRD version."""
+    """Build the Resource description (names, scope, subresources) of one CRD version."""
     names, name = definition.names(crd), str(version["name"])
     accepted = (crd.get("status") or {}).get("acceptedNames") or names
     subresources = version.get("subresources") or {}
@@ -201,6 +201,6 @@ def deprecation(crd: JSONObject, version: JSONObject) -> str:
 
 
 def scale_paths(version: JSONObject) -> JSONObject | None:
-    """The paths of a version's scale subresource."""
+    """Return the JSON paths of a CRD version's scale subresource, or None if it has none."""
     paths: JSONObject | None = (version.get("subresources") or {}).get("scale")
     return paths

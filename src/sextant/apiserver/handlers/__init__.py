@@ -1,4 +1,4 @@
-"""The verbs of a resource, each from request to reply: get, list, watch, create, update, patch, delete.
+"""HTTP handlers for the resource verbs: get, list, watch, create, update, patch and delete.
 
 Upstream counterpart: k8s.io/apiserver/pkg/endpoints/handlers.
 """

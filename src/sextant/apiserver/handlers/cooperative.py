@@ -9,7 +9,10 @@ TURN_SECONDS: Final = 0.01
 
 
 class TimeSlice:
-    """A time slice. ``await turns.next()`` in a loop yields to the event loop once the slice is used up."""
+    """Limits how long a loop blocks the event loop.
+
+    Await ``next()`` in each iteration; it yields once the time slice is used up.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

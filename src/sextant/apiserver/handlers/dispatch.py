@@ -28,7 +28,7 @@ _STATUS_VERBS = frozenset({"get", "update", "patch"})
 
 
 class Dispatcher:
-    """The innermost handler of the chain."""
+    """Routes an authorized request to the handler of its resource, subresource or path. It ends the handler chain."""
 
     def __init__(self, registry: ResourceRegistry, routes: Routes, environment: HandlerDependencies) -> None:
         self._registry = registry

@@ -36,7 +36,7 @@ class ObjectEncoder(_JsonErrors):
 
 
 class MetadataEncoder(_JsonErrors):
-    """PartialObjectMetadata of each object."""
+    """Encodes each object as PartialObjectMetadata."""
 
     def __init__(self, registered: RegisteredResource) -> None:
         self._api_version = registered.api_version

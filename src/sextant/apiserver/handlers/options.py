@@ -32,10 +32,10 @@ class HandlerDependencies:
     strict_apply: bool = False
 
     async def require_create(self, ctx: RequestContext) -> None:
-        """Refuse an update or apply that would create, unless the user may create, too.
+        """Authorize the ``create`` verb for an update or apply that would create the object.
 
         Raises:
-            StatusError: 403.
+            StatusError: 403, the user may not create it.
 
         """
         attributes = replace(attributes_of(ctx), verb="create")
@@ -79,7 +79,7 @@ def is_dry_run(ctx: RequestContext, kind: str) -> bool:
 def write_options(
     ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies, kind: str
 ) -> WriteOptions:
-    """Options of a create, update or patch; ``kind`` names them in messages ("CreateOptions")."""
+    """Parse the options of a create, update or patch. ``kind`` is their name in errors, such as "CreateOptions"."""
     manager = ctx.param("fieldManager")
     errors: list[FieldError] = []
     if len(manager) > _MAX_MANAGER_LENGTH:
@@ -103,7 +103,7 @@ def write_options(
 async def delete_options(
     ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies
 ) -> DeleteOptions:
-    """DeleteOptions from the body, else from the query.
+    """Parse DeleteOptions from the request body, or from the query if there is no body.
 
     Raises:
         StatusError: 400 for a body that is not DeleteOptions, 422 for impossible values.

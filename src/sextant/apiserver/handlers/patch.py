@@ -71,7 +71,10 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
 
 
 def accepted_types(registered: RegisteredResource) -> tuple[str, ...]:
-    """The patch formats of a resource; custom resources have no merge keys."""
+    """Return the patch content types that a resource accepts.
+
+    Custom resources do not accept strategic merge patches.
+    """
     if registered.typed:
         return (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY_PATCH)
     return (JSON_PATCH, MERGE_PATCH, APPLY_PATCH)

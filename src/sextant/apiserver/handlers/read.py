@@ -43,7 +43,10 @@ async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response
 
 
 def list_bytes(registered: RegisteredResource, listed: ListResult, *, is_bare: bool = False) -> bytes:
-    """The List document, joined from the items' own bytes; bare items name no apiVersion and kind."""
+    """Encode a List as JSON by concatenating its already encoded items.
+
+    With ``is_bare``, the items omit apiVersion and kind.
+    """
     head = {
         "kind": registered.resource.list_kind,
         "apiVersion": registered.api_version,

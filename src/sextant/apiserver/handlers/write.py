@@ -23,7 +23,10 @@ async def create(ctx: RequestContext, registered: RegisteredResource, environmen
 
 
 async def update(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
-    """PUT on the object, its status or its finalizers; creates where the kind allows it."""
+    """Handle PUT of an object or its status or finalize subresource.
+
+    Creates the object if the kind allows create on update.
+    """
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "UpdateOptions")
     obj = await read_resource(ctx, registered)

@@ -1,8 +1,8 @@
 """Allocation of unique cluster IPs and node ports to Services.
 
 Used values are derived from the Services in the watch cache plus the reservations of in-flight writes, so a restart
-needs no repair. On a shared store a fence excludes concurrent allocations by other API servers. Upstream
-counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
+needs no repair. When several API servers share a store, a fencing token (see persistence.fencing) excludes concurrent
+allocations by the others. Upstream counterpart: pkg/registry/core/service/{ipallocator,portallocator,storage/alloc.go}.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class ServiceRanges:
 
 
 class ServiceAllocation(WriteHooks):
-    """Fills in and checks clusterIP and nodePort around every write of a Service."""
+    """Allocates, validates and releases cluster IPs and node ports when a Service is written."""
 
     def __init__(
         self, ranges: ServiceRanges, registry: ResourceRegistry, rng: random.Random, fence: Fence | None = None
@@ -68,7 +68,10 @@ class ServiceAllocation(WriteHooks):
         return Reservation(self._fence, partial(self._recheck, new, old, requested), token)
 
     async def _recheck(self, new: JSONObject, old: JSONObject | None, requested: JSONObject) -> None:
-        """Allocate again if another server has meanwhile stored one of the values. Requested ones are then refused."""
+        """Reallocate a Service's IPs and ports if another API server has meanwhile taken one.
+
+        If the client asked for that value explicitly, the write is rejected.
+        """
         await self._catch_up()
         key, added = meta.uid(new), values_of(new) - values_of(old)
         if any(self._is_taken(value, key) for value in added):
@@ -233,7 +236,7 @@ class ServiceAllocation(WriteHooks):
 
 
 def values_of(service: JSONObject | None) -> set[str | int]:
-    """The addresses and ports a Service holds."""
+    """Return the cluster IPs and node ports allocated to a Service."""
     spec = (service or {}).get("spec") or {}
     found: set[str | int] = {
         ip for ip in (spec.get("clusterIP"), *(spec.get("clusterIPs") or [])) if ip and ip != _HEADLESS

@@ -34,7 +34,7 @@ _DEPRECATIONS = {
 
 
 class ResourceBuilder:
-    """Makes registered resources on one engine; versions of a resource share their storage."""
+    """Builds the RegisteredResource of each served resource version. All versions of a resource share their storage."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class ResourceBuilder:
         return kind
 
     def register_built_in(self, registry: ResourceRegistry) -> None:
-        """Serve every persistent kind of the catalogue."""
+        """Register every built-in resource that is persisted in the store."""
         for resource in catalog().resources():
             if resource.persistent:
                 registry.add(self.built_in(resource))
@@ -111,9 +111,9 @@ class ResourceBuilder:
         read_defaults: ReadDefaults | None = None,
         expressions: Expressions | None = None,
     ) -> RegisteredResource:
-        """One version of a custom resource.
+        """Build the RegisteredResource for one version of a custom resource.
 
-        ``storage_version`` is an apiVersion; call ``drop`` when the CRD changes.
+        ``storage_version`` is an apiVersion. Call ``drop`` when the CRD changes.
         """
         kind = self.storage(resource.group, resource.plural, storage_version, built_in=False)
         kind.storage_version = storage_version

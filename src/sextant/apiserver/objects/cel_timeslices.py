@@ -16,7 +16,10 @@ Result = TypeVar("Result")
 
 
 class _Abandoned(BaseException):
-    """Aborts an evaluation attempt, bypassing its error handlers."""
+    """Aborts the first, inline attempt at a CEL evaluation when its time slice ends.
+
+    It bypasses the evaluator's error handlers.
+    """
 
 
 async def run_in_slices(work: Callable[[], Result]) -> Result:

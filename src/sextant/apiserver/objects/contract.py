@@ -16,11 +16,17 @@ class AdmissionHooks(Protocol):
     """Admission callbacks that a store runs during a write. ``old`` is None on create, ``new`` is None on delete."""
 
     async def mutate(self, new: JSONObject, old: JSONObject | None) -> None:
-        """Change ``new`` in place; runs after the field managers are recorded and before validation."""
+        """Run mutating admission, changing ``new`` in place.
+
+        It is called after managedFields are updated and before validation.
+        """
         ...
 
     async def validate(self, new: JSONObject | None, old: JSONObject | None) -> Sequence[Reservation] | None:
-        """Accept, or raise StatusError; runs right before the write, which requires the returned reservations."""
+        """Run validating admission right before the write; raise StatusError to reject it.
+
+        Returns reservations, such as quota, that must still hold when the write commits.
+        """
         ...
 
 
@@ -72,7 +78,7 @@ class WriteResult:
 
 @dataclass(frozen=True, slots=True)
 class WatchEvent:
-    """A change as in-process observers see it: ADDED, MODIFIED or DELETED. ``object`` is shared: do not change it."""
+    """An ADDED, MODIFIED or DELETED event for in-process observers. ``object`` is shared: do not modify it."""
 
     type: str
     object: JSONObject
@@ -103,7 +109,7 @@ class ResourceStore(Protocol):
     async def get(self, namespace: str, name: str, *, resource_version: str = "") -> JSONObject: ...
 
     async def list(self, namespace: str = "", options: ListOptions = ...) -> JSONObject:
-        """The whole ``<Kind>List`` document."""
+        """List objects and return the complete ``<Kind>List`` document."""
         ...
 
     async def update(

@@ -31,7 +31,7 @@ class DeletionDecision:
 
 
 def check_options(options: DeleteOptions) -> None:
-    """Refuse contradictory options (422)."""
+    """Validate DeleteOptions. Contradictory options are rejected with 422."""
     errors = []
     policy = options.propagation_policy
     if policy is not None and options.orphan_dependents is not None:
@@ -74,7 +74,7 @@ def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: 
 
 
 def blockers(obj: JSONObject, group_kind: GroupKind) -> list[str]:
-    """The finalizers that still hold an object, a namespace's own ones included."""
+    """Return the finalizers that block an object's deletion, including a Namespace's ``spec.finalizers``."""
     held = list(meta.finalizers(obj))
     if group_kind == GroupKind("", "Namespace"):
         held += (obj.get("spec") or {}).get("finalizers") or []

@@ -1,7 +1,7 @@
-"""Keeps the pod CIDRs of joined nodes unique on a shared store.
+"""Keeps the pod CIDRs of joined nodes unique when several API servers share a store.
 
-The controller manager chooses them. One that has lost its lease without noticing yet may choose the same as its
-successor; the second write is then a conflict.
+The controller manager allocates them. A leader that has lost its lease without noticing may allocate the same CIDR as
+its successor; the second write then fails with a conflict.
 """
 
 from functools import partial

@@ -55,7 +55,10 @@ class RegistryEvent:
 
 
 class ResourceRegistry:
-    """Which resources are served. Discovery, OpenAPI and the verbs read it; CRDs add and remove entries at run time."""
+    """The registry of served API resources.
+
+    Discovery, OpenAPI and the handlers read it; CRDs add and remove entries at run time.
+    """
 
     def __init__(self) -> None:
         self._resources: dict[tuple[str, str, str], RegisteredResource] = {}
@@ -91,7 +94,7 @@ class ResourceRegistry:
         )
 
     def any_version(self, group: str, plural: str) -> RegisteredResource | None:
-        """The first served version of a resource, for internal readers that do not care."""
+        """Return the first served version of a resource, or None. For internal readers that can use any version."""
         if not self._any:
             for key, registered in reversed(self._resources.items()):
                 self._any[key[0], key[2]] = registered
@@ -107,7 +110,7 @@ class ResourceRegistry:
         return list(self._resources.values())
 
     def subscribe(self, callback: Callable[[RegistryEvent], None]) -> None:
-        """Call back after every change from now on."""
+        """Register a callback for every resource that is added or removed from now on."""
         self._callbacks.append(callback)
 
     def _notify(self, event: RegistryEvent) -> None:

@@ -116,7 +116,7 @@ class GenericStore:
         return await self.view.load(await self.find(namespace, name, resource_version=resource_version))
 
     async def find(self, namespace: str, name: str, *, resource_version: str = "") -> StoredObject:
-        """The object as bytes, ready to be encoded in this version."""
+        """Get an object in its stored form, prepared for encoding in this API version."""
         wanted = parse_revision(resource_version)
         found = await self.kind.objects.get(self.kind.objects.key(namespace, name))
         if wanted and (found is None or found.revision < wanted):
@@ -393,7 +393,7 @@ class GenericStore:
 
 
 class _Observation:
-    """An in-process observer of a store: the present objects at once, then every change."""
+    """An in-process subscription to a resource store. It delivers the existing objects first, then every change."""
 
     def __init__(self, store: GenericStore, callback: Observer, *, with_old: bool) -> None:
         self._with_old = with_old

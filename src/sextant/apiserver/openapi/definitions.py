@@ -1,4 +1,4 @@
-"""The definitions documents refer to: those of built-in kinds from the packed asset, those of custom ones from CRDs."""
+"""OpenAPI schema definitions: those of built-in kinds come from packaged data, those of custom kinds from CRDs."""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -35,7 +35,7 @@ def custom_name(resource: Resource) -> str:
 
 
 def definitions_v3(described: Iterable[DescribedResource], custom_schema: CustomSchema) -> dict[str, Any]:
-    """All definitions the operations of these resources need."""
+    """Return all OpenAPI v3 schema definitions that the operations of these resources refer to."""
     described = list(described)
     names = {name for entry in described for name in entry.definitions()}
     found = schemas.openapi_v3_definitions(sorted(names & _built_in()))

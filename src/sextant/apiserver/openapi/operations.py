@@ -52,7 +52,10 @@ class Parameter:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One method of one path. ``body`` and ``result`` are names of definitions, "" for none."""
+    """An OpenAPI operation: one HTTP method on one path.
+
+    ``body`` and ``result`` name the request and response schemas, or are "".
+    """
 
     path: str
     method: str
@@ -71,7 +74,10 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class DescribedResource:
-    """A resource with the names of its definitions. ``strategic``: it takes strategic merge patches."""
+    """A resource and the names of its OpenAPI definitions.
+
+    ``strategic`` is set if it accepts strategic merge patches.
+    """
 
     resource: Resource
     schema: str

@@ -68,7 +68,7 @@ def _messages(number: int, encode: Callable[[Any], bytes]) -> _Field:
 
 
 def _named(number: int, encode: Callable[[Any], bytes]) -> Callable[[Mapping[str, Any]], bytes]:
-    """A map as repeated (name, value) pairs in field ``number``."""
+    """Return an encoder that writes a map as repeated (name, value) messages in the protobuf field ``number``."""
 
     def encode_map(values: Mapping[str, Any]) -> bytes:
         return b"".join(
@@ -80,7 +80,10 @@ def _named(number: int, encode: Callable[[Any], bytes]) -> Callable[[Mapping[str
 
 
 class _Message:
-    """Encodes an object by a table of its members; members ``x-...`` go into the extension field."""
+    """Encodes a JSON object as a protobuf message, using a table of its fields.
+
+    Keys that start with ``x-`` go into the vendor extension field.
+    """
 
     def __init__(self, extension: int, fields: Mapping[str, _Field]) -> None:
         self._extension = extension
@@ -185,7 +188,7 @@ _PATH = _Message(
 
 
 def _parameter(value: Mapping[str, Any]) -> bytes:
-    """A ParametersItem: its alternatives nest one message per choice."""
+    """Encode an OpenAPI parameter as a ParametersItem message, which nests one message per ``oneof`` level."""
     if value["in"] == "body":
         parameter = _delimited(1, _BODY(value))
     elif value["in"] == "query":

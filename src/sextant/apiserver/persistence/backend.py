@@ -9,9 +9,9 @@ class Backend(Protocol):
     async def range(self, request: RangeRequest) -> RangeResponse: ...
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a transaction, which always has one put or delete of the first compared key.
+        """Run a transaction. It always contains exactly one put or delete, of the first key that it compares.
 
-        Only writes of Services, nodes and objects under a quota on a shared store compare further keys.
+        Further keys are compared only on a shared store, for writes of Services, Nodes and objects under a quota.
         """
         ...
 

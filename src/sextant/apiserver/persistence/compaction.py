@@ -13,7 +13,10 @@ logger = logging.getLogger("sextant.apiserver.persistence.compaction")
 
 
 async def compact_regularly(engine: Engine, clock: Clock, interval_seconds: float) -> None:
-    """Compact, at each interval, to the revision of the interval before. Runs until cancelled."""
+    """Compact the store periodically, each time up to the revision it had one interval earlier.
+
+    Runs until cancelled.
+    """
     previous = (await engine.status()).revision
     while True:
         await clock.sleep(interval_seconds)

@@ -36,7 +36,7 @@ _NO_LABELS: Mapping[str, str] = {}
 
 
 def encode(obj: JSONObject) -> bytes:
-    """The store's value for an object. Its metadata must hold at least one member besides resourceVersion."""
+    """Encode an object for storage, without its resourceVersion. Its metadata must have at least one other field."""
     metadata = {key: value for key, value in obj["metadata"].items() if key not in {"resourceVersion", "selfLink"}}
     document = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
     document.update((key, value) for key, value in obj.items() if key not in document)
@@ -52,7 +52,7 @@ def with_revision(value: bytes, revision: int) -> bytes:
 
 
 def with_api_version(value: bytes, api_version: str) -> bytes:
-    """The same bytes under another apiVersion."""
+    """Replace the apiVersion in an encoded object without parsing it."""
     end = value.index(b'"', len(_API_VERSION))
     return b"%b%b%b" % (_API_VERSION, api_version.encode(), value[end:])
 
@@ -97,7 +97,7 @@ class StoredObject:
         return decode(self.value, self.revision)
 
     def json(self, api_version: str) -> bytes:
-        """The object as clients of a version see it; versions that need conversion must be in ``views``."""
+        """Return the object's JSON in ``api_version``. A version that needs conversion must already be in ``views``."""
         found = self._json.get(api_version)
         if found is None:
             value = self.views.get(api_version) or self.value

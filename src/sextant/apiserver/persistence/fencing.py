@@ -22,7 +22,10 @@ _FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 0.01, 1.0
 
 
 class Fence:
-    """One fence, as one server sees it. ``token`` is the last one it took, or 0 once that is known to be stale."""
+    """A fencing key in the store, which grants one API server at a time the right to write.
+
+    ``token`` is the last fencing token that this server acquired, or 0 once that is known to be stale.
+    """
 
     def __init__(self, engine: Engine, name: str, clock: Clock) -> None:
         self._engine = engine
@@ -34,7 +37,7 @@ class Fence:
         self.token = 0
 
     async def take(self) -> int:
-        """Return this server's token, taking the fence if necessary. Concurrent writes share one token."""
+        """Return this server's fencing token, acquiring a new one if it has none. Concurrent writes share one token."""
         async with self._taking:
             if not self.token:
                 await self._clock.sleep(max(self._not_before - self._clock.monotonic(), 0))
@@ -45,7 +48,10 @@ class Fence:
         return Compare(self._key, CompareTarget.MOD, CompareResult.EQUAL, token)
 
     async def is_current(self, token: int) -> bool:
-        """Whether a token is still valid. If not, the new holder gets some time before the fence is taken back."""
+        """Whether a fencing token is still valid.
+
+        If not, this server backs off before acquiring a new one, so that the new holder can make progress.
+        """
         if any(entry.mod_revision == token for entry in (await self._engine.range(RangeRequest(self._key))).kvs):
             return True
         if self.token == token:
@@ -61,10 +67,10 @@ class Fence:
 
 @dataclass(slots=True)
 class Reservation:
-    """A write's claim to something scarce.
+    """A pending write's reservation of a limited resource, such as quota or a cluster IP, guarded by a fencing token.
 
-    ``recheck`` catches up with the store and raises StatusError if the claim no longer holds. ``token`` is the fence's
-    token from before the last such check, or 0.
+    ``recheck`` catches up with the store and raises StatusError if the reservation no longer holds. ``token`` is the
+    fencing token acquired before the last such check, or 0.
     """
 
     fence: Fence
@@ -75,12 +81,12 @@ class Reservation:
 async def write_fenced(
     reservations: Sequence[Reservation], write: Callable[[tuple[Compare, ...]], Awaitable[int | None]]
 ) -> int | None:
-    """Run ``write`` with the conditions under which the reservations hold, repeating it when a fence was lost.
+    """Run ``write`` on condition that the reservations' fencing tokens are current, retrying if one was stale.
 
-    Returns what ``write`` does: the new revision, or None if its own condition failed.
+    Returns the result of ``write``: the new revision, or None if its own condition failed.
 
     Raises:
-        StatusError: a reservation no longer holds, or other servers kept taking the fence (429).
+        StatusError: a reservation no longer holds, or other servers kept invalidating the token (429).
 
     """
     if not reservations:

@@ -43,7 +43,7 @@ async def latest_revision(engine: Backend) -> int:
 
 
 class ObjectStorage:
-    """Reads and writes below one key prefix."""
+    """Reads and writes the objects of one resource, which share a key prefix in the store."""
 
     def __init__(self, engine: Backend, prefix: bytes, leases: "LeasePool | None" = None) -> None:
         self.engine = engine
@@ -66,7 +66,7 @@ class ObjectStorage:
         return await latest_revision(self.engine)
 
     async def create(self, key: bytes, value: bytes, conditions: tuple[Compare, ...] = ()) -> int | None:
-        """Write a key that must not exist; the new revision, or None when it does or a condition fails."""
+        """Create a key and return the new revision. Returns None if the key exists or one of ``conditions`` fails."""
         absent = Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
         put = PutRequest(key, value, lease=await self._lease())
         response = await self.engine.txn(TxnRequest(compare=(absent, *conditions), success=(put,)))
@@ -75,25 +75,30 @@ class ObjectStorage:
     async def replace(
         self, key: bytes, value: bytes, revision: int, conditions: tuple[Compare, ...] = ()
     ) -> int | None:
-        """Write a key if still at ``revision``; the new revision, or None if it is not or a condition fails."""
+        """Compare-and-swap a key and return the new revision.
+
+        Returns None if the key is no longer at ``revision`` or one of ``conditions`` fails.
+        """
         put = PutRequest(key, value, lease=await self._lease())
         response = await self.engine.txn(TxnRequest(compare=(_unchanged(key, revision), *conditions), success=(put,)))
         return response.revision if response.succeeded else None
 
     async def remove(self, key: bytes, revision: int) -> int | None:
-        """Delete a key that must still be at ``revision``; the revision of the deletion, or None when it is not."""
+        """Delete a key and return the revision of the deletion.
+
+        Returns None if the key is no longer at ``revision``.
+        """
         response = await self.engine.txn(
             TxnRequest(compare=(_unchanged(key, revision),), success=(DeleteRangeRequest(key),))
         )
         return response.revision if response.succeeded else None
 
     async def page(self, namespace: str, *, start: bytes = b"", limit: int = 0, revision: int = 0) -> Page:
-        """The objects of a namespace from the key ``start`` on, at a revision (0: the latest).
+        """Read one page of a namespace's objects, starting at the key ``start``. Revision 0 means the latest.
 
         Raises:
-            StatusError: 400 when ``start`` lies outside the namespace, 410 when the revision is compacted away, 504
-                when it does
-                not exist yet.
+            StatusError: 400, ``start`` is outside the namespace; 410, the revision is compacted; 504, it does not exist
+              yet.
 
         """
         prefix = namespace_prefix(self.prefix, namespace)

@@ -27,9 +27,10 @@ class Converter(Protocol):
 
 
 class VersionView:
-    """Loads and stores objects in one served version.
+    """Converts objects between their stored bytes and one served API version.
 
-    If ``converter`` is None, only ``apiVersion`` differs. ``read_defaults`` applies defaults added to the schema since.
+    If ``converter`` is None, only ``apiVersion`` differs. ``read_defaults`` applies defaults that were added to the
+    schema after an object was stored.
     """
 
     def __init__(

@@ -90,9 +90,9 @@ def new_authority(common_name: str, now: float) -> KeyPair:
 
 
 def renewed_authority(former: KeyPair, now: float) -> KeyPair:
-    """Extend an authority's life.
+    """Renew a CA certificate with a later expiry.
 
-    Key, name and beginning stay, so whoever trusts either certificate trusts all leaves.
+    The key, subject and start date stay the same, so the old and the new certificate both verify all leaf certificates.
     """
     return _authority(former.certificate.subject, former.key, now, former.certificate.not_valid_before_utc)
 
@@ -153,7 +153,10 @@ def issue(
 
 
 def renewal_time(leaf: x509.Certificate) -> float:
-    """Return when a fifth of a leaf's life is left. The time by which it was backdated does not count as life."""
+    """Return the Unix time at which a leaf certificate is due for renewal: when a fifth of its lifetime is left.
+
+    Backdating does not count towards the lifetime.
+    """
     begin, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
     return end - min(end - begin, LEAF_LIFETIME_SECONDS) / 5
 

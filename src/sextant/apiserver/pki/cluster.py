@@ -90,7 +90,7 @@ class ClusterPKI:
         return self._directory / "sa.pub"
 
     def ensure(self, host_names: Iterable[str] = ()) -> None:
-        """Make or renew everything the control plane starts with."""
+        """Create or renew the CA, keys and certificates that the control plane needs to start."""
         self.authority()
         self.service_account_key()
         self.server(host_names)
@@ -143,7 +143,7 @@ class ClusterPKI:
         return self._pair("apiserver-kubelet-client", KUBELET_CLIENT)
 
     def node(self, name: str, addresses: Iterable[str] = ()) -> PairFiles:
-        """A node's certificate: its client identity, and its serving names when ``addresses`` are given."""
+        """Return a node's client certificate, which is also its serving certificate for ``addresses``."""
         names = tuple(dict.fromkeys([name, *addresses]))
         subject = Subject(f"system:node:{name}", ("system:nodes",), names, is_server=True)
         return self._pair(f"node-{name}", subject)
@@ -222,7 +222,10 @@ class ClusterPKI:
 
 
 def _read_pair(files: PairFiles) -> KeyPair | None:
-    """The pair on disk; None when it is absent, half-written or damaged (a leaf can always be made anew)."""
+    """Load a certificate and its key.
+
+    Returns None if they are missing or damaged, since a leaf can always be reissued.
+    """
     if not (os.path.exists(files.certificate) and os.path.exists(files.key)):  # noqa: PTH110 - hot at start-up
         return None
     try:

@@ -28,7 +28,7 @@ class FrontProxy:
         return name in map(str.lower, names) or name.startswith(tuple(map(str.lower, self.extra_headers_prefix)))
 
     def published(self) -> dict[str, str]:
-        """Return the lists of the config map extension-apiserver-authentication."""
+        """Return the ``requestheader-*`` name and header lists for the extension-apiserver-authentication ConfigMap."""
         lists = ("allowed_names", "username_headers", "uid_headers", "group_headers", "extra_headers_prefix")
         return {f"requestheader-{pem.replace('_', '-')}": orjson.dumps(getattr(self, pem)).decode() for pem in lists}
 

@@ -7,7 +7,7 @@ from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
 POD = ""
-"""Stands for the pod itself among the names of containers."""
+"""The placeholder for the pod-level securityContext in collections of container names."""
 
 
 class Violation(NamedTuple):
@@ -28,13 +28,16 @@ class Pod:
         self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
 
     def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
-        """Map each container (or the pod) that sets a securityContext field to a forbidden value to that value."""
+        """Find forbidden values of the securityContext field ``path``.
+
+        Returns them by container name, with ``POD`` for the pod level.
+        """
         holders = [(POD, self.spec), *((container["name"], container) for container in self.containers)]
         values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
         return {name: value for name, value in values if value is not None and is_bad(value)}
 
     def lacking(self, path: str, is_good: Callable[[Any], object] = bool) -> list[str]:
-        """Return the containers that neither set nor inherit a good value."""
+        """Return the containers that neither set nor inherit an allowed value of a securityContext field."""
         good = self.setting(path, is_good)
         return (
             [] if POD in good else [container["name"] for container in self.containers if container["name"] not in good]

@@ -1,4 +1,4 @@
-"""Policies and webhook configurations whose expressions do not compile are refused when they are written."""
+"""Admission check that rejects policies and webhook configurations whose CEL expressions do not compile."""
 
 from collections.abc import Callable, Iterator
 

@@ -1,4 +1,4 @@
-"""The objects that a binding gives its policy as ``params``."""
+"""Resolves the parameter objects (``params`` in CEL) that a binding passes to its admission policy."""
 
 from collections.abc import Sequence
 

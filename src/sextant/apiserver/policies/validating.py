@@ -87,7 +87,7 @@ def _judged(policy: CompiledPolicy, variables: dict[str, Any], notes: dict[str, 
 def _annotate(
     policy: CompiledPolicy, values: dict[str, Any], budget: Budget, notes: dict[str, str]
 ) -> Iterator[PolicyViolation]:
-    """Add the policy's audit annotations to ``notes``; yield those that fail."""
+    """Evaluate a policy's auditAnnotations into ``notes``. Yields a violation for each that fails to evaluate."""
     for audit_annotation in policy.spec.get("auditAnnotations") or []:
         source, key = audit_annotation.get("valueExpression", ""), f"{policy.name}/{audit_annotation.get('key')}"
         try:

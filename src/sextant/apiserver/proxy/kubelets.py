@@ -22,7 +22,7 @@ _CLIENTS_KEPT = 512
 
 @dataclass(frozen=True, slots=True)
 class Kubelet:
-    """One reachable kubelet."""
+    """A client for one kubelet endpoint."""
 
     url: str
     transport: Transport
@@ -39,10 +39,10 @@ class KubeletClients:
         self._clients: dict[tuple[str, ClientTLS | None], HttpClient] = {}
 
     async def of(self, node_name: str) -> Kubelet:
-        """The kubelet of a node.
+        """Return a client for a node's kubelet.
 
         Raises:
-            StatusError: 404, no such node; 503, the node does not say where its kubelet is.
+            StatusError: 404, the node does not exist; 503, it reports no kubelet address.
 
         """
         node = await self._objects.find("", "nodes", "", node_name)

@@ -39,7 +39,7 @@ Fields = Sequence[tuple[str, str]]
 
 
 class UnreachableError(StatusError):
-    """The upstream server gave no answer."""
+    """The target server of a proxied request did not respond."""
 
 
 class Upstream(Protocol):

@@ -49,7 +49,7 @@ def content_type(ctx: RequestContext) -> str:
 
 
 def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYPES) -> tuple[Any, list[str]]:
-    """The document and the paths of its duplicate fields.
+    """Parse a request body. Returns the document and the paths of its duplicate fields.
 
     Raises:
         StatusError: 415 for another media type, 400 for text that is not JSON or YAML.
@@ -77,7 +77,7 @@ def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYP
 
 
 async def read_object(ctx: RequestContext, api_version: str, kind: str) -> JSONObject:
-    """The body as an object of a fixed kind that has no registered resource: options, Scale, reviews.
+    """Decode the request body as a kind that is not stored, such as options, Scale or a review.
 
     Raises:
         StatusError: 400, 413 or 415.
@@ -162,10 +162,10 @@ def apply_field_validation(ctx: RequestContext, complaints: list[str], prefix: s
 
 
 def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) -> JSONObject:
-    """Check a document's own kind against the expected one; ``default``: absent fields count as right.
+    """Check that a document has the expected apiVersion and kind. With ``default``, missing ones are accepted.
 
     Raises:
-        StatusError: 400.
+        StatusError: 400, they differ.
 
     """
     if not isinstance(document, dict):

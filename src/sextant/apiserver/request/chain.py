@@ -36,7 +36,7 @@ logger = logging.getLogger("sextant.apiserver.request.chain")
 
 
 class HandlerChain:
-    """The server's handler. ``middlewares`` of the routes stand between authentication and authorization."""
+    """The API server's top-level HTTP handler. Middlewares run between authentication and authorization."""
 
     def __init__(
         self,
@@ -161,6 +161,6 @@ async def _hear_out(request: Request) -> None:
 
 
 def _quoted(text: str) -> str:
-    """A header's quoted string: no control characters, quotes and backslashes escaped."""
+    """Escape text for a quoted string in an HTTP header. Control characters become spaces."""
     clean = "".join(char if char.isprintable() else " " for char in text)
     return clean.replace("\\", "\\\\").replace('"', '\\"').encode("latin-1", "replace").decode("latin-1")

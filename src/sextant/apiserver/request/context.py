@@ -16,7 +16,7 @@ MAX_WARNING_LENGTH = 1024
 
 @dataclass(slots=True)
 class RequestContext:
-    """One request on its way through the chain. ``warnings`` become Warning headers of the reply."""
+    """The state of one request in the handler chain. ``warnings`` become Warning headers of the response."""
 
     request: Request
     info: RequestInfo

@@ -23,10 +23,10 @@ class ListedResource(msgspec.Struct, rename="camel", frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Delegate:
-    """A delegated group version. ``handle`` receives every authorized request under /apis/GROUP/VERSION.
+    """An API group version that is served outside the registry, as by an extension API server.
 
-    ``resources`` is None while they are unknown, which discovery shows as stale. The OpenAPI documents are JSON, or
-    empty.
+    ``handle`` receives every authorized request under /apis/GROUP/VERSION. ``resources`` is None while they are
+    unknown, which discovery shows as stale. The OpenAPI documents are JSON, or empty.
     """
 
     group: str
@@ -40,9 +40,9 @@ class Delegate:
 
 
 class Delegates:
-    """The delegates by group and version.
+    """The table of API group versions that are served outside the registry, as by extension API servers.
 
-    One registered with ``put`` overrides a mounted one. ``generation`` increases with every change.
+    An entry registered with ``put`` overrides a mounted one. ``generation`` increases with every change.
     """
 
     def __init__(self) -> None:
@@ -71,7 +71,10 @@ class Delegates:
         return self._delegates.get((group, version)) or self._mounted.get((group, version))
 
     def all(self) -> list[Delegate]:
-        """Return the delegates for discovery. A group with a ``put`` delegate omits its mounted versions."""
+        """Return the delegated group versions for discovery.
+
+        If any version of a group was registered with ``put``, the group's mounted versions are omitted.
+        """
         taken = {group for group, _ in self._delegates}
         return [
             *(delegate for delegate in self._mounted.values() if delegate.group not in taken),

@@ -52,7 +52,7 @@ class ResponseFormat:
         return f"{self.media_type};as={self.transform};g=meta.k8s.io;v={self.version}"
 
     def is_like(self, other: "ResponseFormat") -> bool:
-        """Whether both formats ask for the same transform of the document."""
+        """Whether both formats ask for the same representation (object, Table or metadata), in any media type."""
         return (self.transform, self.version) == (other.transform, other.version)
 
 
@@ -119,7 +119,7 @@ def document_reply(ctx: RequestContext, obj: JSONObject, accepted: ResponseForma
 
 
 def status_reply(ctx: RequestContext, error: status.StatusError) -> Response:
-    """Reply with a failure; falls back to JSON where the client accepts nothing we have."""
+    """Build the Status response for an error. Falls back to JSON if the client accepts no supported media type."""
     try:
         reply = object_reply(ctx, error.status, error.code)
     except status.StatusError:

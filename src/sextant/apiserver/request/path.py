@@ -43,7 +43,7 @@ class RequestInfo:
 
     @property
     def group_resource(self) -> str:
-        """The resource as messages name it: "pods", "deployments.apps"."""
+        """Return the group-qualified resource name for messages, such as "pods" or "deployments.apps"."""
         return f"{self.resource}.{self.group}" if self.group else self.resource
 
     @property
@@ -107,12 +107,12 @@ def _collection_verb(verb: str, query: Mapping[str, list[str]]) -> str:
 
 
 def is_true(text: str) -> bool:
-    """A boolean query parameter as Kubernetes reads it: present and neither "0" nor "false"."""
+    """Parse a boolean query parameter: true unless it is empty, "0", "f" or "false", in any case."""
     return text.lower() not in {"", "0", "false", "f"}
 
 
 def name_from_field_selector(query: Mapping[str, list[str]]) -> str:
-    """The name a ``metadata.name=x`` requirement of the field selector fixes, else ""."""
+    """Return the name that the field selector requires with ``metadata.name=NAME``, or "" if there is none."""
     try:
         # The same reading as the list's own: escaped commas must not make a term here that is none there.
         return parse_field_selector(query.get("fieldSelector", [""])[0]).exact("metadata.name") or ""

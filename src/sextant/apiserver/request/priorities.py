@@ -1,4 +1,4 @@
-"""The priorities of local groups, which order them among aggregated ones in discovery."""
+"""Discovery priorities of the API groups that this server serves, which order them among aggregated groups."""
 
 CUSTOM_GROUP_PRIORITY, CUSTOM_VERSION_PRIORITY, BUILT_IN_VERSION_PRIORITY = 1000, 100, 15
 _BUILT_IN = {

@@ -26,7 +26,7 @@ def etag_of(body: bytes) -> str:
 
 
 def cached_reply(request: Request, body: bytes, media_type: str, etag: str) -> Response:
-    """The document, or 304 when the client has it already."""
+    """Respond with ``body`` and its ETag, or with 304 Not Modified if If-None-Match has that ETag."""
     headers = [("ETag", etag), ("Vary", "Accept")]
     if etag in (part.strip() for part in request.headers.get("if-none-match").split(",")):
         return Response(304, headers)
@@ -40,7 +40,7 @@ def accepted(header: str) -> list[MediaRange]:
 
 
 def choose(header: str, offered: Sequence[str]) -> str:
-    """The first of the offered plain media types that the header accepts.
+    """Return the media type among ``offered`` that the Accept header prefers; the first offered wins a tie.
 
     Raises:
         StatusError: 406, none of them is.

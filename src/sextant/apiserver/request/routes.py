@@ -15,13 +15,13 @@ SubresourceHandler = Callable[[RequestContext, RegisteredResource], Awaitable[Re
 class Routes:
     """The routing tables in which the server's features register their handlers.
 
-    ``subresources``: (group, plural, subresource) -> handler, asked before the core's own "status"; the plural "*"
-    serves the subresource of every resource of the group, ("*", "*", name) of every resource. ``resources``: (group,
-    plural) -> handler for virtual resources without a store (reviews, token requests); it sees every verb.
-    ``namespaced``: those of them that are asked for within a namespace. ``paths``: non-resource paths; an entry ending
-    in "/" serves everything below it, the longest match wins. ``middlewares`` wrap the handler after authentication and
-    before authorization, first one outermost (impersonation). ``readiness``: named checks of /readyz; each returns None
-    when good, else the reason.
+    - ``subresources`` maps (group, plural, subresource) to a handler, and takes precedence over the built-in "status".
+      The plural "*" matches every resource of the group, and ("*", "*", name) every resource.
+    - ``resources`` maps (group, plural) to the handler of all verbs of a virtual resource, which is not stored
+      (reviews, token requests). ``namespaced`` lists those that are namespaced.
+    - ``paths`` holds non-resource paths. An entry ending in "/" is a prefix, and the longest match wins.
+    - ``middlewares``, such as impersonation, run between authentication and authorization, the first one outermost.
+    - ``readiness`` holds the named /readyz checks. Each returns None if it passes, otherwise the reason.
     """
 
     subresources: dict[tuple[str, str, str], SubresourceHandler] = field(default_factory=dict)

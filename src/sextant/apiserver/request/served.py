@@ -41,7 +41,10 @@ class ServedGroup:
 
 
 class ServedResources:
-    """A snapshot of the registry, made again only after it changed. ``generation`` counts the changes."""
+    """A cached view of the served API groups and resources, for discovery.
+
+    It is rebuilt when the registry changes; ``generation`` counts the changes.
+    """
 
     def __init__(self, registry: ResourceRegistry, routes: Routes) -> None:
         self._registry = registry

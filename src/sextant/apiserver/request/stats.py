@@ -40,7 +40,10 @@ class RequestStats:
             self._seconds.observe(seconds, *labels)
 
     def lines(self) -> list[str]:
-        """Return the text format. The SLI is the whole duration here; upstream subtracts the time in webhooks."""
+        """Return the request metrics in the Prometheus text format.
+
+        The SLI duration metric equals the total duration here; upstream subtracts the time spent in webhooks.
+        """
         sli = (line.replace(_DURATION, "apiserver_request_sli_duration_seconds", 1) for line in self._seconds.lines())
         return [*self._meter.lines(), *sli]
 

@@ -29,10 +29,10 @@ LOOPBACK = UserInfo("system:apiserver", groups=("system:masters", "system:authen
 
 class Authenticator(Protocol):
     async def authenticate(self, request: Request) -> UserInfo | None:
-        """The user behind the request, or None when it carries no credentials of this kind.
+        """Authenticate a request; return None if it has no credentials of this authenticator's type.
 
         Raises:
-            StatusError: 401, the request carries credentials of this kind and they are bad.
+            StatusError: 401, it has such credentials and they are invalid.
 
         """
         ...

@@ -1,4 +1,4 @@
-"""Admission of connections: exec, attach, port forwarding and proxies are the operation CONNECT."""
+"""Runs admission with the CONNECT operation for exec, attach, port-forward and proxy requests."""
 
 from functools import partial
 

@@ -47,7 +47,7 @@ class PodSubresources:
         routes.namespaced.add(("", "bindings"))
 
     async def bind_by_name(self, context: RequestContext) -> Reply:
-        """POST of a Binding to its namespace; the binding's name is the pod's."""
+        """Handle a POST to the ``bindings`` resource of a namespace. The Binding's name identifies the pod."""
         _require_create(context, GroupResource("", "bindings"))
         binding = await read_object(context, "v1", "Binding")
         return await self._bind(context, meta.name(binding), binding)
@@ -236,7 +236,7 @@ def _is_spared(budget: JSONObject, pod: JSONObject) -> bool:
 
 
 def decrement_budget(budget: JSONObject, pod_name: str, now: str) -> JSONObject:
-    """Return the budget with one fewer disruption allowed.
+    """Return the PodDisruptionBudget with ``disruptionsAllowed`` decremented for an eviction.
 
     Raises:
         StatusError: 429, none is allowed or the budget's status is out of date.

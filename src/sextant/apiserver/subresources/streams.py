@@ -182,7 +182,10 @@ class StreamHandlers:
 
 
 def is_proxyable(host: str) -> bool:
-    """Whether an address from an object may be proxied to. Those that the egress policy denies by default may not."""
+    """Whether the API server may proxy to an IP address taken from an object.
+
+    Addresses that the egress policy denies by default are not allowed.
+    """
     try:
         ip_address(host)  # no name, and no spelling that a resolver could read otherwise
     except ValueError:

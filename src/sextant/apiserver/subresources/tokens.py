@@ -1,4 +1,7 @@
-"""serviceaccounts/token: tokens bound to an audience, a time, and on demand to a pod, secret or node."""
+"""The serviceaccounts/token subresource (TokenRequest).
+
+Tokens have an audience and an expiry, and can be bound to a Pod, Secret or Node.
+"""
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.field import FieldError, Path, not_supported, required

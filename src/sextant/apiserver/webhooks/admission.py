@@ -30,7 +30,7 @@ _log = logging.getLogger("sextant.apiserver.webhooks")
 
 
 class Webhook(NamedTuple):
-    """One webhook of a configuration."""
+    """One webhook of a MutatingWebhookConfiguration or ValidatingWebhookConfiguration."""
 
     configuration: str
     settings: JSONObject

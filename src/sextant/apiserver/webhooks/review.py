@@ -65,10 +65,10 @@ def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
 
 
 def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> AdmissionResponse:
-    """Parse a webhook's response to the review ``asked``.
+    """Parse and validate a webhook's response to the AdmissionReview ``asked``.
 
     Raises:
-        CallError: the answer breaks the protocol.
+        CallError: the response violates the admission protocol.
 
     """
     response = review.get("response")

@@ -75,7 +75,7 @@ def _ready(endpoints: JSONObject, port_name: str) -> list[tuple[str, int]]:
 
 
 def authority(host: str, port: int) -> str:
-    """Return ``host:port`` as URLs write it."""
+    """Join host and port for a URL, with brackets around an IPv6 address."""
     try:
         is_v6 = ip_address(host).version == 6
     except ValueError:

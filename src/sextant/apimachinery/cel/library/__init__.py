@@ -17,4 +17,4 @@ from sextant.apimachinery.cel.library.versions import VERSIONS
 KUBERNETES: Final = joined(
     (STANDARD, STRINGS, LISTS, OPTIONALS, QUANTITIES, NETWORKS, URLS, FORMATS, VERSIONS, AUTHORIZATION)
 )
-"""The functions that Kubernetes 1.37 offers in every CEL expression."""
+"""The CEL functions that Kubernetes 1.37 makes available in every expression."""

@@ -30,7 +30,10 @@ class Verdict(NamedTuple):
 
 
 Decide = Callable[[Mapping[str, Any]], Verdict]
-"""Decides on a request's attributes (verb, path or resource, ...); service_account is "namespace:name"."""
+"""The authorization callback behind the CEL ``authorizer``.
+
+It receives the request attributes (verb, path or resource, ...); ``service_account`` is "namespace:name".
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +108,10 @@ def name(one: PendingCheck, value: str) -> PendingCheck:
 
 @define(f"({RESOURCE}).fieldSelector(string) {RESOURCE}", f"({RESOURCE}).labelSelector(string) {RESOURCE}")
 def selector(one: PendingCheck, _value: str) -> PendingCheck:
-    """Ignore the selector: no authorizer here grants more for a selection than for the whole collection."""
+    """Implement ``fieldSelector()`` and ``labelSelector()`` of an authorization check as no-ops.
+
+    No authorizer in this server grants more with a selector than without.
+    """
     return one
 
 

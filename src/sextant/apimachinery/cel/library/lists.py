@@ -1,4 +1,4 @@
-"""Lists and sets: Kubernetes' own functions and those of the extension libraries."""
+"""The CEL list and set functions, from Kubernetes' list library and cel-go's extensions."""
 
 from functools import cmp_to_key
 from itertools import pairwise

@@ -1,4 +1,4 @@
-"""Addresses and networks: ``ip('10.0.0.1')``, ``cidr('10.0.0.0/8')``."""
+"""The CEL IP address and CIDR libraries: ``ip('10.0.0.1')``, ``cidr('10.0.0.0/8')``."""
 
 import ipaddress
 from typing import Final
@@ -14,7 +14,7 @@ CIDR_KIND: Final = "net.CIDR"
 
 
 class IPValue:
-    """An address as expressions see it."""
+    """The CEL value of an IP address."""
 
     __slots__ = ("address",)
     cel_type = IP_KIND
@@ -33,7 +33,7 @@ class IPValue:
 
 
 class CIDRValue:
-    """An address with the length of its network's prefix."""
+    """The CEL value of a CIDR: an IP address and a prefix length."""
 
     __slots__ = ("interface",)
     cel_type = CIDR_KIND

@@ -1,4 +1,4 @@
-"""Kubernetes' quantities: ``quantity('1.5Gi')``."""
+"""The CEL library for Kubernetes resource quantities: ``quantity('1.5Gi')``."""
 
 from typing import Final
 
@@ -12,7 +12,7 @@ KIND: Final = "kubernetes.Quantity"
 
 
 class QuantityValue:
-    """A quantity as expressions see it."""
+    """The CEL value of a resource quantity."""
 
     __slots__ = ("quantity",)
     cel_type = KIND

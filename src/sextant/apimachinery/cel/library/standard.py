@@ -198,7 +198,7 @@ def _comparisons(operator: str) -> list[str]:
 
 
 def check_comparable(name: str, left: Any, right: Any) -> None:
-    """Raise unless both are numbers, or both of one type that has an order."""
+    """Raise unless two CEL values can be ordered: both must be numbers, or of the same ordered type."""
     kind, other = type(left), type(right)
     if kind is other and (kind in _ORDERED or kind in (int, float, UInt)):
         return
@@ -240,7 +240,7 @@ def contained(value: Any, many: Any) -> bool:
 
 
 def key_in(many: Mapping[Any, Any], key: Any) -> bool:
-    """Whether a map has a key; numbers are the same whatever their type, but true is not 1."""
+    """The CEL ``in`` operator for maps. Numeric keys match across numeric types, but true does not match 1."""
     if isinstance(key, list | dict):
         raise no_overload("@in", key, many)
     return key in many and (type(key) is str or any(equal(key, element) for element in many))
@@ -411,7 +411,10 @@ def _local(value: Timestamp, zone: str) -> dt.datetime:
 
 
 def _part(name: str, of_time: Any, of_duration: Any = None) -> None:
-    """Declare a time accessor; durations have whole hours, minutes, seconds and the milliseconds within a second."""
+    """Declare a CEL timestamp accessor such as ``getHours``, and its duration overload if ``of_duration`` is given.
+
+    For durations, hours, minutes and seconds are totals; milliseconds are those within the second.
+    """
 
     def part(value: Any, zone: str = "") -> int:
         if isinstance(value, Duration) and of_duration is not None:

@@ -41,7 +41,7 @@ def index_of(text: str, part: str, start: int = 0) -> int:
 
 @define("(string).lastIndexOf(string) int", "(string).lastIndexOf(string,int) int", cost=text_cost)
 def last_index_of(text: str, part: str, end: int | None = None) -> int:
-    """Return the last place at most ``end`` where ``part`` begins."""
+    """CEL's ``lastIndexOf``: return the last index, at most ``end``, at which ``part`` starts, or -1."""
     if end is None:
         return text.rfind(part)
     if end >= len(text):
@@ -126,7 +126,7 @@ def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
 # --------------------------------------------------------------------------------------------------------------- format
 @define("(string).format(list<dyn>) string", cost=text_cost)
 def formatted(text: str, values: list[Any]) -> str:
-    """``%s %d %f %e %b %x %X %o`` with a precision, as Go's implementation defines them."""
+    """CEL's ``string.format``. Supports ``%s %d %f %e %b %x %X %o`` with a precision, as cel-go does."""
     pieces: list[str] = []
     place, used = 0, 0
     while place < len(text):

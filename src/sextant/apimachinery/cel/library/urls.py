@@ -14,7 +14,7 @@ _SCHEME: Final = re.compile(r"[a-zA-Z][a-zA-Z0-9+.\-]*:")
 
 
 class URLValue:
-    """A URL as expressions see it."""
+    """The CEL value of a URL."""
 
     __slots__ = ("parts",)
     cel_type = KIND

@@ -1,4 +1,4 @@
-"""Semantic versions: ``semver('1.2.3')``."""
+"""The CEL semantic version library: ``semver('1.2.3')``."""
 
 import re
 from typing import Any, Final

@@ -50,7 +50,10 @@ class DefaultIngressClass(BasePlugin):
 
 
 def default_of(classes: Sequence[JSONObject], marks: Sequence[str]) -> str:
-    """Return the default class, or "". Among several, the newest wins, then the first by name."""
+    """Return the name of the default StorageClass or IngressClass, or "" if there is none.
+
+    ``marks`` are the annotations that mark a default. Among several, the newest wins, then the first by name.
+    """
     defaults = [item for item in classes if any(meta.annotations(item).get(mark) == "true" for mark in marks)]
     newest = max((meta.creation_timestamp(item) or "" for item in defaults), default="")
     return min((meta.name(item) for item in defaults if (meta.creation_timestamp(item) or "") == newest), default="")

@@ -16,7 +16,7 @@ class NamespaceLifecycle(BasePlugin):
         self._live = live
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Refuse early, before other plug-ins look into the namespace."""
+        """Reject a create in a missing or terminating namespace, before other plug-ins read from that namespace."""
         if request.operation == CREATE and request.namespace and not request.subresource:
             await self._check(request)
 

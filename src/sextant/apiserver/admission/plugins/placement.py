@@ -35,7 +35,7 @@ class PodTopologyLabels(BasePlugin):
 
 
 class PodResizeValidator(BasePlugin):
-    """Refuses a resize that the pod's node could not hold even when empty."""
+    """Rejects an in-place pod resize whose requests would not fit on the pod's node even if it ran no other pods."""
 
     name = "PodResizeValidator"
 
@@ -106,7 +106,7 @@ class _SelectorSettings(Section):
 
 
 class PodNodeSelector(BasePlugin):
-    """Keeps a namespace's pods on the nodes that its annotation, or the cluster's default, selects."""
+    """Restricts a namespace's pods to the node selector in its annotation, or else to the cluster's default one."""
 
     name = "PodNodeSelector"
 

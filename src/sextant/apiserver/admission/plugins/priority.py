@@ -28,7 +28,7 @@ class Priority(BasePlugin):
             await self._assign(request)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Refuse a second default class."""
+        """Reject a PriorityClass with ``globalDefault`` if another one already has it."""
         if not request.concerns(_GROUP, _PLURAL) or request.new is None or not request.new.get("globalDefault"):
             return
         others = await self._live.list(_GROUP, _PLURAL)

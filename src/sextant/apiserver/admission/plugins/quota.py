@@ -1,7 +1,7 @@
 """ResourceQuota: rejects writes that would exceed a namespace's quotas, and updates the quotas' status.
 
-Usage is the existing objects plus the reservations of in-flight writes, so a deletion frees quota at once. On a shared
-store a fence excludes concurrent charges by other API servers.
+Usage is the existing objects plus the reservations of in-flight writes, so a deletion frees quota at once. When several
+API servers share a store, a fencing token (see persistence.fencing) excludes concurrent charges by the others.
 """
 
 import zlib
@@ -27,7 +27,10 @@ from sextant.wire.http.messages import Reply, Response
 _RESERVATION_SECONDS = 10.0
 _ZERO = Quantity.of(0)
 _FENCES = 64
-"""Namespaces share this many fences, so that deleted ones leave no keys behind. All servers must agree on it."""
+"""The number of fencing keys that namespaces share, so that deleted namespaces leave no keys behind.
+
+All API servers must use the same value.
+"""
 
 
 class _PendingCharge(NamedTuple):
@@ -88,7 +91,10 @@ class ResourceQuota(BasePlugin):
     async def _charge_all(
         self, request: AdmissionRequest, quotas: list[JSONObject]
     ) -> list[tuple[JSONObject, ResourceList]]:
-        """Reserve all of the quotas or none. Returns those that the write adds to, with their resulting usage."""
+        """Reserve a write's usage in every ResourceQuota, or in none.
+
+        Returns the quotas whose usage grows, each with its new usage.
+        """
         assert request.new is not None
         resource = request.registered.resource
         charge = usage_of(resource.group, resource.plural, request.new)
@@ -156,7 +162,10 @@ class ResourceQuota(BasePlugin):
     async def _used(
         self, quota: JSONObject, hard: ResourceList, written: tuple[str, str], ignored: str
     ) -> ResourceList:
-        """Return the stored and pending usage, without the pending charge of the object ``ignored``."""
+        """Return a quota's usage by stored objects and in-flight writes.
+
+        The in-flight write of the object ``ignored`` is left out.
+        """
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
         totals = dict.fromkeys(hard, _ZERO)
         spec = quota.get("spec") or {}

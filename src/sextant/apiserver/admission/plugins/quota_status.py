@@ -13,21 +13,24 @@ from sextant.foundation.jsonio import JSONObject
 
 @dataclass
 class _Batch:
-    """The latest usage of one quota that is not written yet. It lives as long as a request waits for it."""
+    """The latest usage of one ResourceQuota, waiting to be written to its status.
+
+    It exists only while a request waits for that write.
+    """
 
     used: ResourceList = field(default_factory=dict)
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class QuotaStatusWriter:
-    """Requests that arrive while a status is being written share the next write."""
+    """Writes ``status.used`` of ResourceQuotas in batches. Requests that arrive during one write share the next."""
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry
         self._batches: WeakValueDictionary[str, _Batch] = WeakValueDictionary()
 
     async def write(self, quota: JSONObject, used: ResourceList) -> None:
-        """Return once the status shows ``used`` or a later usage."""
+        """Write ``used`` to the quota's status. Returns once this or a more recent usage is stored."""
         batch = self._batches.setdefault(meta.uid(quota), _Batch())
         batch.used = used
         async with batch.writing:

@@ -28,7 +28,7 @@ class RunningUsage:
         self._subscribing = asyncio.Lock()
 
     async def current(self) -> bool:
-        """Catch up with all earlier writes. Returns False if the resource is not served."""
+        """Wait until the tracked usage reflects all earlier writes. Returns False if the resource is not served."""
         registered = self._registry.any_version(*self._kind)
         if registered is None:
             return False

@@ -44,7 +44,10 @@ class ServiceAccount(BasePlugin):
             _mount_token(spec, meta.uid(request.new))
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Enforce a service account's restriction of its pods to its mountable secrets."""
+        """Reject a pod that uses Secrets not listed in its service account.
+
+        Applies only if the account enforces mountable secrets.
+        """
         is_new = request.operation == CREATE
         if request.new is None or not request.concerns("", "pods", subresource="" if is_new else "ephemeralcontainers"):
             return
@@ -83,7 +86,7 @@ class ServiceAccount(BasePlugin):
 
 
 def _secrets_of_pod(spec: dict[str, Any]) -> Iterator[tuple[str, str, str]]:
-    """Yield the kind, the place and the name of each use of a secret that upstream checks."""
+    """Yield (kind, location, Secret name) for each Secret reference in a pod spec that upstream's plug-in checks."""
     for volume in spec.get("volumes") or ():
         if source := volume.get("secret"):
             yield "secret", "volume with secret.secretName", source.get("secretName", "")
