@@ -21,7 +21,7 @@ SECTIONS: Final = {
     "connectors": CONNECTOR,
     "extensions": EXTENSION,
 }
-"""Sections of a configuration and the kinds of the components in them."""
+"""Maps each top-level configuration section to the kind of component that it declares."""
 
 
 class UnknownTypeError(ValueError):
@@ -29,7 +29,7 @@ class UnknownTypeError(ValueError):
 
 
 class Catalog:
-    """The factories of telemetry components in a registry."""
+    """Looks up the factories of receivers, processors, exporters, connectors and extensions in a registry."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry

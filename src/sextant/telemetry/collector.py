@@ -20,7 +20,7 @@ from sextant.telemetry.pipeline.plan import Node
 from sextant.telemetry.reload_state import ReloadState
 
 VERSION = "0.166.0"
-"""The release of the Collector whose configuration and behaviour are followed."""
+"""The OpenTelemetry Collector release whose configuration and behaviour this collector follows."""
 
 
 class Collector:

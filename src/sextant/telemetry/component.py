@@ -105,12 +105,15 @@ class Consumer(Protocol):
 
     @property
     def mutates(self) -> bool:
-        """Whether it mutates data. If so, it never gets a message that others are reading."""
+        """Whether the consumer mutates data (the Collector's ``MutatesData``).
+
+        If so, it never gets a message that others are reading.
+        """
         ...
 
     @property
     def needs(self) -> Level:
-        """How deeply it decodes payloads."""
+        """The level to which the consumer needs payloads to be decoded."""
         ...
 
     def consume(self, payload: Payload) -> Awaitable[None]:
@@ -119,11 +122,11 @@ class Consumer(Protocol):
 
 
 class Stage(Component, Consumer, Protocol):
-    """A processor, an exporter or a connector."""
+    """A component that consumes payloads: a processor, an exporter or a connector."""
 
 
 class Outlets(Consumer, Protocol):
-    """The pipelines downstream of a connector. ``consume`` sends to all of them, ``to`` selects some."""
+    """A connector's router to its downstream pipelines. ``consume`` sends to all of them, and ``to`` selects some."""
 
     @property
     def pipelines(self) -> tuple[str, ...]:
@@ -141,12 +144,12 @@ class Outlets(Consumer, Protocol):
 
 
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The base of configurations.
+    """Base class of component configurations.
 
-    A field's name is the key; ``msgspec.field(name=...)`` for keys that are no Python names.
+    A field's name is its YAML key. Use ``msgspec.field(name=...)`` for keys that are not valid Python names.
 
-    ``confmap.decoding`` says which types of fields are understood: ``Duration``, ``Secret``, ``Section[OtherConfig]``
-    among them.
+    ``confmap.decoding`` lists the supported field types, including ``Duration``, ``Secret`` and
+    ``Section[OtherConfig]``.
     """
 
 
@@ -156,7 +159,7 @@ class NoConfig(Config, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ComponentID:
-    """``type`` or ``type/name``."""
+    """A component's identifier in the configuration: ``type`` or ``type/name``."""
 
     type: str
     name: str = ""
@@ -211,7 +214,7 @@ class Settings:
     overview: Callable[[], Overview] = Overview
     """Returns a snapshot of the whole collector."""
     pipeline: str = ""
-    """The pipeline of a processor, ``traces/archive``; other components may serve several."""
+    """For a processor, the ID of its pipeline, such as ``traces/archive``. Other components may serve several."""
     find_factory: "Callable[[str, ComponentID], TelemetryFactory] | None" = None
     """Looks up a factory by kind and ID, for components that create other components."""
 

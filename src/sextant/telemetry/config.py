@@ -1,4 +1,4 @@
-"""A whole configuration: components by id, and the service that connects them."""
+"""The collector configuration: components by ID, and the ``service`` section that connects them."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -173,7 +173,7 @@ class ServiceConfig(Config, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class PipelineID:
-    """``signal`` or ``signal/name``."""
+    """A pipeline's identifier in the configuration: ``signal`` or ``signal/name``."""
 
     signal: Signal
     name: str = ""
@@ -218,7 +218,7 @@ class CollectorConfig:
     """A parsed and validated collector configuration."""
 
     components: Mapping[str, Components]
-    """By section: ``receivers``, ``processors``, …"""
+    """The configured components, by section: ``receivers``, ``processors`` and so on."""
     service: ServiceConfig
     pipelines: Mapping[PipelineID, PipelineConfig] = field(default_factory=dict)
 

@@ -1,4 +1,4 @@
-"""The running extensions, and which component uses which."""
+"""Tracks the running extensions, and which components depend on each."""
 
 from collections.abc import Mapping
 from typing import TypeVar

@@ -12,7 +12,7 @@ class GateError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Gate:
-    """A switch; those of stage ``Stable`` can only be on."""
+    """A feature gate. A gate in the ``Stable`` stage cannot be disabled."""
 
     id: str
     stage: str
@@ -45,15 +45,15 @@ GATES: Final = (
 
 @dataclass(slots=True)
 class Gates:
-    """Which gates are on."""
+    """The enabled or disabled state of every feature gate."""
 
     on: dict[str, bool] = field(default_factory=lambda: {gate.id: gate.default for gate in GATES})
 
     def parse(self, text: str) -> None:
-        """Switch by ``id,-id,+id``.
+        """Apply a ``--feature-gates`` list: ``id`` or ``+id`` enables a gate, and ``-id`` disables it.
 
         Raises:
-            GateError: an identifier is empty or unknown, or a stable gate is switched off.
+            GateError: an identifier is empty or unknown, or a stable gate is disabled.
 
         """
         for number, entry in enumerate(text.split(",") if text else []):

@@ -45,7 +45,7 @@ class Storage(Protocol):
         ...
 
     def directory(self, kind: str, id_: str, name: str = "") -> Path:
-        """Return the component's own directory, made if it was not there."""
+        """Return the component's own storage directory, creating it if needed."""
         ...
 
 
@@ -73,7 +73,7 @@ Endpoint = Mapping[str, Any]
 
 @runtime_checkable
 class Observer(Protocol):
-    """Finds endpoints that come and go."""
+    """An observer extension, which discovers endpoints such as pods and ports as they appear and disappear."""
 
     def endpoints(self) -> AsyncIterator[Sequence[Endpoint]]:
         """Yield the full list of endpoints, at once and after every change."""

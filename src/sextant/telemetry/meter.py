@@ -71,7 +71,7 @@ class Instruments:
 
 
 class Meter:
-    """Makes instruments that all have the attributes of one component."""
+    """Creates a component's self-metric instruments. All of them carry the component's attributes."""
 
     def __init__(self, instruments: Instruments, attributes: Mapping[str, str]) -> None:
         self._instruments = instruments

@@ -80,7 +80,7 @@ _KNOWN: Final = {
 
 
 class UsageError(SextantError):
-    """The command line is not understood."""
+    """The command line is invalid."""
 
 
 @dataclass(slots=True)

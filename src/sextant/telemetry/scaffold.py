@@ -311,14 +311,14 @@ def test_it_has_a_greeting() -> None:
 
 
 class ScaffoldError(SextantError):
-    """A project cannot be written."""
+    """The project for a new component cannot be generated."""
 
 
 def new_component(kind: str, name: str, directory: Path) -> list[Path]:
-    """Write the project of a new component to ``directory/name`` and return its files.
+    """Generate the project of a new component in ``directory/name``, and return its files.
 
     Raises:
-        ScaffoldError: the kind or the name is none, or the project is there already.
+        ScaffoldError: the kind or the name is invalid, or the project already exists.
 
     """
     if kind not in get_args(Kind):

@@ -96,7 +96,12 @@ class TelemetryService:
             await self._logs.aclose()
 
     async def reload(self) -> None:
-        """Reload the configuration. !SextantError, OSError: it cannot be applied; the previous one keeps running."""
+        """Reload the configuration.
+
+        Raises:
+            SextantError, OSError: it cannot be applied; the previous one keeps running.
+
+        """
         if self.collector is not None and self.measurements is not None:
             config = await load_config(self._config.uris, self._catalog, self._gates.on)
             await self._apply(config, self.collector, self.measurements)

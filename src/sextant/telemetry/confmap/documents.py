@@ -1,4 +1,4 @@
-"""YAML as the Collector reads it, and maps whose keys are joined by ``::``."""
+"""YAML parsing with the Collector's rules, and merging of configuration maps with ``::``-delimited keys."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ class Retrieved:
 
 
 def _resolve(text: str, tag: str | None, *, is_plain: bool) -> Any:
-    """Resolve a scalar of YAML 1.2 with Go's numbers: unlike in Kubernetes ``yes`` and ``on`` are words."""
+    """Resolve a YAML 1.2 scalar, with Go's number syntax. Unlike in Kubernetes, ``yes`` and ``on`` stay strings."""
     if is_plain and tag is None and text.lower() in _WORDS:
         return text
     return resolve_scalar(text, tag, is_plain=is_plain)

@@ -14,22 +14,25 @@ Section = Annotated[T | None, SECTION]
 
 
 class Duration(float):
-    """Seconds; written in configuration files as Go writes them: ``300ms``, ``1m30s``. A bare number is nanoseconds."""
+    """A duration in seconds.
+
+    Configuration files use Go's syntax (``300ms``, ``1m30s``), where a bare number is nanoseconds.
+    """
 
     __slots__ = ()
 
     @classmethod
     def parse(cls, text: str | int) -> "Duration":
-        """Read a duration.
+        """Parse a Go duration string, or a number of nanoseconds.
 
         Raises:
-            ValueError: it is not one.
+            ValueError: the text is not a valid duration.
 
         """
         return cls(text / 10**9 if isinstance(text, int) else parse_seconds(text))
 
     def __str__(self) -> str:
-        """Write it as Go does: ``1m30s``."""
+        """Format the duration as Go does: ``1m30s``."""
         return format_seconds(self)
 
 

@@ -1,4 +1,4 @@
-"""The base of connectors that have nothing to start and nothing to stop."""
+"""Base class for connectors that need no startup or shutdown."""
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Outlets, Payload

@@ -13,7 +13,7 @@ class Histogram(Protocol):
     """A histogram that accumulates observations."""
 
     def observe(self, value: float, times: int = 1) -> None:
-        """Count a value."""
+        """Record ``times`` observations of ``value``."""
         ...
 
     def write(self, point: Any) -> None:

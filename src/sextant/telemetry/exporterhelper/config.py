@@ -1,4 +1,4 @@
-"""The keys ``sending_queue`` and ``retry_on_failure`` that most exporters have."""
+"""The ``sending_queue`` and ``retry_on_failure`` settings shared by most exporters."""
 
 from typing import Any, Literal
 
@@ -19,10 +19,10 @@ class PartitionConfig(Config, frozen=True):
 
 
 def check_keys(keys: list[str]) -> None:
-    """Refuse keys that name the same metadata twice.
+    """Reject duplicates in ``metadata_keys``, ignoring case.
 
     Raises:
-        ValueError: they do.
+        ValueError: a key is listed twice.
 
     """
     seen: set[str] = set()

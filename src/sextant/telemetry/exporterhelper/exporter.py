@@ -24,12 +24,11 @@ class ExportClient(Protocol):
     async def stop(self) -> None: ...
 
     async def push(self, payload: Payload) -> None:
-        """Make one attempt to send.
-
-        The caller enforces the timeout. !RefusedError, ThrottledError: a retry may succeed, as after any ``OSError`` or
-        ``TimeoutError``.
+        """Make one attempt to send the payload. The caller enforces the timeout.
 
         Raises:
+            RefusedError: a retry may succeed, as after any ``OSError`` or ``TimeoutError``.
+            ThrottledError: a retry may succeed after a delay.
             PermanentError: this payload will never be accepted as it is; also ``PoisonError`` and ``OversizedError``.
 
         """

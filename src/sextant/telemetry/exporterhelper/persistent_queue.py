@@ -38,7 +38,7 @@ MAX_DAMAGED: Final = 5
 
 @dataclass(slots=True)
 class Segment:
-    """One file, how much of it is written, and which of its records are not finished."""
+    """A segment file of the persistent queue, with its written size and the records still waiting to be sent."""
 
     path: Path
     descriptor: int
@@ -209,7 +209,7 @@ class PersistentQueueStore:
         return active is not None and active.size < (SEGMENT_BYTES if active.open else SPARE_BYTES)
 
     def _create(self) -> tuple[Path, int]:
-        """Make a new file and return its path and descriptor."""
+        """Create the next segment file, and return its path and descriptor."""
         path = self._directory / f"{self._file_number + 1:012d}.queue"
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         try:
@@ -223,7 +223,7 @@ class PersistentQueueStore:
         return path, descriptor
 
     def _begin(self, path: Path, descriptor: int) -> Segment:
-        """Write to a new file from now on."""
+        """Make a newly created file the active segment, and remove the previous one if it is drained."""
         self._file_number += 1
         before, self._active = self._active, Segment(path, descriptor, HEAD_BYTES)
         if before is not None and not before.open:
@@ -316,7 +316,7 @@ class PersistentQueueStore:
 
 
 def _append(descriptor: int, data: bytes, offset: int, *, is_durable: bool) -> None:
-    """Write all of ``data`` at the end, ``offset``, or nothing."""
+    """Append ``data`` to a file whose end is at ``offset``. Either all of it is written, or none."""
     view, position = memoryview(data), offset
     try:
         while view:

@@ -161,7 +161,7 @@ class Queue:
             self._store.finish(entries)
 
     def give_back(self, entries: Sequence[Entry]) -> None:
-        """Put entries that were taken back to the front."""
+        """Requeue dequeued entries at the front of their partitions."""
         for entry in reversed(entries):
             self._partition(entry).entries.appendleft(entry)
         self.notify()

@@ -59,7 +59,7 @@ def head(signal: Signal) -> bytes:
 
 
 def is_foreign(data: bytes) -> bool:
-    """Whether a segment was written by another version: its records may mean something else."""
+    """Whether a segment's header has a different format version, so that its records cannot be interpreted."""
     if len(data) < HEAD_BYTES:
         return False
     name, version, _ = _HEAD.unpack_from(data)

@@ -8,7 +8,7 @@ from sextant.telemetry.exporterhelper.queue_sender import Counters
 
 
 class ExportCounters:
-    """Items that were sent, and that failed."""
+    """An exporter's counters of sent and failed items, by signal."""
 
     def __init__(self, settings: Settings) -> None:
         self._by_signal = {signal: Counters(settings.meter, signal) for signal in settings.signals}

@@ -1,4 +1,4 @@
-"""The functions of expressions that take plain values."""
+"""The built-in functions of the expression language whose arguments are plain values."""
 
 import json
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Expressions compiled to closures over the names that they may use."""
+"""The expression parser, which compiles expressions to closures that take an environment of variables."""
 
 import operator
 from collections.abc import Callable, Mapping, Sequence

@@ -10,7 +10,7 @@ class ExprError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``kind`` is one of name, number, string, sign, end."""
+    """A token of the expression language. ``kind`` is name, number, string, sign (operator or punctuation) or end."""
 
     kind: str
     text: str

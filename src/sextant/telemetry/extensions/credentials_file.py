@@ -12,7 +12,7 @@ class WatchedFile:
         self._stamp: tuple[int, int, int] | None = None
 
     def read(self) -> str:
-        """Return the text as it is now.
+        """Return the file's current content, rereading it if it has changed.
 
         Raises:
             OSError: the file cannot be read.

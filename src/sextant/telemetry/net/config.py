@@ -108,7 +108,7 @@ class ClientTLSConfig(TLSConfig, frozen=True):
 
 
 def _with_header_map(raw: dict[str, Any], key: str) -> dict[str, Any]:
-    """Take headers as a list of names and values too."""
+    """Convert headers given as a list of ``name``/``value`` entries to a map, so that both forms are accepted."""
     headers = raw.get(key)
     if isinstance(headers, list) and all(isinstance(item, dict) for item in headers):
         return {**raw, key: {str(plain(item.get("name", ""))): item.get("value", "") for item in headers}}
@@ -149,7 +149,10 @@ class ServerConfig(Config, frozen=True):
     dialer: dict[str, Any] = msgspec.field(default_factory=dict)
     tls: ServerTLSConfig | None = None
     free_bind: bool = False
-    """Listen even if no interface has the address yet. The original has no such key."""
+    """Listen even if no interface has the address yet (``IP_FREEBIND``).
+
+    The OpenTelemetry Collector has no such key.
+    """
     include_metadata: bool = False
     middlewares: list[Any] = msgspec.field(default_factory=list)
 
@@ -292,7 +295,7 @@ class HTTPClientConfig(ClientConfig, frozen=True):
     force_attempt_http2: bool = True
 
     def proxy(self, url: str) -> str:
-        """Return the proxy on the way to ``url``: the one that is configured, or the environment's."""
+        """Return the proxy to use for ``url``: ``proxy_url`` if it is set, else the one from the environment."""
         return self.proxy_url or proxy_for(Origin.parse(url), os.environ)
 
 

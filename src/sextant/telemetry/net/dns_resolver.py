@@ -5,7 +5,7 @@ import socket
 
 
 def joined(host: str, port: int | str) -> str:
-    """Return ``host:port``, an address of IPv6 in brackets."""
+    """Format ``host:port`` like Go's ``net.JoinHostPort``, with IPv6 addresses in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

@@ -63,10 +63,12 @@ class PostClient:
         await self._client.close()
 
     async def post(self, headers: Pairs, body: bytes) -> ClientResponse:
-        """Return the reply. Redirects that keep the body are followed, but not to another server.
+        """Send a POST request and return the response.
+
+        Redirects that preserve the body are followed, but only on the same server.
 
         Raises:
-            RefusedError: there is no reply.
+            RefusedError: no response was received.
 
         """
         headers = _overlaid(headers, list(self._headers.items()))

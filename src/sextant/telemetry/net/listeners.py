@@ -10,10 +10,10 @@ from sextant.wire.tls import ServerTLS
 
 
 def host_and_port(endpoint: str) -> tuple[str, int]:
-    """Read ``host:port``, ``[::1]:port`` or ``:port``.
+    """Parse an endpoint of the form ``host:port``, ``[::1]:port`` or ``:port``.
 
     Raises:
-        ValueError: it is something else.
+        ValueError: it has none of these forms.
 
     """
     host, colon, port = endpoint.rpartition(":")
@@ -48,7 +48,7 @@ class ReloadableListener:
         return TCPListener(self._host, self._port, tls, self._socket.dup())
 
     def close(self) -> None:
-        """Close the socket unless another component serves on it. Safe twice, and unopened."""
+        """Close the socket unless another component still serves on it. Safe to call twice, or before ``open``."""
         sock, self._socket = self._socket, None
         if sock is not None and self._kept.give_back(self._key):
             sock.close()

@@ -41,7 +41,7 @@ Refuse = Callable[[Request, int, str], Response]
 
 
 def refuse_plainly(_: Request, status: int, text: str) -> Response:
-    """Answer with the reason as text."""
+    """Build an error response with the reason as plain text."""
     return plain(status, text)
 
 
@@ -62,7 +62,7 @@ class _Endpoint:
 
     @property
     def address(self) -> tuple[str, int] | str:
-        """Where it serves, once started."""
+        """The address that the server listens on. It is available after ``start``."""
         assert self._server is not None
         return self._server.addresses[0]
 
@@ -268,7 +268,7 @@ class CrossOrigin:
 
 
 def _with_parameters(request: Request, names: list[str]) -> Headers:
-    """Return the header fields, some of them replaced by parameters of the query."""
+    """Return the request's headers, with the query parameters in ``names`` overriding headers of the same name."""
     headers = request.headers.copy()
     query = request.query()
     for name in names:

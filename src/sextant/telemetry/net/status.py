@@ -17,7 +17,7 @@ _RETRY_INFO: Final = "type.googleapis.com/google.rpc.RetryInfo"
 
 
 def _types() -> Iterator[Any]:
-    """Yield the classes of Status and RetryInfo, made here because no package for them is needed otherwise."""
+    """Build the protobuf classes for ``google.rpc.Status`` and ``RetryInfo``, which avoids a package dependency."""
     file = descriptor_pb2.FileDescriptorProto(
         name="sextant/telemetry/rpc.proto",
         package=_PACKAGE,
@@ -67,12 +67,12 @@ _OF_HTTP: Final = {
 
 
 def http_code(code: Status) -> int:
-    """Return the HTTP status that stands for a gRPC one."""
+    """Map a gRPC status code to an HTTP status code."""
     return _HTTP_OF.get(code, 500)
 
 
 def code_of_http(status: int) -> Status:
-    """Return the gRPC status that stands for an HTTP one."""
+    """Map an HTTP status code to a gRPC status code."""
     return _OF_HTTP.get(status, Status.UNKNOWN)
 
 
@@ -118,7 +118,7 @@ def retry_delay(details: bytes) -> float | None:
 
 
 def message_of(details: bytes) -> str:
-    """Return the text of an encoded status, "" if it is none."""
+    """Return the message of an encoded ``google.rpc.Status``, or "" if it cannot be decoded."""
     try:
         return str(_STATUS.FromString(details).message)
     except DecodeError:

@@ -1,4 +1,4 @@
-"""Sums and products of numbers, times and durations, with the limits of Go's types."""
+"""OTTL math expressions on numbers, times and durations, with the ranges of Go's types."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ _ONLY_SUMS: Final = "only addition and subtraction supported for time.Time and t
 
 
 def calculate(left: Value, sign: str, right: Value) -> Value:
-    """Apply ``sign``; integers wrap around at 64 bits, as in Go."""
+    """Apply the arithmetic operator ``sign`` to two OTTL values. Integers wrap around at 64 bits, as in Go."""
     first, second = type(left), type(right)
     if first is int and second is int:
         return _wrap(_integers(left, sign, right))
@@ -25,7 +25,7 @@ def calculate(left: Value, sign: str, right: Value) -> Value:
 
 
 def negate(value: Value) -> Value:
-    """Return ``value`` with the other sign."""
+    """Apply unary minus to an integer or a float."""
     if type(value) is int:
         return _wrap(-value)
     if type(value) is float:

@@ -18,7 +18,10 @@ _ORDERED: Final = {bool, int, float, str, bytes}
 
 
 def compare(left: Value, sign: str, right: Value) -> bool:
-    """Apply ``sign``. Numbers compare with numbers, everything else only with its like; two nils are equal."""
+    """Compare two OTTL values with the operator ``sign``.
+
+    Integers and floats compare with each other, other values only with their own type, and two nils are equal.
+    """
     first, second = type(left), type(right)
     if first is second and first in _ORDERED:
         return OPERATORS[sign](left, right)
@@ -43,7 +46,7 @@ def _equal(left: Value, right: Value) -> bool:
 
 
 def _same(left: Value, right: Value) -> bool:
-    """Whether two plain values are equal and of equal types, all the way down."""
+    """Whether two plain values are deeply equal, with identical types at every level."""
     if type(left) is not type(right):
         return False
     if isinstance(left, dict):

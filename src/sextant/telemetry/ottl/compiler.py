@@ -48,7 +48,7 @@ _SYNONYMS: Final = {
     "severity_mapping": ("mapping",),
     "url_string": ("uri",),
 }
-"""Parameters that upstream's manual calls one thing and its parser another."""
+"""Parameter name aliases, for cases where the Collector's OTTL documentation and its parser disagree."""
 
 
 class Compiler:
@@ -64,7 +64,7 @@ class Compiler:
         self._bound: list[dict[str, Cell]] = []
 
     def condition(self, node: Node) -> Callable[[Context], bool]:
-        """Return whether ``node`` is true; a function used as a condition has to return a bool."""
+        """Compile a boolean expression to a predicate. A converter used as a condition must return a bool."""
         match node:
             case Literal():
                 value = node.value is True
@@ -96,7 +96,7 @@ class Compiler:
         return lambda context: any(part(context) for part in parts)
 
     def value(self, node: Node) -> Expression:
-        """Return the value of ``node``; for a path also the way to change it."""
+        """Compile a value expression to a getter and, if it is a path, a setter."""
         match node:
             case Literal():
                 return constant(node.value)
@@ -165,7 +165,7 @@ class Compiler:
     # calls
 
     def call(self, node: Call) -> Expression:
-        """Return the call of an editor or a converter."""
+        """Compile a call of an editor or a converter."""
         function = self._functions.get(node.function)
         if function is None:
             raise GrammarError(f'undefined function "{node.function}"', node.offset)
@@ -214,7 +214,7 @@ class Compiler:
                 return converted(self.value(node), parameter.type)
 
     def _function(self, node: Node) -> Callable[[Context, Value], Value]:
-        """Return a converter of one argument that is given by its name."""
+        """Compile an argument that names a one-argument converter, such as ``SHA256``, to a callable."""
         if not isinstance(node, Symbol):
             _fail("invalid function name given", node)
         function = self._functions.get(node.name)
@@ -271,7 +271,7 @@ def _is_logical(node: Node) -> bool:
 
 
 def _by_parameter(function: Function, node: Call) -> dict[str, tuple[int, Argument]]:
-    """Assign the arguments of a call to parameters; the spelling of names is free in case and underscores."""
+    """Bind a call's arguments to the function's parameters. Argument names ignore case and underscores."""
     parameters, arguments = function.parameters, node.arguments
     required = sum(not parameter.is_optional for parameter in parameters)
     if not required <= len(arguments) <= len(parameters):

@@ -52,7 +52,7 @@ class Context:
             self.scope = scope_holder.scope
 
     def inner(self) -> "Context":
-        """Return a context for something within this one's resource and scope, with a cache of its own."""
+        """Return a child context for an item in the same resource and scope, with a separate cache."""
         made = Context.__new__(Context)
         made.resource_holder = self.resource_holder
         made.resource = self.resource

@@ -2,7 +2,7 @@
 
 
 class OttlError(Exception):
-    """The root of this package's errors."""
+    """Base class of OTTL errors."""
 
 
 class ParseError(OttlError, ValueError):
@@ -32,7 +32,10 @@ SNIPPET_BYTES = 10
 
 
 def explain(error: GrammarError, kind: str, text: str) -> ParseError:
-    """Say where in ``text``, a ``kind`` such as "statement", the error is."""
+    """Convert a ``GrammarError`` to a ``ParseError`` that gives its position in ``text``.
+
+    ``kind`` says what was parsed, such as "statement".
+    """
     rest = text[error.offset :].encode()[:SNIPPET_BYTES]
     near = rest.decode(errors="ignore").strip()
     place = f" near `{near}`" if near else ""

@@ -36,7 +36,7 @@ _RESERVED: Final = {"and", "or", "not", *_CONSTANTS}
 
 
 def parse_statement(text: str) -> Statement:
-    """Return the tree of an editor with its optional condition."""
+    """Parse an OTTL statement, an editor call with an optional ``where`` clause, into a syntax tree."""
     try:
         return _Parser(text).statement()
     except GrammarError as error:
@@ -44,7 +44,7 @@ def parse_statement(text: str) -> Statement:
 
 
 def parse_condition(text: str) -> Node:
-    """Return the tree of a boolean expression."""
+    """Parse an OTTL condition into a syntax tree."""
     try:
         return _Parser(text).whole_condition()
     except GrammarError as error:
@@ -52,7 +52,7 @@ def parse_condition(text: str) -> Node:
 
 
 def parse_value(text: str) -> Node:
-    """Return the tree of an expression that has any value."""
+    """Parse an OTTL value expression into a syntax tree."""
     try:
         return _Parser(text).whole_value()
     except GrammarError as error:
@@ -117,7 +117,7 @@ class _Parser:
         return self._as_value(self._expression(_VALUE))
 
     def _expression(self, floor: int) -> Node:
-        """Parse operators that bind at least as tightly as ``floor``, each side first what binds tighter."""
+        """Parse an expression by precedence climbing, consuming operators whose precedence is at least ``floor``."""
         self._depth += 1
         if self._depth > MAX_NESTING:
             message = f"expression exceeds maximum allowed nesting depth of {MAX_NESTING}"

@@ -97,7 +97,10 @@ def declare(
 def declare_builder(
     registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
 ) -> Callable[[Build], Build]:
-    """Register a function that makes its own closure, as it changes telemetry or needs the environment."""
+    """Register an impure OTTL function by its closure builder.
+
+    Use it for functions that mutate telemetry or need the environment.
+    """
 
     def register(build: Build) -> Build:
         registry[name] = Function(name, tuple(Parameter(*parameter) for parameter in parameters), build, is_pure=False)
@@ -164,7 +167,7 @@ def _list(value: Value) -> list[Value]:
 
 
 def text_like(value: Value) -> str | None:
-    """Return a value of any type as a string; None stays None."""
+    """Convert a value of any type to a string, like OTTL's ``StringLikeGetter``. None stays None."""
     match value:
         case None | str():
             return value
@@ -187,7 +190,7 @@ def _float_like(value: Value) -> float | None:
 
 
 def parse_float(text: str) -> float:
-    """Read a number as Go's ``strconv.ParseFloat``: no spaces around it."""
+    """Parse a float like Go's ``strconv.ParseFloat``, which rejects surrounding whitespace."""
     try:
         if text.strip() == text and text.isascii() and ("x" in text.lower()) == ("p" in text.lower()):
             return float.fromhex(text) if text.lower().lstrip("+-").startswith("0x") else float(text)
@@ -263,7 +266,7 @@ def list_of(kind: Type) -> Type:
 
 
 def one_of(what: str, *allowed: str) -> Type:
-    """Return the type of a string with few allowed values."""
+    """Return a parameter type that accepts only the given strings."""
 
     def convert(value: Value) -> Value:
         if value not in allowed:
@@ -274,7 +277,10 @@ def one_of(what: str, *allowed: str) -> Type:
 
 
 def at_least(minimum: int, complaint: str) -> Type:
-    """Return the type of an integer with a lower limit; ``complaint`` has ``{}`` for the value."""
+    """Return a parameter type for integers of at least ``minimum``.
+
+    ``complaint`` is the error message, with ``{}`` for the value.
+    """
 
     def convert(value: Value) -> Value:
         if type(value) is not int:
@@ -287,7 +293,7 @@ def at_least(minimum: int, complaint: str) -> Type:
 
 
 def optional(kind: Type) -> Type:
-    """Return ``kind`` or None, for parameters that may be left out."""
+    """Return a parameter type that accepts ``kind`` or None, for optional parameters."""
     return Type(lambda value: None if value is None else kind.convert(value), kind.is_strict, kind.form)
 
 

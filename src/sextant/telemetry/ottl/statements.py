@@ -15,7 +15,10 @@ from sextant.telemetry.ottl.values import Value
 
 T = TypeVar("T")
 _DATA_ERRORS = (EvalError, ValueError, OverflowError)
-"""Protobuf and the calendar refuse numbers beyond their ranges with the latter two."""
+"""The errors that bad data can cause in a statement.
+
+Protobuf and ``datetime`` raise the last two for out-of-range numbers.
+"""
 
 
 class ErrorMode(Enum):
@@ -27,7 +30,10 @@ class ErrorMode(Enum):
 
 
 class Statement:
-    """One editor with its condition; ``execute`` returns whether the condition was met."""
+    """A compiled OTTL statement: an editor call and its ``where`` clause.
+
+    ``execute`` returns whether the condition was met.
+    """
 
     __slots__ = ("_condition", "_edit", "text")
 
@@ -44,7 +50,7 @@ class Statement:
 
 
 class Condition:
-    """A boolean expression."""
+    """A compiled OTTL condition."""
 
     __slots__ = ("matches", "text")
 
@@ -165,5 +171,5 @@ class ConditionSequence:
 
 
 def evaluate(get: Getter, context: Context) -> Value:
-    """Return the value of an expression that ``Parser.value`` read."""
+    """Evaluate a value expression that ``Parser.value`` compiled."""
     return get(context)

@@ -58,7 +58,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Items:
-    """A list."""
+    """A list literal."""
 
     values: "tuple[Node, ...]"
     offset: int
@@ -79,7 +79,7 @@ class Lambda:
 
 @dataclass(frozen=True, slots=True)
 class Arithmetic:
-    """``left`` is None for a sign before a single value."""
+    """An arithmetic operation. ``left`` is None for a unary sign."""
 
     operator: str
     left: "Node | None"
@@ -97,7 +97,7 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Logic:
-    """``operator`` is and, or, not."""
+    """A boolean operation. ``operator`` is ``and``, ``or`` or ``not``."""
 
     operator: str
     operands: "tuple[Node, ...]"
@@ -122,7 +122,7 @@ class Hints:
     symbols: set[str] = field(default_factory=set)
 
     def collect(self, root: Node) -> None:
-        """Add what ``root`` uses; names bound by a lambda are no paths."""
+        """Record the paths, functions and enums used under ``root``. Lambda parameters do not count as paths."""
         pending: list[tuple[Node, frozenset[str]]] = [(root, frozenset())]
         while pending:
             node, bound = pending.pop()
@@ -141,7 +141,7 @@ class Hints:
 
 
 def children(node: Node) -> Iterator[Node]:
-    """Return the nodes right below ``node``."""
+    """Yield the direct children of a syntax tree node."""
     match node:
         case Path():
             yield from (key for segment in node.segments for key in segment.keys)

@@ -40,7 +40,10 @@ class Time:
 
     @property
     def local(self) -> datetime:
-        """The time of day and the date, without what is below a microsecond; its year is off before the year 2."""
+        """The time as a ``datetime`` in its zone, truncated to microseconds.
+
+        Times before the year 2 get a shifted year; see ``_shift``.
+        """
         return (_EPOCH + timedelta(microseconds=self.nanoseconds // 1000 + self._shift)).astimezone(self.zone)
 
     @property
@@ -49,7 +52,10 @@ class Time:
 
     @property
     def _shift(self) -> int:
-        """The calendar repeats every 400 years: times without a year are in the year 0, which Python does not have."""
+        """The offset in microseconds that moves a time before the year 2 into ``datetime``'s range.
+
+        Times parsed without a year are in the year 0, which Python lacks. The offset is one 400-year calendar cycle.
+        """
         return _CYCLE if self.nanoseconds // 1000 < _YEAR_2 else 0
 
 
@@ -106,7 +112,7 @@ class Map:
             self.replace(kept)
 
     def replace(self, pairs: "list[KeyValue]") -> None:
-        """Take ``pairs`` instead of all that was here; they may be of this map."""
+        """Replace all entries with ``pairs``, which may come from this same map."""
         copies = KeyValueList(values=pairs).values
         del self.pairs[:]
         self.pairs.extend(copies)
@@ -128,7 +134,7 @@ class Slice:
 
 
 def is_message_list(value: Value) -> bool:
-    """Whether it is a list of events, links, data points or the like."""
+    """Whether ``value`` is a repeated protobuf message field, such as events, links or data points."""
     return type(value) is _MESSAGE_LIST
 
 
@@ -143,7 +149,7 @@ def get_value(value: AnyValue) -> Value:
 
 
 def set_value(target: AnyValue, value: Value, depth: int = 0) -> None:
-    """Make ``target`` hold ``value``; values that OTLP has no form for are an error."""
+    """Store an OTTL value in the ``AnyValue`` ``target``. A value that OTLP cannot represent is an error."""
     match value:
         case str():
             target.string_value = value if value.isascii() else value.encode("utf-8", "replace").decode()
@@ -187,7 +193,7 @@ def _compound(value: "Map | Slice | dict[str, Value] | list[Value]", depth: int)
 
 
 def set_map(target: Map, value: Value) -> None:
-    """Make the whole of ``target`` equal to a map."""
+    """Replace the contents of the map ``target`` with those of ``value``. None clears it."""
     match value:
         case Map():
             target.replace(list(value.pairs))
@@ -200,7 +206,7 @@ def set_map(target: Map, value: Value) -> None:
 
 
 def as_map(value: Value) -> Map:
-    """Return ``value`` as a map that can be looked into; a dict becomes a map of its own."""
+    """Return ``value`` as a ``Map`` view. A dict is copied into a new map."""
     if isinstance(value, Map):
         return value
     made = Map()
@@ -209,7 +215,7 @@ def as_map(value: Value) -> Map:
 
 
 def raw(value: Value) -> Value:
-    """Return ``value`` without views: dicts, lists and plain values."""
+    """Convert ``value`` to plain Python data, replacing ``Map`` and ``Slice`` views with dicts and lists."""
     match value:
         case Map():
             return {pair.key: raw(get_value(pair.value)) for pair in value.pairs}

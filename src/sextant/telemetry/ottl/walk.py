@@ -44,7 +44,7 @@ def span_events(message: Any) -> Iterator[Context]:
 
 
 def metrics(message: Any) -> Iterator[Context]:
-    """Return the metrics, those included that are added meanwhile."""
+    """Yield an OTTL context for each metric, including metrics appended during the iteration."""
     for outer in scopes("metrics", message):
         found = outer.scope_holder.metrics
         index = 0
@@ -97,14 +97,17 @@ _WALKS: Final[dict[str, Callable[[Any], Iterator[Context]]]] = {
 
 
 def contexts(signal: str, name: str, message: Any) -> Iterator[Context]:
-    """Return every context called ``name`` within a message of ``signal``."""
+    """Yield an OTTL context for each item of the kind ``name``, such as ``span``, in a message of ``signal``."""
     if name == "resource":
         return resources(signal, message)
     return scopes(signal, message) if name == "scope" else _WALKS[name](message)
 
 
 def remove_if(items: Any, is_unwanted: Callable[[Any], bool]) -> None:
-    """Take messages out of a list, neighbours at once, without copying those that stay."""
+    """Remove the matching messages from a repeated field in place.
+
+    Adjacent ones are deleted together, and the others are not copied.
+    """
     unwanted = [index for index, item in enumerate(items) if is_unwanted(item)]
     while unwanted:
         last = first = unwanted.pop()

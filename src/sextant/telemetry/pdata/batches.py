@@ -18,7 +18,7 @@ def merged(payloads: Sequence[Payload], client: Client = NOBODY) -> Payload:
 
 
 def halves(payload: Payload) -> tuple[Payload, Payload]:
-    """Return the first and the second half of a payload's requests."""
+    """Split a payload in two at a request boundary, with half of its requests in each."""
     middle = len(payload.parts) // 2
     return tuple(  # type: ignore[return-value]
         Payload(payload.signal, payload.parts[part], payload.client, counts=payload.counts[part])
@@ -90,7 +90,7 @@ def _cut(signal: Signal, part: bytes, limit: int, first: int) -> Iterator[tuple[
 
 
 def _shell(message: Any, field: str) -> Any:
-    """Return a copy without ``field``; fields that are not declared stay."""
+    """Copy a message without ``field``, preserving unknown fields."""
     shell = type(message)()
     shell.CopyFrom(message)
     shell.ClearField(field)
@@ -98,7 +98,10 @@ def _shell(message: Any, field: str) -> Any:
 
 
 def _fragments(signal: Signal, item: Any, limit: int, room: int) -> Iterator[tuple[Any, int]]:
-    """Yield a span or record as it is, a metric in pieces of its points."""
+    """Yield an item with its item count.
+
+    A span or log record stays whole, and a metric is split by data points to fit.
+    """
     if signal is not Signal.METRICS:
         yield item, 1
         return

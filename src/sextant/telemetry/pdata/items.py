@@ -172,7 +172,7 @@ class Span(Item):
 
     @property
     def kind(self) -> str:
-        """``server``, ``client``, ``internal``, ``producer``, ``consumer`` or ``unspecified``."""
+        """The span kind: ``server``, ``client``, ``internal``, ``producer``, ``consumer`` or ``unspecified``."""
         return KINDS[self.message.kind] if self.message.kind < len(KINDS) else str(self.message.kind)
 
     @property
@@ -190,7 +190,7 @@ class Span(Item):
 
     @property
     def status(self) -> str:
-        """``ok``, ``error`` or ``unset``."""
+        """The span's status code: ``ok``, ``error`` or ``unset``."""
         return STATUSES[self.message.status.code] if self.message.status.code < len(STATUSES) else "unset"
 
     @status.setter
@@ -222,7 +222,7 @@ class Point(Item):
 
     @property
     def type(self) -> str:
-        """``gauge``, ``sum``, ``histogram``, ``exponential_histogram`` or ``summary``."""
+        """The metric type: ``gauge``, ``sum``, ``histogram``, ``exponential_histogram`` or ``summary``."""
         return str(self.metric.WhichOneof("data"))
 
     @property
@@ -231,7 +231,7 @@ class Point(Item):
 
     @property
     def value(self) -> int | float | None:
-        """The number of a gauge or a sum; None for the other types."""
+        """The value of a gauge or sum data point; None for the other types."""
         kind = self.message.WhichOneof("value") if self.type in ("gauge", "sum") else None
         value: int | float | None = getattr(self.message, kind) if kind else None
         return value

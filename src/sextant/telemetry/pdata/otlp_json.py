@@ -1,4 +1,4 @@
-"""OTLP's own JSON: ids in hexadecimal digits, enumerations as numbers, unknown fields ignored."""
+"""The OTLP/JSON encoding: IDs are hex strings, enums are numbers, and unknown fields are ignored."""
 
 import base64
 import binascii
@@ -22,16 +22,16 @@ _WAY_TO_IDS: Final = frozenset(
         *("gauge", "sum", "histogram", "exponentialhistogram"),
     )
 )
-"""The fields that hold ids at some depth, in small letters and without underscores."""
+"""The JSON fields that lead to trace or span IDs at some depth, in lowercase and without underscores."""
 _ESCAPE: Final = re.compile(r"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f]\w\w))", re.IGNORECASE)
-"""The group is half of a surrogate pair that stands alone."""
+"""Matches JSON escape sequences. The capture group matches a lone UTF-16 surrogate."""
 
 
 def from_json(signal: Signal, data: bytes) -> bytes:
-    """Return a JSON request as protobuf.
+    """Convert an OTLP/JSON request to protobuf bytes.
 
     Raises:
-        MalformedError: it is no JSON, or no telemetry of that signal.
+        MalformedError: it is not valid JSON, or not OTLP for this signal.
 
     """
     if json_exceeds_decode_limit(data):

@@ -33,7 +33,7 @@ MESSAGE_TYPES: Final[Mapping[Signal, Any]] = {
     Signal.METRICS: metrics_pb2.MetricsData,
     Signal.LOGS: logs_pb2.LogsData,
 }
-"""On the wire they are the same as the requests of OTLP's services."""
+"""The protobuf message type of each signal. These are wire-compatible with OTLP's export requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,18 +108,18 @@ class Payload:
 
     @property
     def data(self) -> bytes:
-        """The whole as one encoded message."""
+        """The whole payload as one encoded OTLP message."""
         parts = self.parts
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     @property
     def size(self) -> int:
-        """Bytes of the encoded message."""
+        """The encoded size of the payload, in bytes."""
         return sum(map(len, self.parts))
 
     @property
     def counts(self) -> tuple[int, ...]:
-        """Items of each part."""
+        """The number of items in each of the encoded requests in ``parts``."""
         if self._counts is None:
             if self._message is not None and (self._parts is None or len(self._parts) == 1):
                 self._counts = (count_decoded(self.signal, self._message),)
@@ -129,7 +129,7 @@ class Payload:
 
     @property
     def item_count(self) -> int:
-        """Spans, data points or log records."""
+        """The number of spans, data points or log records in the payload."""
         return sum(self.counts)
 
     def message(self) -> Any:
@@ -150,7 +150,10 @@ class Payload:
         return message
 
     def resources(self) -> Any:
-        """Return a read-only message: ``resources[]`` with ``resource``, ``scopes`` (bytes), ``schema_url``."""
+        """Return the payload decoded only to the resource level, read-only.
+
+        Each entry of ``resources`` has ``resource``, ``scopes`` (still bytes) and ``schema_url``.
+        """
         if self._resources is None:
             self._resources = ResourcesData.FromString(self.data)
         return self._resources

@@ -70,10 +70,13 @@ def _type(name: str) -> Any:
 
 
 ResourcesData: Final = _type("ResourcesData")
-"""``resources``: each has its ``resource``, ``scopes`` as bytes and ``schema_url``; the same for all signals."""
+"""A message type for any signal that decodes only resources.
+
+Each entry of ``resources`` has ``resource``, ``scopes`` (still bytes) and ``schema_url``.
+"""
 ResourceItems: Final = _type("ResourceItems")
 ItemsData: Final = _type("ItemsData")
-"""Spans or log records as bytes: ``resources[].scopes[].items``."""
+"""A message type that leaves each span or log record encoded, as bytes in ``resources[].scopes[].items``."""
 PointsData: Final = _type("PointsData")
 POINT_FIELDS: Final = ("gauge", "sum", "histogram", "exponential_histogram", "summary")
 
@@ -98,7 +101,7 @@ def count_items(signal: Signal, data: bytes) -> int:
 
 
 def count_decoded(signal: Signal, message: Any) -> int:
-    """Return the same of a message that is decoded."""
+    """Count the spans, data points or log records of a decoded message."""
     if signal is Signal.TRACES:
         return sum(len(scope.spans) for resource in message.resource_spans for scope in resource.scope_spans)
     if signal is Signal.LOGS:

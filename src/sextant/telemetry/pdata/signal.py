@@ -15,10 +15,10 @@ class Level(IntEnum):
     """How deeply a component decodes payloads. Each level includes the previous ones."""
 
     RAW = 0
-    """Bytes: nothing is decoded."""
+    """Nothing is decoded: the component handles only bytes."""
     COUNT = 1
-    """How many spans, data points or records there are."""
+    """Only the number of spans, data points or log records is read."""
     RESOURCE = 2
     """Resources and their attributes. Scopes and items stay encoded."""
     FULL = 3
-    """Everything."""
+    """The whole message is decoded."""

@@ -50,7 +50,10 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
 
 
 def _count_usual_spans(data: bytes) -> int | None:
-    """Return the number of spans if each begins with its two ids, as encoders write them: a fast path."""
+    """Count spans on a fast path, for the usual encoding where each starts with its trace and span ID.
+
+    Return None for any other layout.
+    """
     count = 0
     for resource in ItemsData.FromString(data).resources:
         for scope in resource.scopes:
@@ -62,7 +65,7 @@ def _count_usual_spans(data: bytes) -> int | None:
 
 
 def _checked_count(signal: Signal, message: Any, data: bytes) -> int:
-    """Return the number of items if their ids have the right lengths."""
+    """Validate the lengths of trace and span IDs, and return the number of items."""
     count = 0
     if signal is Signal.METRICS:
         for resource in message.resource_metrics:
@@ -120,7 +123,10 @@ _TEXT: Final = "text_of_"
 
 @cache
 def _lenient(name: str) -> Any:
-    """Return the message type of that name with bytes in place of texts, whose fields are marked by their names."""
+    """Return a variant of a message type that accepts invalid UTF-8.
+
+    Its string fields are declared as bytes, and marked by their names.
+    """
     pool = descriptor_pool.DescriptorPool()
     _add(pool, descriptor_pool.Default().FindMessageTypeByName(name).file, set())
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))

@@ -32,14 +32,14 @@ MakeHost = Callable[[Node], ComponentHost]
 
 
 class StartError(SextantError):
-    """A component could not be made or started."""
+    """A component could not be created or started."""
 
 
 def plan_of(config: CollectorConfig) -> Plan:
-    """Connect the pipelines of a configuration.
+    """Plan the component graph of a configuration's pipelines.
 
     Raises:
-        PlanError: they cannot be connected like that.
+        PlanError: the pipelines cannot be connected as configured.
 
     """
     connectors = {
@@ -144,7 +144,7 @@ class Pipelines:
         return await self._stop([m for node, m in before.members.items() if state.members.get(node) is not m])
 
     async def stop(self) -> list[Exception]:
-        """Stop everything, receivers first; return what went wrong."""
+        """Stop all components, receivers first, and return the shutdown errors."""
         state, self._state = self._state, State()
         return await self._stop(list(state.members.values()))
 

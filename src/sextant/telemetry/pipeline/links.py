@@ -37,7 +37,7 @@ class Link:
             self._count = count or target._count  # noqa: SLF001
 
     def copy(self, other: "Link") -> None:
-        """Send payloads where ``other`` does."""
+        """Redirect this link to the same target as ``other``."""
         self.target, self.needs, self.mutates, self._count = other.target, other.needs, other.mutates, other._count  # noqa: SLF001
 
     def consume(self, payload: Payload) -> Awaitable[None]:

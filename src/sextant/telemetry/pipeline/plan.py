@@ -20,7 +20,7 @@ class PlanError(SextantError):
 
 
 class PipelineName(Protocol):
-    """A pipeline's id: its signal, and how it is written."""
+    """A pipeline's ID in the graph plan: its signal and its full name, such as ``traces/archive``."""
 
     @property
     def signal(self) -> Signal: ...
@@ -42,7 +42,10 @@ class PipelineComponents(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One component: ``pipeline`` is set for processors, ``source`` and ``target`` for connectors."""
+    """A component instance in the pipeline graph.
+
+    ``pipeline`` is set for processors, and the signals ``source`` and ``target`` for connectors.
+    """
 
     kind: NodeKind
     id: str

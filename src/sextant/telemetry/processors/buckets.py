@@ -11,7 +11,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Buckets:
-    """Counts from the bucket ``offset`` on."""
+    """A range of exponential histogram buckets: consecutive counts, starting at the index ``offset``."""
 
     offset: int = 0
     counts: tuple[int, ...] = ()
@@ -29,7 +29,7 @@ class Buckets:
         return self.offset + len(self.counts)
 
     def trimmed(self) -> "Buckets":
-        """Return the same without empty buckets at the ends."""
+        """Return a copy without leading and trailing empty buckets."""
         filled = [index for index, count in enumerate(self.counts) if count]
         if not filled:
             return Buckets()
@@ -52,7 +52,7 @@ class Buckets:
 
 
 def merged(one: Buckets, other: Buckets) -> Buckets:
-    """Return the sums of two sets of buckets that ``steps_to_fit`` found near enough."""
+    """Add two bucket ranges, index by index. Use ``steps_to_fit`` first, so that the result stays small."""
     one, other = one.trimmed(), other.trimmed()
     if not one.counts or not other.counts:
         return one if one.counts else other
@@ -77,7 +77,7 @@ def steps_to_fit(limit: int, parts: Sequence[Buckets]) -> int:
 
 
 def index_of(value: float, scale: int) -> int:
-    """Return the bucket of a positive value; a bucket's upper bound belongs to it."""
+    """Return the exponential histogram bucket index of a positive value. Upper bounds are inclusive."""
     fraction, exponent = math.frexp(value)
     if scale <= 0:
         # exact: the power of two above the value, less one if it is that power

@@ -33,7 +33,7 @@ class MetricGroups:
         self._metrics: dict[bytes, Any] = {}
 
     def resource(self, resource: Any, schema_url: str = "") -> tuple[bytes, Any]:
-        """Return the key and the ``ResourceMetrics`` of a resource."""
+        """Find or add a resource's ``ResourceMetrics``, and return its identity key with it."""
         key = identity(resource.attributes)
         if key not in self._resources:
             holder = self.message.resource_metrics.add(schema_url=schema_url)
@@ -42,7 +42,7 @@ class MetricGroups:
         return key, self._resources[key]
 
     def scope(self, outer: tuple[bytes, Any], scope: Any, schema_url: str = "") -> tuple[bytes, Any]:
-        """Return the key and the ``ScopeMetrics`` of a scope."""
+        """Find or add a scope's ``ScopeMetrics`` under the resource ``outer``, and return its identity key with it."""
         key = outer[0] + identity(scope.attributes, scope.name, scope.version)
         if key not in self._scopes:
             holder = outer[1].scope_metrics.add(schema_url=schema_url)
@@ -51,7 +51,10 @@ class MetricGroups:
         return key, self._scopes[key]
 
     def metric(self, outer: tuple[bytes, Any], metric: Any) -> tuple[bytes, Any]:
-        """Return the key and the metric with the same name, unit and type."""
+        """Find or add the metric with this name, unit and type in the scope ``outer``.
+
+        Return its identity key with it.
+        """
         kind = metric.WhichOneof("data") or ""
         data = getattr(metric, kind) if kind else None
         settings = [int(getattr(data, name, 0)) for name in _SETTINGS]

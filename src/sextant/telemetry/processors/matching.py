@@ -33,7 +33,7 @@ class RegexpOptions(Config, frozen=True):
 
 
 class AttributeMatch(Config, frozen=True):
-    """An attribute that has to be there, with this value if there is one."""
+    """An attribute to match. The key must be present and, if ``value`` is given, have that value."""
 
     key: str
     value: Any = None
@@ -47,14 +47,17 @@ class LibraryMatch(Config, frozen=True):
 
 
 class SeverityMatch(Config, frozen=True):
-    """The least severity; ``match_undefined`` also takes records without one."""
+    """Matches log records by a minimum severity. ``match_undefined`` also matches records that have none."""
 
     min: int = 0
     match_undefined: bool = False
 
 
 class MatchProperties(Config, frozen=True):
-    """Match properties. Every list that is set must match: by any element, or for attributes by all."""
+    """The criteria of an ``include`` or ``exclude`` filter.
+
+    Every list that is set must match. A list matches if any element does, except that attributes must all match.
+    """
 
     match_type: MatchType
     regexp: RegexpOptions | None = None

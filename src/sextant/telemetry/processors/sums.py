@@ -1,4 +1,4 @@
-"""Adding the data point of a delta metric to an earlier one of its series."""
+"""Accumulation of delta data points into their series' running total."""
 
 from typing import Any, Final
 

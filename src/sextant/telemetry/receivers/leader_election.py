@@ -33,7 +33,7 @@ def elected(
 
 
 class _WhileLeading:
-    """Runs a fresh receiver for each term; one that fails is started again."""
+    """Runs a new receiver instance each time this collector becomes the leader. A receiver that fails is restarted."""
 
     def __init__(self, make: Callable[[], Component], elector: str, settings: Settings) -> None:
         self._make = make
@@ -46,7 +46,7 @@ class _WhileLeading:
         host.spawn(leadership.while_leading(term), name="while leading")
 
     async def stop(self) -> None:
-        """Do nothing: the term ends with the host's tasks."""
+        """Do nothing: the receiver stops when the host's tasks are cancelled."""
 
     async def _receive(self) -> None:
         async with running({str(self._settings.id): self._make()}, clock=self._settings.clock):

@@ -6,7 +6,7 @@ from sextant.telemetry.pdata.signal import Signal
 
 
 class ReceiverCounters:
-    """Items that the pipelines took or refused: ``counters.accepted.add(n)``."""
+    """A receiver's counters of items accepted and refused by the pipelines. Use as ``counters.accepted.add(n)``."""
 
     def __init__(self, meter: Meter, signal: Signal, transport: str) -> None:
         items, unit = ITEMS[signal]

@@ -1,6 +1,6 @@
-"""Apache Thrift's two encodings, read without generated code: a struct becomes a dict of its fields by number.
+"""Decoders for Thrift's binary and compact protocols. They need no generated code: a struct becomes a dict by field ID.
 
-Work and memory grow with the bytes that are there, never with the sizes that they announce.
+Time and memory are bounded by the actual input size, never by the lengths that the input declares.
 """
 
 import struct
@@ -34,7 +34,7 @@ _COMPACT_TRUE, _COMPACT_FALSE = 1, 2
 
 
 class ThriftError(ValueError):
-    """The bytes are no struct of Thrift."""
+    """The input is not valid Thrift."""
 
 
 class BinaryReader:
@@ -45,7 +45,7 @@ class BinaryReader:
         self._at = 0
 
     def call(self) -> tuple[str, Fields]:
-        """Return the method that a message calls, and its arguments.
+        """Decode a Thrift call message, and return its method name and arguments.
 
         Raises:
             ThriftError: it is malformed.
@@ -61,7 +61,7 @@ class BinaryReader:
         return name.decode(errors="replace"), self.struct()
 
     def struct(self, depth: int = 0) -> Fields:
-        """Return the struct that comes next; see ``call``."""
+        """Decode the next struct to a dict by field ID. Errors are as in ``call``."""
         fields: Fields = {}
         while kind := self._fixed(_BYTE):
             number = self._fixed(_I16)
@@ -69,7 +69,7 @@ class BinaryReader:
         return fields
 
     def list(self, depth: int = 0) -> list[Any]:
-        """Return the list that comes next; see ``call``."""
+        """Decode the next list. Errors are as in ``call``."""
         kind, count = self._fixed(_BYTE), self._fixed(_I32)
         _check_count(count, len(self._data) - self._at)
         return [self._value(kind, depth + 1) for _ in range(count)]
@@ -111,7 +111,7 @@ class CompactReader:
         self._at = 0
 
     def call(self) -> tuple[str, Fields]:
-        """Return the method that a message calls, and its arguments.
+        """Decode a Thrift call message, and return its method name and arguments.
 
         Raises:
             ThriftError: it is malformed.
@@ -125,7 +125,7 @@ class CompactReader:
         return name.decode(errors="replace"), self.struct()
 
     def struct(self, depth: int = 0) -> Fields:
-        """Return the struct that comes next; see ``call``."""
+        """Decode the next struct to a dict by field ID. Errors are as in ``call``."""
         fields: Fields = {}
         number = 0
         while head := self._byte():
@@ -195,6 +195,6 @@ def _check_depth(depth: int) -> None:
 
 
 def _check_count(count: int, rest: int) -> None:
-    """Refuse more elements than there are bytes."""
+    """Reject a declared length that is negative or exceeds the remaining bytes."""
     if not 0 <= count <= rest:
         raise ThriftError(f"{count} elements or bytes are announced, {rest} bytes are there")

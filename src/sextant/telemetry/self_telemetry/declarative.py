@@ -1,4 +1,4 @@
-"""Resources and exporters as OpenTelemetry's declarative configuration writes them."""
+"""Reads internal telemetry's resource and exporter settings, in OpenTelemetry's declarative configuration format."""
 
 from dataclasses import replace
 from typing import Final
@@ -28,10 +28,10 @@ def resource_attributes(defaults: JSONMapping, resource: JSONMapping) -> dict[st
 
 
 def client_of(exporter: JSONMapping, signal: Signal, settings: Settings) -> ExportClient:
-    """Return the client for ``exporter::otlp``.
+    """Create the export client for an ``exporter::otlp`` section.
 
     Raises:
-        SextantError: it names no exporter that is known, or cannot be read.
+        SextantError: the exporter type is unknown, or its settings are invalid.
 
     """
     otlp = exporter.get("otlp")

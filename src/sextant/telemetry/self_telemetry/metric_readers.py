@@ -19,7 +19,7 @@ logger = logging.getLogger("sextant.telemetry")
 
 
 class MetricReaders:
-    """One server or sender for each entry of ``service::telemetry::metrics::readers``."""
+    """Runs a Prometheus endpoint or a periodic exporter for each entry of ``service::telemetry::metrics::readers``."""
 
     def __init__(self, instruments: Instruments, about: dict[str, str], host: Host, settings: Settings) -> None:
         self._settings = settings

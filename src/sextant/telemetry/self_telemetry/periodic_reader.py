@@ -17,7 +17,7 @@ _CUMULATIVE = metrics_pb2.AGGREGATION_TEMPORALITY_CUMULATIVE
 
 
 class Reporter:
-    """Sends all measurements every ``interval`` milliseconds, and once at the end."""
+    """A periodic metric reader. It exports all self-metrics every ``interval`` milliseconds, and once at shutdown."""
 
     def __init__(
         self, reader: PeriodicReader, settings: Settings, instruments: Instruments, about: Mapping[str, str]
@@ -57,7 +57,7 @@ class Reporter:
 
 
 def measurements(instruments: Instruments, about: Mapping[str, str], began: float, clock: Clock) -> Any:
-    """Return every measurement as OTLP's ``MetricsData``."""
+    """Collect all self-metrics into an OTLP ``MetricsData`` message."""
     message = metrics_pb2.MetricsData()
     group = message.resource_metrics.add()
     for key, value in about.items():

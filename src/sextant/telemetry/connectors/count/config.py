@@ -18,7 +18,7 @@ CONTEXTS: Final = {
     "datapoints": "datapoint",
     "logs": "log",
 }
-"""The context of OTTL for each kind."""
+"""The OTTL context in which the conditions of each item type are evaluated."""
 
 
 class Attribute(Config, frozen=True):
@@ -36,10 +36,10 @@ class MetricInfo(Config, frozen=True):
     attributes: list[Attribute] = msgspec.field(default_factory=list)
 
     def read(self, context: str, environment: Environment) -> list[Condition]:
-        """Return the conditions.
+        """Compile the metric's OTTL conditions.
 
         Raises:
-            ParseError: one of them is wrong.
+            ParseError: a condition is invalid.
 
         """
         return Parser(context, functions_for(context), environment).conditions(self.conditions)
@@ -50,7 +50,10 @@ def _default(name: str, description: str) -> Any:
 
 
 class CountConfig(Config, frozen=True):
-    """Custom metrics for an item type replace its default metric. ``profiles`` is accepted but has no effect."""
+    """Configuration of the ``count`` connector.
+
+    Custom metrics for an item type replace its default metric. ``profiles`` is accepted but has no effect.
+    """
 
     spans: dict[str, MetricInfo] = _default("trace.span.count", "The number of spans observed.")
     spanevents: dict[str, MetricInfo] = _default("trace.span.event.count", "The number of span events observed.")

@@ -110,7 +110,7 @@ class Count(Connector):
             await self.next.consume(Payload.of(Signal.METRICS, message, payload.client))
 
     def _count(self, holder: Any) -> Iterator[Metric]:
-        """Return the metrics of one resource."""
+        """Count the items of one resource, and yield the resulting count metrics."""
         alone = MESSAGE_TYPES[self._signal](**{RESOURCES[self._signal]: [holder]})
         for kind, definitions in self._definitions.items():
             counts = Counts()

@@ -37,10 +37,10 @@ class Route(Config, frozen=True):
             raise ValueError(f"invalid context: {self.context}")
 
     def read(self, environment: Environment) -> tuple[str, Statement]:
-        """Return the context and the statement.
+        """Compile the route, and return its OTTL context name and statement.
 
         Raises:
-            ParseError: the text is wrong.
+            ParseError: the condition or statement is invalid.
 
         """
         context, text = self.context, self.statement or f"route() where {self.condition}"
@@ -65,7 +65,10 @@ class Route(Config, frozen=True):
 
 
 class RoutingConfig(Config, frozen=True):
-    """Routes are evaluated in order. Unmatched data goes to ``default_pipelines``."""
+    """Configuration of the ``routing`` connector.
+
+    Routes are evaluated in order, and unmatched data goes to ``default_pipelines``.
+    """
 
     error_mode: ErrorMode = ErrorMode.IGNORE
     default_pipelines: list[str] = msgspec.field(default_factory=list)

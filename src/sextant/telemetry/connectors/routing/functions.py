@@ -1,4 +1,4 @@
-"""The functions of routing statements."""
+"""The OTTL functions available in routing statements."""
 
 from typing import Final
 
@@ -14,5 +14,5 @@ FUNCTIONS: Final[Functions] = {
 
 @declare_builder(FUNCTIONS, "route")
 def build_route(_: Environment) -> Getter:
-    """Do nothing: where the statement's condition holds, its route is taken."""
+    """Build OTTL's ``route()``, a no-op. A route is taken whenever its statement's condition holds."""
     return lambda _: True

@@ -18,7 +18,10 @@ class Store(Config, frozen=True):
 
 
 class ServiceGraphConfig(Config, frozen=True):
-    """``metrics_flush_interval`` of 0 sends metrics for every payload."""
+    """Configuration of the ``service_graph`` connector.
+
+    A ``metrics_flush_interval`` of 0 emits metrics for every payload.
+    """
 
     latency_histogram_buckets: list[Duration] | None = None
     exponential_histogram_max_size: int = 0

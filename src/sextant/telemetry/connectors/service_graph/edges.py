@@ -8,7 +8,7 @@ EdgeKey = tuple[bytes, ...]
 
 
 class FullError(Exception):
-    """There is no room for another edge."""
+    """The edge store is full, so a new edge cannot be added."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class Edge:
 
     @property
     def producer(self) -> EdgeKey | None:
-        """The key of the producer, for a consumer that names it."""
+        """For a messaging consumer's edge, the key of the producer's edge; otherwise None."""
         return self.key[2:] or None
 
     def take_client(self, other: "Edge") -> None:
@@ -93,7 +93,7 @@ class EdgeStore:
         return True
 
     def expire(self, now: float, limit: int | None = None) -> None:
-        """Give up edges that are too old."""
+        """Evict the edges whose TTL has passed, at most ``limit`` of them."""
         while self._edges and limit != 0:
             edge = next(iter(self._edges.values()))
             if edge.expires_at >= now:

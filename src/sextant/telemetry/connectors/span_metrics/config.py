@@ -19,13 +19,13 @@ class Exponential(Config, frozen=True):
 
 
 class Explicit(Config, frozen=True):
-    """The buckets' upper bounds."""
+    """Explicit histogram settings: the upper bounds of the buckets."""
 
     buckets: list[Duration] | None = None
 
 
 class HistogramConfig(Config, frozen=True):
-    """The histograms of durations."""
+    """Configuration of the span duration histogram."""
 
     disable: bool = False
     unit: Literal["ms", "s"] = "ms"
@@ -68,7 +68,10 @@ class Events(Config, frozen=True):
 
 
 class SpanMetricsConfig(Config, frozen=True):
-    """Calls are counted by service, name, kind and status of their spans, and by the dimensions here."""
+    """Configuration of the ``span_metrics`` connector.
+
+    Calls are counted by service name, span name, span kind and status, and by the configured dimensions.
+    """
 
     dimensions: list[Dimension] = msgspec.field(default_factory=list)
     calls_dimensions: list[Dimension] = msgspec.field(default_factory=list)

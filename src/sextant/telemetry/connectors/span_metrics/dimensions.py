@@ -53,10 +53,10 @@ def glob(text: str) -> Regex:
 
 
 def check(dimensions: Sequence[Dimension]) -> None:
-    """Refuse dimensions that could name an attribute twice.
+    """Validate the dimensions, rejecting any that could select the same attribute twice.
 
     Raises:
-        ValueError: there are such, or one is neither name nor glob.
+        ValueError: dimensions overlap, or one does not have exactly one of ``name`` and ``glob``.
 
     """
     names, globs = set(OWN), {dimension.glob: glob(dimension.glob) for dimension in dimensions if dimension.glob}
@@ -80,7 +80,7 @@ def check(dimensions: Sequence[Dimension]) -> None:
 
 
 class Dimensions:
-    """Finds the values of dimensions."""
+    """Looks up the values of the configured dimensions in span, event and resource attributes."""
 
     def __init__(self, dimensions: Sequence[Dimension]) -> None:
         self._named = [

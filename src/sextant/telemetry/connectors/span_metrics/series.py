@@ -13,7 +13,7 @@ V = TypeVar("V")
 
 
 class Counter:
-    """A number that grows."""
+    """The value of a monotonic sum, such as the number of calls."""
 
     def __init__(self) -> None:
         self.value = 0
@@ -24,7 +24,7 @@ class Counter:
 
 @dataclass(slots=True)
 class Series(Generic[V]):
-    """One attribute set and its aggregate."""
+    """One time series of a span metric: an attribute set and its counter or histogram."""
 
     attributes: list[KeyValue]
     value: V

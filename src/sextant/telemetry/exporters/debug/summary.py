@@ -1,4 +1,4 @@
-"""About one line for each span, point and record: the verbosity ``normal``."""
+"""The debug exporter's ``normal`` verbosity: about one line per span, data point and log record."""
 
 import math
 from collections.abc import Iterator

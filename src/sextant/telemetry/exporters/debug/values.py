@@ -1,4 +1,4 @@
-"""Values, times and attributes as the Collector's debug exporter writes them."""
+"""Formats values, timestamps and attributes as the Collector's debug exporter does."""
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
@@ -33,12 +33,12 @@ def text_of(value: Any) -> str:
 
 
 def typed(value: Any) -> str:
-    """Return ``Str(text)``, ``Int(5)``, …"""
+    """Format an ``AnyValue`` with its type, such as ``Str(text)`` or ``Int(5)``."""
     return f"{_KINDS.get(value.WhichOneof('value'), 'Str')}({text_of(value)})"
 
 
 def number(value: float) -> str:
-    """Write a float as Go does: no point where there is no fraction."""
+    """Format a float as Go does, without a decimal point if it is a whole number."""
     return str(int(value)) if value == int(value) and abs(value) < 1e21 else repr(value)
 
 
@@ -54,7 +54,7 @@ def pairs(attributes: Iterable[Any]) -> list[str]:
 
 
 def listed(title: str, attributes: Any, indent: str = "") -> Iterator[str]:
-    """Yield attributes below a title, nothing if there are none."""
+    """Yield a title line and one line per attribute, or nothing if there are no attributes."""
     if attributes:
         yield f"{indent}{title}:"
         for item in attributes:

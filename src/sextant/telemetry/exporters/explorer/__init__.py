@@ -1,1 +1,1 @@
-"""The exporter ``explorer``: recent traces and logs on disk, and pages to look at them."""
+"""The ``explorer`` exporter, which stores recent traces and logs on disk and serves a web UI to browse them."""

@@ -9,7 +9,7 @@ _THREE_DAYS: Final = Duration(72 * 3600)
 
 
 class ExplorerConfig(HTTPServerConfig, frozen=True):
-    """Where the store and the pages are, and how much is kept."""
+    """Configuration of the ``explorer`` exporter: the store's location, the UI's endpoint and the retention limits."""
 
     endpoint: str = "localhost:16686"
     directory: str = ""

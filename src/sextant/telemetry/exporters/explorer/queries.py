@@ -36,7 +36,7 @@ def traces(search: Search, store: Connection) -> JSONObject:
 
 
 def trace(search: Search, store: Connection) -> JSONObject:
-    """Return the spans of one trace by their start, and how many it has in all."""
+    """Return one trace's spans, ordered by start time, and its total span count."""
     id_ = search.trace_id.lower()
     total, start = store.execute("SELECT count(*), min(time) FROM spans WHERE trace_id = ?", (id_,)).fetchone()
     rows = store.execute(
@@ -46,7 +46,7 @@ def trace(search: Search, store: Connection) -> JSONObject:
 
 
 def logs(search: Search, store: Connection) -> JSONObject:
-    """Return the latest matching records."""
+    """Return the latest log records that match the search."""
     where = search.logs()
     query = f"SELECT * FROM logs WHERE {where.sql} ORDER BY time DESC, rowid DESC LIMIT ?"
     return {"logs": _documents(store.execute(query, (*where.values, search.limit)))}

@@ -1,4 +1,4 @@
-"""The pages and the JSON API behind them."""
+"""HTTP routes of the explorer's web UI and its JSON API."""
 
 import asyncio
 from functools import partial
@@ -28,7 +28,7 @@ _POLICY: Final = "default-src 'self'; img-src data:; base-uri 'none'; form-actio
 
 
 class ExplorerRouter:
-    """Answers the browsers that come to ``endpoint``."""
+    """The HTTP handler that serves the explorer's web UI and JSON API at ``endpoint``."""
 
     def __init__(self, store: Store, clock: Clock, endpoint: str) -> None:
         self._store = store

@@ -1,4 +1,4 @@
-"""Spans and log records as rows of the store."""
+"""Converts spans and log records to rows of the explorer's SQLite tables."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -91,7 +91,7 @@ def _attributes(owner: Any) -> dict[str, str]:
 
 
 def _text(any_value: Any) -> str:
-    """Return a value as it is shown and searched for."""
+    """Convert an ``AnyValue`` to the text that is displayed and searched, truncating long values."""
     value = read_value(any_value)
     if value is None:
         return ""

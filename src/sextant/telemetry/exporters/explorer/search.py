@@ -29,7 +29,7 @@ class Condition:
 
 
 class Search(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The parameters of a request, and the time at which it was made."""
+    """A trace or log search: the query parameters of an explorer API request, and the time of the request."""
 
     now: int
     q: str = ""

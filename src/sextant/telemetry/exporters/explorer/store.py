@@ -135,7 +135,10 @@ class Store:
         self.transact(insert)
 
     def _evict(self, connection: sqlite3.Connection) -> None:
-        """Delete the oldest rows of the table that has more, so that a flood of logs does not displace all traces."""
+        """Enforce the size limit by deleting the oldest rows of the table with more rows.
+
+        A flood of logs thus does not displace all traces.
+        """
         max_pages = self._max_bytes // _pragma(connection, "page_size")
         while _pragma(connection, "page_count") - _pragma(connection, "freelist_count") > max_pages:
             count, table = max((connection.execute(f"SELECT count(*) FROM {t}").fetchone()[0], t) for t in _TABLES)
@@ -150,7 +153,7 @@ def _pragma(connection: sqlite3.Connection, name: str) -> int:
 
 
 def _chunks(rows: Iterable[Row]) -> Iterator[tuple[list[Row], int]]:
-    """Yield rows in small groups with their size: neither memory nor the journal grows with a request."""
+    """Yield rows in small chunks, each with its size. A large request thus inflates neither memory nor the journal."""
     chunk: list[Row] = []
     size = 0
     for row in rows:

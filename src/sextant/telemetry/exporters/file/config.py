@@ -16,7 +16,7 @@ class RotationConfig(Config, frozen=True):
 
 
 class GroupConfig(Config, frozen=True):
-    """A file for each value of a resource attribute, which takes the place of ``*`` in the path."""
+    """``group_by``: writes one file per value of a resource attribute. The value replaces ``*`` in the path."""
 
     enabled: bool = False
     resource_attribute: str = "fileexporter.path_segment"
@@ -24,7 +24,7 @@ class GroupConfig(Config, frozen=True):
 
 
 class FileConfig(Config, frozen=True):
-    """Where to write, and in which form."""
+    """Configuration of the ``file`` exporter: the output path and format."""
 
     path: str = ""
     format: Literal["json", "proto"] = "json"

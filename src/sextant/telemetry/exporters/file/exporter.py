@@ -1,4 +1,4 @@
-"""One line of OTLP's JSON for each request, or protobuf messages with their length in front."""
+"""The ``file`` exporter: writes each request as a line of OTLP JSON, or as a length-prefixed protobuf message."""
 
 from pathlib import Path
 

@@ -9,7 +9,7 @@ from sextant.telemetry.exporters.otlp.exporter import OTLPExporterConfig
 
 
 class BackendConfig(OTLPExporterConfig, frozen=True):
-    """The OTLP exporter's keys; the endpoint comes from the resolver."""
+    """The OTLP exporter settings used for each backend. The endpoint comes from the resolver."""
 
     endpoint: str = "resolved:4317"
 
@@ -44,7 +44,7 @@ class DNSConfig(Config, frozen=True):
 
 
 class KubernetesConfig(Config, frozen=True):
-    """The pods behind a service, ``name`` or ``name.namespace``."""
+    """The Kubernetes resolver: the pods behind a Service, given as ``name`` or ``name.namespace``."""
 
     service: str = ""
     ports: list[int] = msgspec.field(default_factory=lambda: [4317])

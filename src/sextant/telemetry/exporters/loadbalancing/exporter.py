@@ -66,7 +66,7 @@ class LoadBalancer:
             await self._change(endpoints)
 
     async def _change(self, endpoints: Sequence[str]) -> None:
-        """Start exporters for back ends that are new, then end those of back ends that are gone."""
+        """Apply a new backend list: start exporters for added backends, then stop those of removed ones."""
         if (
             self._host is None
             or not endpoints
@@ -93,6 +93,9 @@ class LoadBalancer:
 
 
 def build(config: LoadBalancingConfig, settings: Settings) -> SendingExporter:
-    """Build the exporter. Its own queue's retries are balanced again, so data survives the loss of a backend."""
+    """Build the load-balancing exporter.
+
+    Retries from its own queue are routed afresh, so data survives the loss of a backend.
+    """
     balancer = LoadBalancer(config, settings)
     return SendingExporter(balancer, settings, config.sending_queue, config.retry_on_failure, config.timeout)

@@ -14,7 +14,7 @@ from sextant.telemetry.net.dns_resolver import addresses, joined
 
 
 def resolve(config: ResolverConfig, host: Host) -> AsyncIterator[list[str]]:
-    """Return the resolver that is configured."""
+    """Start the configured resolver (static, DNS or Kubernetes), which yields lists of backend endpoints."""
     if config.dns is not None:
         return _by_dns(config.dns, host)
     if config.k8s is not None:

@@ -12,7 +12,7 @@ RoutingKey = Literal["", "traceID", "service", "resource", "metric", "streamID",
 
 
 def parts(payload: Payload, routing: RoutingKey, attributes: Sequence[str]) -> Mapping[bytes, Payload]:
-    """Return the pieces of a payload by their keys."""
+    """Split a payload into one payload per routing key."""
     found: dict[bytes, Any] = {}
     places: dict[tuple[bytes, int, int], Any] = {}
     untraced = os.urandom(16)  # records without a trace would else all go to one back end
@@ -39,7 +39,7 @@ _FIELDS = {
 
 
 def _copy_frame(message: Any, resource: Any, scope: Any, groups: str, scopes: str) -> Any:
-    """Add a copy of the resource and the scope, without their items, and return the scope's."""
+    """Copy a resource and a scope into ``message`` without their items, and return the new scope entry."""
     into = getattr(message, groups).add(schema_url=resource.schema_url)
     into.resource.CopyFrom(resource.resource)
     target = getattr(into, scopes).add(schema_url=scope.schema_url)

@@ -7,7 +7,7 @@ from sextant.telemetry.component import DONE, Level, NoConfig, Payload, Settings
 
 
 class NopExporter:
-    """Takes every payload and keeps none."""
+    """An exporter that accepts and discards every payload."""
 
     needs = Level.RAW
     mutates = False
@@ -19,7 +19,7 @@ class NopExporter:
         """Do nothing."""
 
     def consume(self, payload: Payload) -> Awaitable[None]:
-        """Forget the payload."""
+        """Discard the payload."""
         del payload
         return DONE
 

@@ -65,7 +65,10 @@ class OTLPClient:
             host.spawn(self._follow_addresses(target), name="resolver")
 
     async def _follow_addresses(self, target: str) -> None:
-        """Keep a channel to each address of the name; each falls back on the other addresses."""
+        """Re-resolve the target's host name and keep one gRPC channel per address.
+
+        Each channel falls back on the other addresses.
+        """
         url = urlsplit(target)
         known: list[str] = []
         while True:
@@ -84,7 +87,7 @@ class OTLPClient:
                 await self._retired.pop().close()
 
     def _channel(self, target: str, places: list[str]) -> GrpcChannel:
-        """Return a channel that dials ``places`` and expects ``target`` there."""
+        """Return a gRPC channel that dials the addresses in ``places``, with ``target`` as the expected server name."""
         config, url = self._config, urlsplit(target)
         tls = replace(self._tls, server_name=config.tls.server_name_override or url.hostname)
         return GrpcChannel(

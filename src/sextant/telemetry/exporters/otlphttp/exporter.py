@@ -38,7 +38,7 @@ class OTLPHTTPExporterConfig(HTTPClientConfig, frozen=True):
                 raise ValueError(f'endpoint must be a valid URL, found "{url}"')
 
     def url(self, signal: Signal) -> str:
-        """Return where a signal is sent, "" if nowhere."""
+        """Return the URL that a signal is exported to, or "" if none is configured."""
         own = {
             Signal.TRACES: self.traces_endpoint,
             Signal.METRICS: self.metrics_endpoint,

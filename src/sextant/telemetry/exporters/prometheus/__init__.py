@@ -1,1 +1,1 @@
-"""Serves the last value of every metric to Prometheus."""
+"""The ``prometheus`` exporter, which exposes the latest value of every metric for scraping."""

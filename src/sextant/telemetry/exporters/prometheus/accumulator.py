@@ -27,7 +27,7 @@ class Origin:
 
 @dataclass(slots=True)
 class Series:
-    """One series: what describes its metric, its own attributes, and its last data point."""
+    """An accumulated time series: its metric's metadata, its attributes and its latest data point."""
 
     metric: Any
     origin: Origin

@@ -1,4 +1,4 @@
-"""Keeps the last values and serves them at ``/metrics``."""
+"""The ``prometheus`` exporter: accumulates the latest metric values and serves them at ``/metrics``."""
 
 import re
 from typing import Any, Final
@@ -100,6 +100,6 @@ def _delimited(family: Any) -> bytes:
 
 
 def build(config: PrometheusExporterConfig, settings: Settings) -> SendingExporter:
-    """Return the exporter."""
+    """Build the ``prometheus`` exporter, without retries or a timeout."""
     page = MetricsPage(config, settings)
     return SendingExporter(page, settings, config.sending_queue, RetryConfig(enabled=False), 0)

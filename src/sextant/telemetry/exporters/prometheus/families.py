@@ -27,7 +27,7 @@ class Families:
         self._known: dict[str, tuple[int, str, float]] = {}
 
     def made(self, series: Iterable[Series], now: float) -> list[Any]:
-        """Return the families by name, each with its metrics in the order of their labels."""
+        """Convert series to metric families, sorted by name. Each family's metrics are sorted by their labels."""
         families: dict[str, Any] = {}
         seen: set[tuple[str, tuple[tuple[str, str], ...]]] = set()
         given = list(series)
@@ -105,7 +105,7 @@ class Families:
     def _add(
         self, families: dict[str, Any], seen: set[Any], name: str, kind: int, help_: str, labels: Mapping[str, str]
     ) -> Any:
-        """Return a new metric of a family."""
+        """Add a metric with these labels to the family ``name``, and return it. The family is created if needed."""
         pairs = tuple(sorted(labels.items()))
         family = families.get(name)
         if family is None:

@@ -26,7 +26,7 @@ _OWN_OF_SCOPE: Final = frozenset(("name", "version", "schema_url"))
 
 
 class DuplicateLabelError(ValueError):
-    """Two attributes have the same name for Prometheus."""
+    """Two attributes translate to the same Prometheus label name."""
 
 
 class ResourceLabels(Config, frozen=True):
@@ -59,7 +59,7 @@ def _matches(name: str, patterns: list[str]) -> bool:
 
 
 def chosen_labels(conversion: ResourceLabels, constant: ResourceLabels) -> ResourceLabels:
-    """Return whichever of the two settings is in use; ``conversion`` is the deprecated one.
+    """Choose between ``resource_constant_labels`` and the deprecated ``resource_to_telemetry_conversion``.
 
     Raises:
         ValueError: both are set, or the new one uses keys of the old.
@@ -104,7 +104,7 @@ class Names:
         return self._translation.metric(name, metric.unit, kind_of(metric))
 
     def label(self, name: str) -> str:
-        """Return the name of a label; see ``metric``."""
+        """Translate an attribute name to a Prometheus label name. Errors are as in ``metric``."""
         return self._translation.label(name)
 
     def labels(self, attributes: Mapping[str, str]) -> dict[str, str]:
@@ -135,5 +135,5 @@ class Names:
 
 
 def texts(attributes: Any) -> dict[str, str]:
-    """Return attributes as texts."""
+    """Convert OTLP attributes to a dict of strings."""
     return {pair.key: to_text(get_value(pair.value)) for pair in Map(attributes)}

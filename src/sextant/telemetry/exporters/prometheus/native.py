@@ -20,7 +20,10 @@ class Spans:
 
 
 def spans(buckets: Buckets) -> Spans:
-    """Return the filled buckets; Prometheus' bucket i + 1 is OpenTelemetry's i."""
+    """Encode the non-empty buckets as native histogram spans and deltas.
+
+    OpenTelemetry's bucket i is Prometheus' i + 1.
+    """
     result = Spans()
     previous = 0
     end: int | None = None

@@ -8,16 +8,16 @@ from sextant.telemetry.exporters.prometheus.native import LEAST_SCALE, MAX_SCALE
 from sextant.telemetry.processors.buckets import Buckets
 
 COUNTER, GAUGE, SUMMARY, UNTYPED, HISTOGRAM = range(5)
-"""Types by their numbers on the wire."""
+"""The values of Prometheus' protobuf ``MetricType`` enum."""
 _NUMBERS: Final = {COUNTER: "counter", GAUGE: "gauge", UNTYPED: "untyped"}
 _SECOND: Final = 1_000_000_000
 
 
 def write_point(metric: Any, kind: int, data: str, point: Any) -> None:
-    """Give ``metric`` the value of a data point.
+    """Write an OTLP data point's value into a Prometheus protobuf metric.
 
     Raises:
-        DuplicateLabelError: Prometheus has no such value.
+        DuplicateLabelError: Prometheus cannot represent the value.
 
     """
     if data == "exponential_histogram":
@@ -85,7 +85,7 @@ def _write_native(histogram: Any, point: Any) -> None:
 
 
 def exemplar_labels(exemplar: Any) -> Iterable[tuple[str, str]]:
-    """Return the ids of the trace and the span, as far as an exemplar has them."""
+    """Yield an exemplar's ``trace_id`` and ``span_id`` labels, omitting IDs that are unset."""
     if any(exemplar.trace_id):
         yield "trace_id", exemplar.trace_id.hex()
     if any(exemplar.span_id):

@@ -1,4 +1,4 @@
-"""Families in Prometheus' text form and in that of OpenMetrics."""
+"""Encodes metric families in the Prometheus text and OpenMetrics exposition formats."""
 
 import math
 import re

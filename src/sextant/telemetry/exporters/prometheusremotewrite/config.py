@@ -16,7 +16,7 @@ _DEFAULT_BATCH_BYTES: Final = 3_000_000
 
 
 class RemoteClientConfig(HTTPClientConfig, frozen=True):
-    """The block ``http``."""
+    """``http``: the HTTP client settings of the remote write exporter."""
 
     compression: Compression = ""
     timeout: Duration = Duration(5)

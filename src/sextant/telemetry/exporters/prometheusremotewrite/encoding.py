@@ -8,7 +8,7 @@ from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, 
 
 
 def requests_v1(series: AllSeries, max_bytes: int, *, has_metadata: bool) -> Iterator[bytes]:
-    """Encode for version 1; descriptions of metrics go in requests of their own, after the samples."""
+    """Encode series as remote write 1.0 requests. Metric metadata goes in separate requests, after the samples."""
     batch = V1["WriteRequest"]()
     size = 0
     for labels, one in series.items():
@@ -61,7 +61,7 @@ class _Symbols:
 
 
 def requests_v2(series: AllSeries, max_bytes: int) -> Iterator[bytes]:
-    """Encode for version 2, where each text is in a request once."""
+    """Encode series as remote write 2.0 requests, whose strings are interned in a symbol table."""
     batch = V2["Request"]()
     symbols, size = _Symbols(), 0
     for labels, one in series.items():

@@ -1,4 +1,4 @@
-"""Histograms of OpenTelemetry as native histograms of Prometheus."""
+"""Converts OpenTelemetry histograms to Prometheus native histograms."""
 
 from typing import Any
 
@@ -10,10 +10,10 @@ from sextant.telemetry.processors.buckets import Buckets
 
 
 def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
-    """Return an exponential histogram.
+    """Convert an exponential histogram data point to a native histogram.
 
     Raises:
-        ValueError: it is coarser than Prometheus allows.
+        ValueError: its scale is coarser than Prometheus allows.
 
     """
     schema = native_schema(point.scale)
@@ -32,7 +32,7 @@ def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
 
 
 def custom(point: Any, *, is_stale: bool) -> NativeHistogram:
-    """Return a histogram with bounds of its own; its first bucket is Prometheus' bucket 0."""
+    """Convert an explicit-bucket histogram point to a native histogram with custom buckets. Indexes start at 0."""
     found = spans(Buckets(-1, tuple(point.bucket_counts)))
     return NativeHistogram(
         CUSTOM_BUCKETS,

@@ -12,7 +12,7 @@ STALE: Final[float] = struct.unpack("<d", STALE_BITS.to_bytes(8, "little"))[0]
 """The stale marker."""
 
 TYPES: Final = {"counter": 1, "gauge": 2, "histogram": 3, "summary": 5}
-"""Types of metrics by their numbers on the wire; 0 is unknown."""
+"""The remote write protocol's enum value for each metric type. 0 means unknown."""
 
 
 @dataclass(frozen=True, slots=True)

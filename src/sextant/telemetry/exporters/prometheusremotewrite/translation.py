@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry as series of Prometheus."""
+"""Translates OpenTelemetry metrics to Prometheus time series."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -33,7 +33,7 @@ from sextant.telemetry.exporters.prometheusremotewrite.series import (
 
 @dataclass(frozen=True, slots=True)
 class _Origin:
-    """Labels that all series of a resource and scope have, and attributes that become such."""
+    """The labels, and the attributes to convert to labels, shared by all series of one resource and scope."""
 
     attributes: Mapping[str, str]
     own: Mapping[str, str]
@@ -48,7 +48,10 @@ class Translator:
         self._external = {self._names.label(name): value for name, value in config.external_labels.items()}
 
     def series(self, resources: Iterable[Any]) -> tuple[AllSeries, list[str]]:
-        """Return the series by their labels, and what could not become any."""
+        """Translate resource metrics.
+
+        Return the series by label set, and an error message for each failed translation.
+        """
         found: dict[Labels, Series] = {}
         errors: list[str] = []
         for resource in resources:
@@ -112,7 +115,7 @@ class Translator:
 
 
 class _Point:
-    """Adds the series of one data point."""
+    """Converts one data point to Prometheus series, and adds them to the result."""
 
     def __init__(
         self, found: dict[Labels, Series], description: Description, labels: Mapping[str, str], point: Any

@@ -1,4 +1,4 @@
-"""HTTP's basic authentication, for servers by an htpasswd file, for clients by one name and password."""
+"""HTTP basic authentication: servers check an htpasswd file, and clients send one user name and password."""
 
 import asyncio
 from collections.abc import Mapping, Sequence

@@ -14,7 +14,7 @@ _ORDER: Final = ((0, 6, 12), (1, 7, 13), (2, 8, 14), (3, 9, 15), (4, 10, 5))
 
 
 def read_entries(lines: Iterable[str]) -> dict[str, str]:
-    """Return the hashes by user; comments and empty lines are left out."""
+    """Parse htpasswd lines into password hashes by user name, skipping comments and empty lines."""
     entries = {}
     for line in lines:
         name, colon, kept = line.strip().partition(":")
@@ -41,7 +41,7 @@ def is_right(password: str, kept: str) -> bool:
 
 
 def apr1(password: bytes, salt: str) -> str:
-    """Return Apache's MD5 form of a password: the algorithm of crypt(3)'s ``$1$``, under another name."""
+    """Hash a password with Apache's MD5 scheme (``$apr1$``), which is crypt(3)'s ``$1$`` with another prefix."""
     md5, pepper = hashlib.md5, salt.encode()
     inner = md5(password + pepper + password).digest()
     start = password + _APR1.encode() + pepper

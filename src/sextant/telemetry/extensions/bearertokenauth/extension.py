@@ -1,4 +1,4 @@
-"""A token in a header field: receivers check it, exporters send it."""
+"""Bearer token authentication: receivers check the token in a request header, and exporters send it."""
 
 import hmac
 from collections.abc import Mapping, Sequence

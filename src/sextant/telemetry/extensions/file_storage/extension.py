@@ -28,7 +28,7 @@ class FileStorageConfig(Config, frozen=True):
 
 
 class FileStorageError(SextantError):
-    """The directory cannot be used."""
+    """The storage directory of the ``file_storage`` extension cannot be used."""
 
 
 class FileStorage:

@@ -1,1 +1,1 @@
-"""Tells load balancers and probes whether the collector takes telemetry."""
+"""The ``health_check`` extension, which tells load balancers and probes whether the collector is ready."""

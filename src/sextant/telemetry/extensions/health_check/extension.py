@@ -1,4 +1,4 @@
-"""A page that answers 200 while the pipelines run, else 503."""
+"""The health check HTTP endpoint, which returns 200 while the pipelines are running and 503 otherwise."""
 
 from datetime import UTC, datetime
 from typing import Any, Final

@@ -35,7 +35,7 @@ class LeaderElectorConfig(ClusterAccess, frozen=True):
 
 
 class KubernetesLeadership:
-    """Competes for the lease from the start to the stop, and gives it back then."""
+    """The ``k8s_leader_elector`` extension. It competes for the Lease while it runs, and releases it on shutdown."""
 
     def __init__(self, config: LeaderElectorConfig, settings: Settings) -> None:
         self._config = config

@@ -13,11 +13,11 @@ _ADDRESSES: Final = {
     "ExternalIP": "external_ip",
     "ExternalDNS": "external_dns",
 }
-"""The kinds of a node's addresses, the preferred one first."""
+"""Node address types in order of preference, each with its endpoint variable name."""
 
 
 def of_pod(pod: JSONObject) -> Iterator[Endpoint]:
-    """Yield a running pod, its running containers and their ports."""
+    """Yield the observer endpoints of a running pod: the pod itself, its running containers and their ports."""
     status, about = pod.get("status") or {}, _about(pod)
     if status.get("phase") != "Running":
         return

@@ -44,7 +44,7 @@ class _ClientRefusedError(TokenError):
 
 
 class OAuth2Client:
-    """A ``ClientAuthenticator``; requests that need a token at the same time share one."""
+    """The OAuth2 client authenticator. Concurrent requests that need an access token share one."""
 
     def __init__(self, config: OAuth2Config, settings: Settings) -> None:
         self._config = config

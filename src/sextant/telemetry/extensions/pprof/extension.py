@@ -1,4 +1,4 @@
-"""The pages below ``/debug/pprof``: profiles of the running collector, and what its tasks wait for."""
+"""The ``/debug/pprof`` endpoints: profiles of the running collector, and the stacks of its asyncio tasks."""
 
 import asyncio
 import io

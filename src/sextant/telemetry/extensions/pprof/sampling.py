@@ -72,7 +72,7 @@ class Sampler:
         self._thread.start()
 
     def stop(self) -> Counter[Stack]:
-        """Return how often each stack was seen."""
+        """Stop sampling, and return the number of samples of each stack."""
         self._is_over.set()
         self._thread.join()
         return self._stacks
@@ -89,7 +89,7 @@ class Sampler:
 
 
 def _frames(frame: Any) -> Iterator[Frame]:
-    """Yield function, file and line, the innermost first."""
+    """Yield the function, file and line of each stack frame, innermost first."""
     while frame is not None:
         code = frame.f_code
         yield code.co_qualname if hasattr(code, "co_qualname") else code.co_name, code.co_filename, frame.f_lineno
@@ -97,7 +97,7 @@ def _frames(frame: Any) -> Iterator[Frame]:
 
 
 def encode(stacks: Counter[Stack], began: float, seconds: float) -> bytes:
-    """Return a profile of processor time for pprof."""
+    """Encode the sampled stacks as a CPU profile in pprof's format."""
     profile = _PROFILE(time_nanos=round(began * 1e9), duration_nanos=round(seconds * 1e9))
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}

@@ -9,7 +9,7 @@ _BREAKS: Final = frozenset("_ -.")
 
 
 def snake(text: str) -> str:
-    """Put an underscore where letters change their case or digits begin or end; acronyms are one word."""
+    """Convert to snake case, breaking words at case changes and around digits. An acronym counts as one word."""
     text = text.strip()
     pieces: list[str] = []
     for index, char in enumerate(text):
@@ -36,7 +36,7 @@ def _kind(char: str) -> str:
 
 
 def camel(text: str) -> str:
-    """Start words with a capital letter and join them."""
+    """Convert to camel case: capitalize each word and join the words."""
     text = text.strip()
     pieces: list[str] = []
     starts_word, was_upper = True, False
@@ -54,10 +54,10 @@ def camel(text: str) -> str:
 
 
 def lower(text: str) -> str:
-    """Map each letter to one letter, whatever surrounds it, as Go does."""
+    """Convert to lower case as Go does: one character for one, regardless of its neighbours."""
     return text.lower() if text.isascii() else "".join(char.lower()[0] for char in text)
 
 
 def upper(text: str) -> str:
-    """Map each letter to one letter, as Go does: ß stays."""
+    """Convert to upper case as Go does: one character for one, so ß is unchanged."""
     return text.upper() if text.isascii() else "".join(big if len(big := char.upper()) == 1 else char for char in text)

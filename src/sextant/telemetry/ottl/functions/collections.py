@@ -75,7 +75,10 @@ _TYPE_ORDER: Final = {bool, int, float, str, type(None)}
 
 @declare(COLLECTIONS, "Sort", ("target", ANY), ("order", one_of("order", "asc", "desc"), "asc"))
 def sort(target: Value, order: str) -> Value:
-    """Sort numbers as numbers and everything else as text; what has no order stays as it is."""
+    """OTTL's ``Sort``: sort numbers numerically and other values as strings.
+
+    A list with unsortable elements is returned unchanged.
+    """
     if not isinstance(target, Slice | list):
         raise EvalError(f"sort with unsupported type: '{type_name(target)}'. Target is not a list")
     items = LIST.convert(target)
@@ -142,7 +145,7 @@ def to_key_value_string(target: Map, delimiter: str, pair_delimiter: str, sort_o
 
 
 def _elements(source: Value) -> Iterator[tuple[Value, Value]]:
-    """Return the elements of a map or list with their keys or places."""
+    """Iterate over a map's (key, value) pairs or a list's (index, value) pairs."""
     if isinstance(source, Map):
         return ((pair.key, get_value(pair.value)) for pair in source)
     if isinstance(source, dict):

@@ -4,7 +4,7 @@ from sextant.telemetry.ottl.errors import EvalError
 
 
 def split_quoted(text: str, delimiter: str) -> list[str]:
-    """Split at ``delimiter`` but not within quotes, which are taken away; empty pieces are left out."""
+    """Split at each ``delimiter`` outside quotes. The quotes are removed, and empty pieces are omitted."""
     pieces: list[str] = []
     current: list[str] = []
     quote, position, is_escaped = "", 0, False

@@ -40,7 +40,7 @@ EDITORS: Final[Functions] = {}
 
 @declare_builder(EDITORS, "set", ("target", TARGET), ("value", ANY))
 def build_set(_: Environment, target: Expression, value: Expression) -> Getter:
-    """Change a field; nil empties an attribute, a map or a list, and is an error for other fields."""
+    """Build OTTL's ``set`` editor. Setting nil empties an attribute, map or list, and is an error for other fields."""
     change, get = setter(target), value.get
     return lambda context: change(context, get(context))
 
@@ -107,7 +107,10 @@ _LIMIT: Final = at_least(0, "invalid limit for limit function, {} cannot be nega
 
 @declare_builder(EDITORS, "limit", ("target", MAP_TARGET), ("limit", _LIMIT), ("priority_keys", list_of(STRING)))
 def build_limit(_: Environment, target: Expression, limit: Expression, priority_keys: Expression) -> Getter:
-    """Drop attributes until no more than ``limit`` are left; those named stay, of the others the first ones."""
+    """Build OTTL's ``limit`` editor, which cuts a map down to ``limit`` entries.
+
+    It keeps ``priority_keys``, and then the earliest other entries.
+    """
     if limit.is_constant and priority_keys.is_constant:
         _check_limit(limit.constant, priority_keys.constant)
 

@@ -1,4 +1,4 @@
-"""Grok: regular expressions that are put together from named ones."""
+"""Grok patterns: regular expressions composed of named subpatterns."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The converters that make digests."""
+"""The OTTL converters that compute hashes."""
 
 import base64
 import hashlib
@@ -41,7 +41,7 @@ def sha512(value: str) -> str:
 
 @declare(HASHES, "FNV", _VALUE)
 def fnv(value: str) -> int:
-    """Return FNV-1a with 64 bits as a signed number."""
+    """OTTL's ``FNV``: the 64-bit FNV-1a hash, as a signed integer."""
     digest = _FNV_START
     for byte in value.encode():
         digest = (digest ^ byte) * _FNV_PRIME & (1 << 64) - 1
@@ -111,7 +111,7 @@ def _port(number: int, what: str) -> int:
 def community_id(
     source_ip: str, source_port: int, destination_ip: str, destination_port: int, protocol: str, seed: int
 ) -> str:
-    """Hash a flow so that both of its directions get the same id."""
+    """OTTL's ``CommunityID``: the hash of a network flow, which is the same for both directions."""
     if protocol.upper() not in _PROTOCOLS:
         raise EvalError(f"unsupported protocol: {protocol.upper()}")
     ends = [

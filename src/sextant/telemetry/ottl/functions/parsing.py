@@ -1,4 +1,4 @@
-"""The converters that read structured text."""
+"""The OTTL converters that parse structured text, such as JSON."""
 
 import json
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ def _refuse_constant(name: str) -> Value:
 
 @declare(PARSING, "ParseJSON", _TARGET)
 def parse_json(target: str) -> Value:
-    """Read a map or a list; all numbers become doubles."""
+    """OTTL's ``ParseJSON``: parse a JSON object or array. All numbers become doubles."""
     try:
         found = json.loads(target, parse_int=float, parse_constant=_refuse_constant)
     except (ValueError, RecursionError) as error:
@@ -138,7 +138,7 @@ def url(text: str) -> dict[str, Value]:
 
 
 def _host(place: str) -> str:
-    """Return a host without its port, in the spelling of the text."""
+    """Return the host of ``host:port``, preserving its case."""
     if place.startswith("["):
         return place[1:].partition("]")[0]
     return place.partition(":")[0]

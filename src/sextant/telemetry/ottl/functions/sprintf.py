@@ -19,7 +19,7 @@ class Verb:
     width: int
     precision: int | None
     index: int = 0
-    """Which value it names, as in ``%[2]d``."""
+    """The verb's explicit argument index, as in ``%[2]d``."""
 
 
 def sprintf(template: str, values: list[Value]) -> str:
@@ -74,7 +74,7 @@ def _number(template: str, position: int) -> tuple[int, int]:
 
 
 def _argument(verb: Verb, value: Value) -> str:
-    """Write a value; one that the verb is not for is marked, and written as its type is by default."""
+    """Format one argument. If the verb does not suit its type, use the default format inside a ``%!`` error marker."""
     text = _formatted(verb, value)
     if text is not None:
         return _pad(text, verb)

@@ -1,4 +1,4 @@
-"""The functions that every context has."""
+"""The standard OTTL functions, available in every context."""
 
 from typing import Final
 

@@ -77,7 +77,10 @@ def to_upper_case(target: str) -> str:
 
 @declare(TEXTS, "Substring", _TARGET, ("start", INT), ("length", INT), ("utf8_safe", BOOL, False))
 def substring(target: str, start: int, length: int, utf8_safe: bool) -> str:
-    """Cut by bytes. A character that is cut in half is left out: an OTLP string cannot hold a part of one."""
+    """OTTL's ``Substring``, with byte offsets.
+
+    A partly covered character is omitted, since OTLP strings must be valid UTF-8.
+    """
     data = target.encode()
     if start < 0:
         raise EvalError(f"invalid start for substring function, {start} cannot be negative")

@@ -159,7 +159,7 @@ def _read_number(parts: _Parts, letter: str) -> None:
 
 
 def _read_silent_fraction(parts: _Parts) -> None:
-    """Take a fraction after the seconds that the layout does not name, as Go does."""
+    """Consume fractional seconds even though the layout has no directive for them, as Go does."""
     names_it = any(f"%{letter}" in parts.layout for letter in _FRACTIONS)
     if not names_it and parts.text[parts.position + 1 : parts.position + 2].isdecimal():
         parts.position += 1

@@ -24,7 +24,7 @@ _XPATH: Final = Type(_checked, is_strict=True)
 
 @declare(XML, "ParseXML", _TARGET)
 def parse_xml(target: str) -> dict[str, Value]:
-    """Return tag, attributes, content and children of each element."""
+    """OTTL's ``ParseXML``: convert each element to a map of its tag, attributes, content and children."""
     roots = [child for child in parse_markup(target).children if child.kind is Kind.ELEMENT]
     if len(roots) != 1:
         raise EvalError("trailing bytes after parsing xml")
@@ -46,7 +46,7 @@ def _element(element: Node) -> dict[str, Value]:
 
 @declare(XML, "ParseSimplifiedXML", _TARGET)
 def parse_simplified_xml(target: str) -> dict[str, Value]:
-    """Return elements with a value as strings, those with elements as maps, and those that repeat as lists."""
+    """OTTL's ``ParseSimplifiedXML``: leaf elements become strings, nested ones maps, and repeated ones lists."""
     return _simplified(parse_markup(target))
 
 
@@ -68,7 +68,7 @@ def _simplified(parent: Node) -> dict[str, Value]:
 
 
 def _leaf(element: Node) -> str:
-    """Return the first text of an element that has no elements."""
+    """Return the first text node of a leaf element, or "" if the element has child elements."""
     if any(child.kind is Kind.ELEMENT for child in element.children):
         return ""
     return next((child.data for child in element.children if child.kind in {Kind.TEXT, Kind.CDATA}), "")
@@ -133,7 +133,7 @@ def convert_text(target: str, xpath: str, element_name: str) -> str:
 
 
 def _wrap_texts(node: Node, name: str) -> None:
-    """Give each text that is not alone in its element an element of its own."""
+    """Wrap each text node that has siblings in a new element called ``name``, recursively."""
     for child in node.children:
         if child.kind is Kind.ELEMENT:
             _wrap_texts(child, name)

@@ -1,4 +1,4 @@
-"""XML as a tree: several roots are allowed, document types and entities of their own are not taken in."""
+"""The XML tree model and parser. Multiple root elements are allowed; DTDs and custom entities are not processed."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -26,7 +26,7 @@ class Kind(Enum):
 
 @dataclass(eq=False, slots=True)
 class Node:
-    """``data`` is the tag of an element and the text of all others."""
+    """A node of an XML tree. ``data`` is the tag name for an element, and the text for other kinds."""
 
     kind: Kind
     data: str = ""
@@ -39,14 +39,14 @@ class Node:
         self.children.append(child)
 
     def walk(self) -> "Iterator[Node]":
-        """Return this node and all below it, in their order."""
+        """Yield this node and all its descendants, in document order."""
         yield self
         for child in self.children:
             yield from child.walk()
 
     @property
     def text(self) -> str:
-        """All text within, as XPath's string value."""
+        """The node's XPath string value: all the text that it contains."""
         if self.kind not in {Kind.DOCUMENT, Kind.ELEMENT}:
             return self.data
         return "".join(node.data for node in self.walk() if node.kind in {Kind.TEXT, Kind.CDATA})
@@ -57,7 +57,7 @@ def parse_markup(text: str) -> Node:
 
 
 def write_markup(node: Node) -> str:
-    """Write a node as upstream's library does: every element with an end tag."""
+    """Serialize a node as XML. As in the Collector, every element has an explicit end tag."""
     match node.kind:
         case Kind.DOCUMENT:
             return "".join(map(write_markup, node.children))

@@ -31,7 +31,7 @@ _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uff
 
 @dataclass(frozen=True, slots=True)
 class Attribute:
-    """An attribute as a node."""
+    """An XML attribute selected by an XPath expression."""
 
     owner: Node
     name: str
@@ -128,7 +128,10 @@ def _string(value: Any) -> str:
 
 
 class _Copy:
-    """A document as lxml elements, with the way back to its nodes. Names that XML forbids match only ``*``."""
+    """An lxml copy of an XML document, with a mapping back to the original nodes.
+
+    Elements with invalid XML names match only ``*``.
+    """
 
     def __init__(self, etree: Any, document: Node) -> None:
         self._etree = etree

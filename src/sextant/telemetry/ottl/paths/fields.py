@@ -1,4 +1,4 @@
-"""The kinds of fields that messages have, each with its getter and its setter."""
+"""Builders of OTTL path getters and setters for each type of OTLP field."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ _UINT64: Final = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One path segment: its own value, its indexed form, and its subfields."""
+    """The accessors of one OTTL path segment: for its value, for indexing it by keys, and for its subfields."""
 
     whole: Expression | None = None
     by_keys: Callable[[Sequence[Expression]], Expression] | None = None
@@ -24,7 +24,7 @@ class Entry:
 
 
 def expect(value: Value, kind: type, name: str) -> None:
-    """Refuse to set a field of type ``name`` to a value of another one."""
+    """Raise ``EvalError`` unless ``value`` has the type ``kind``. ``name`` is the type's name in the message."""
     if type(value) is not kind:
         raise EvalError(f"expected {name} but got {type_name(value)}")
 
@@ -46,7 +46,7 @@ def boolean(owner: str, name: str) -> Entry:
 
 
 def number(owner: str, name: str, *, mask: int = _UINT32) -> Entry:
-    """Return a count or an enum; as in Go, what does not fit loses its upper bits."""
+    """Return the path accessors for a count or enum field. As in Go, values that overflow lose their upper bits."""
 
     def set_(context: Context, value: Value) -> None:
         expect(value, int, "int64")
@@ -60,7 +60,7 @@ def unix_nano(owner: str, name: str) -> Entry:
 
 
 def instant(owner: str, name: str) -> Entry:
-    """Return a timestamp as a time."""
+    """Return the path accessors that expose a nanosecond timestamp field as a ``Time``."""
     get_nanoseconds = attrgetter(f"{owner}.{name}")
 
     def set_(context: Context, value: Value) -> None:
@@ -71,7 +71,10 @@ def instant(owner: str, name: str) -> Entry:
 
 
 def identifier(owner: str, name: str, kind: str) -> Entry:
-    """Return an id, with its hexadecimal form as ``string``; an empty one is all zeros."""
+    """Return the path accessors for an ID field, with the subfield ``string`` for its hex form.
+
+    An empty ID reads as all zeros.
+    """
     length = 16 if kind == "TraceID" else 8
     none = bytes(length)
     get_bytes = attrgetter(f"{owner}.{name}")
@@ -105,7 +108,7 @@ def _from_hex(value: str, length: int) -> bytes:
 
 
 def attributes(pairs: str) -> Entry:
-    """Return a map of attributes; ``pairs`` is the way to it from the context."""
+    """Return the path accessors for an attribute map. ``pairs`` is its dotted location in the context."""
     pairs_of = attrgetter(pairs)
     whole = Expression(
         lambda context: Map(pairs_of(context)), lambda context, value: set_map(Map(pairs_of(context)), value)
@@ -114,7 +117,7 @@ def attributes(pairs: str) -> Entry:
 
 
 def message(path: str, fields: dict[str, Entry]) -> Entry:
-    """Return a whole message that may be copied over another one of its type."""
+    """Return the path accessors for a whole protobuf message. The setter copies from a message of the same type."""
     get = attrgetter(path)
 
     def set_(context: Context, value: Value) -> None:
@@ -128,7 +131,7 @@ def message(path: str, fields: dict[str, Entry]) -> Entry:
 
 
 def messages(path: str) -> Entry:
-    """Return a list of messages that may be copied over another one of its type."""
+    """Return the path accessors for a repeated message field. The setter copies from a list of the same type."""
     get = attrgetter(path)
     return Entry(Expression(get, lambda context, value: replace_messages(get(context), value)))
 

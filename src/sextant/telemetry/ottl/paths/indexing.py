@@ -1,4 +1,4 @@
-"""Reaching into maps and lists by keys that are constants or expressions."""
+"""OTTL indexing of maps and lists, with constant or computed keys."""
 
 from collections.abc import Callable, Sequence
 from typing import Any

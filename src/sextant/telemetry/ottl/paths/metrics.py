@@ -21,13 +21,13 @@ POINT_ENUMS: Final = {"FLAG_NONE": 0, "FLAG_NO_RECORDED_VALUE": 1, **METRIC_ENUM
 
 
 def _data(context: Context) -> Any:
-    """Return the message with the data points; None for a metric without a type."""
+    """Return the metric's typed data (gauge, sum and so on), or None if the metric has no type."""
     kind = context.metric.WhichOneof("data")
     return None if kind is None else getattr(context.metric, kind)
 
 
 def _of_data(name: str, kind: type, type_: str) -> Entry:
-    """Return a property that only some types of metrics have."""
+    """Return the path accessors for a field that only some metric types have."""
 
     def set_(context: Context, value: Value) -> None:
         expect(value, kind, type_)
@@ -45,7 +45,7 @@ def _set_points(context: Context, value: Value) -> None:
 
 
 def _keep_type(_: Context, value: Value) -> None:
-    """Leave the type of a metric as it is, as upstream: changing it is the job of functions."""
+    """The setter of a metric's ``type``, which changes nothing, as in the Collector. Only functions convert types."""
     expect(value, int, "int64")
 
 
@@ -62,7 +62,10 @@ METRIC: Final[dict[str, Entry]] = {
 
 
 def _of_point(name: str, kind: type, mask: int = 0) -> Entry:
-    """Return a field that only some types of data points have; values of other types are ignored, as upstream."""
+    """Return the path accessors for a field that only some data point types have.
+
+    As in the Collector, setting a value of the wrong type is ignored.
+    """
 
     def set_(context: Context, value: Value) -> None:
         if type(value) is kind and hasattr(context.point, name):
@@ -83,7 +86,7 @@ def _point_time(name: str) -> Entry:
 
 
 def _numbers(owner: str, name: str, kind: type) -> Entry:
-    """Return a list of numbers, of a message that not every data point has."""
+    """Return the path accessors for a numeric list, such as bucket counts, that only some data point types have."""
 
     def holder(context: Context) -> Any:
         return getattr(context.point, owner, None) if owner else context.point
@@ -155,7 +158,10 @@ DATA_POINT: Final[dict[str, Entry]] = {
 
 
 def _number(name: str, kind: type) -> Entry:
-    """Return an exemplar's value as one type: zero when it is of the other, as upstream."""
+    """Return the path accessors for an exemplar's int or double value.
+
+    As in the Collector, it reads as zero if the exemplar holds the other type.
+    """
 
     def set_(context: Context, value: Value) -> None:
         if type(value) is kind:

@@ -56,7 +56,7 @@ def _state_entry(keys: "tuple[Expression, ...] | list[Expression] | object") -> 
 
 
 def members(state: str) -> dict[str, str]:
-    """Return the members of a trace state in their order."""
+    """Parse a W3C ``tracestate`` value into its members, in order."""
     pairs = (member.strip().partition("=") for member in state.split(",") if "=" in member)
     return {key: value for key, _, value in pairs}
 

@@ -1,4 +1,4 @@
-"""Actions on attributes, as ``attributes`` and ``resource`` have them in their configuration."""
+"""The attribute actions (insert, update, delete and so on) shared by the ``attributes`` and ``resource`` processors."""
 
 import hashlib
 import math
@@ -22,7 +22,7 @@ _TYPES: Final = ("int", "double", "string")
 
 
 class Action(Config, frozen=True):
-    """One action; the case of ``action`` does not matter."""
+    """One entry of ``actions``: an operation on attributes. The ``action`` name is case-insensitive."""
 
     key: str = ""
     value: Any = None
@@ -182,7 +182,7 @@ def _hash(action: Action) -> Change:
 
 
 def hashed(value: AnyValue) -> str:
-    """Return the SHA-256 of a value in the form that upstream gives to it."""
+    """Return a value's SHA-256 for the ``hash`` action, encoding the value to bytes as the Collector does."""
     match get_value(value):
         case str() as text:
             data = text.encode()
@@ -221,7 +221,7 @@ def _convert(action: Action) -> Change:
 
 
 def _converted(value: Any, kind: str) -> str | int | float | None:
-    """Return a value as another type; None leaves it as it is."""
+    """Convert a value to the type ``kind`` for the ``convert`` action. None means that it stays unchanged."""
     if kind == "string":
         return to_text(value)
     if not isinstance(value, str | bool | int | float):

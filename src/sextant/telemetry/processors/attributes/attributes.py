@@ -1,4 +1,4 @@
-"""The processor: the actions applied to the attributes of every item that is chosen."""
+"""The ``attributes`` processor: applies the actions to every item that ``include`` and ``exclude`` select."""
 
 from typing import Any
 

@@ -8,7 +8,7 @@ from sextant.telemetry.processors.matching import MatchProperties
 
 
 class AttributesConfig(Config, frozen=True):
-    """Actions for the items that are included and not excluded."""
+    """Configuration of the ``attributes`` processor: the actions, and the ``include`` and ``exclude`` filters."""
 
     include: MatchProperties | None = None
     exclude: MatchProperties | None = None

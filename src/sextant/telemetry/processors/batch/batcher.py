@@ -103,7 +103,10 @@ class Batcher(Processor):
             self._begin(shard, host)
 
     def _begin(self, shard: Shard, host: Host) -> None:
-        """Send in the processor's own task, so that a disconnecting client cannot cancel the batch."""
+        """Start sending a shard's batch.
+
+        It runs in the processor's own task, so a disconnecting client cannot cancel it.
+        """
         shard.sending = asyncio.Event()
         host.spawn(self._run(shard, host), name="send")
 

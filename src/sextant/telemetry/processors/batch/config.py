@@ -7,7 +7,10 @@ from sextant.telemetry.exporterhelper.config import check_keys
 
 
 class BatchConfig(Config, frozen=True):
-    """Batch sizes count items. A ``send_batch_max_size`` of 0 means no limit, and a ``timeout`` of 0 sends at once."""
+    """Configuration of the ``batch`` processor.
+
+    Sizes count items. A ``send_batch_max_size`` of 0 means no limit, and a ``timeout`` of 0 sends at once.
+    """
 
     timeout: Duration = Duration(0.2)
     send_batch_size: int = 8192

@@ -11,7 +11,7 @@ TYPES: Final = {"exponentialhistogram": "exponential_histogram", "histogram": "h
 
 
 class MatchMetrics(Config, frozen=True):
-    """Metrics by name and by type."""
+    """An ``include`` or ``exclude`` filter that matches metrics by name and type."""
 
     match_type: Literal["", "strict", "regexp"] = ""
     regexp: RegexpOptions | None = None
@@ -20,7 +20,7 @@ class MatchMetrics(Config, frozen=True):
 
 
 class CumulativeToDeltaConfig(Config, frozen=True):
-    """``max_staleness`` of 0 remembers series for ever."""
+    """Configuration of the ``cumulative_to_delta`` processor. With a ``max_staleness`` of 0, series never expire."""
 
     max_staleness: Duration = Duration(3600)
     initial_value: Literal["auto", "keep", "drop"] = "auto"

@@ -1,4 +1,4 @@
-"""The processor: the last data point of every series is remembered."""
+"""The ``cumulative_to_delta`` processor, which tracks the previous data point of each series to compute deltas."""
 
 import math
 from collections.abc import Callable

@@ -1,1 +1,1 @@
-"""Drops telemetry that meets conditions."""
+"""The ``filter`` processor, which drops telemetry that matches conditions."""

@@ -31,10 +31,10 @@ class Group(Config, frozen=True):
     error_mode: ErrorMode | None = None
 
     def read(self, signal: Signal, environment: Environment) -> dict[str, list[Condition]]:
-        """Return the conditions by context.
+        """Compile the OTTL conditions, grouped by context.
 
         Raises:
-            ParseError: a text is wrong, or no context knows all that it uses.
+            ParseError: a condition is invalid, or no context supports everything that it uses.
 
         """
         candidates = CONTEXTS_OF[signal]
@@ -50,7 +50,7 @@ class Group(Config, frozen=True):
 
 
 class TraceFilters(Config, frozen=True):
-    """Conditions by context."""
+    """``traces``: OTTL drop conditions for resources, spans and span events."""
 
     resource: list[str] = msgspec.field(default_factory=list)
     span: list[str] = msgspec.field(default_factory=list)
@@ -58,7 +58,7 @@ class TraceFilters(Config, frozen=True):
 
 
 class SpanFilters(Config, frozen=True):
-    """Spans by their properties."""
+    """``spans``: the legacy ``include`` and ``exclude`` filters for spans."""
 
     include: MatchProperties | None = None
     exclude: MatchProperties | None = None
@@ -75,7 +75,7 @@ class MetricProperties(Config, frozen=True):
 
 
 class MetricFilters(Config, frozen=True):
-    """Conditions by context, or properties."""
+    """One signal's filters: OTTL drop conditions by context, or legacy ``include`` and ``exclude`` properties."""
 
     include: MetricProperties | None = None
     exclude: MetricProperties | None = None
@@ -86,7 +86,7 @@ class MetricFilters(Config, frozen=True):
 
 
 class SeverityProperties(Config, frozen=True):
-    """The least severity by name or number."""
+    """Matches log records by a minimum severity, given as a name or a number."""
 
     min: str = ""
     match_undefined: bool = False
@@ -97,7 +97,7 @@ class SeverityProperties(Config, frozen=True):
 
 
 class LogProperties(Config, frozen=True):
-    """Log records by their properties."""
+    """The properties that the legacy ``include`` and ``exclude`` filters match log records by."""
 
     match_type: Literal["strict", "regexp"] = "strict"
     resource_attributes: list[AttributeMatch] = msgspec.field(default_factory=list)
@@ -108,7 +108,7 @@ class LogProperties(Config, frozen=True):
 
 
 class LogFilters(Config, frozen=True):
-    """Conditions by context, or properties."""
+    """One signal's filters: OTTL drop conditions by context, or legacy ``include`` and ``exclude`` properties."""
 
     include: LogProperties | None = None
     exclude: LogProperties | None = None
@@ -117,7 +117,10 @@ class LogFilters(Config, frozen=True):
 
 
 class FilterConfig(Config, frozen=True):
-    """The data to drop, by signal. Conditions on profiles are accepted but have no effect."""
+    """Configuration of the ``filter`` processor: the data to drop, by signal.
+
+    Conditions on profiles are accepted but have no effect.
+    """
 
     error_mode: ErrorMode = ErrorMode.IGNORE
     trace_conditions: list[Group] = msgspec.field(default_factory=list)
@@ -164,7 +167,7 @@ class FilterConfig(Config, frozen=True):
                 )
 
     def groups(self, signal: Signal) -> Sequence[Group]:
-        """Return all groups of conditions; those by context become one."""
+        """Return a signal's condition groups. Conditions listed per context, as under ``traces``, become one group."""
         by_context: dict[Signal, tuple[list[Group], dict[str, list[str]]]] = {
             Signal.TRACES: (
                 self.trace_conditions,

@@ -1,4 +1,4 @@
-"""The functions that conditions of ``filter`` have besides the standard ones."""
+"""The extra OTTL functions available in the ``filter`` processor's conditions."""
 
 from typing import Final
 
@@ -33,7 +33,7 @@ def build_has_value(_: Environment, key: Expression, value: Expression) -> Gette
 
 
 def functions_for(context: str) -> Functions:
-    """Return all functions of a context: conditions have no editors."""
+    """Return the OTTL functions for filter conditions in a context. They include only converters, not editors."""
     if context == "metric":
         return {**CONVERTERS, **_METRICS}
     return {**CONVERTERS, **SPAN_FUNCTIONS} if context == "span" else CONVERTERS

@@ -13,10 +13,10 @@ _NAMES = ("MetricName", "MetricType", "HasLabel", "Label")
 
 
 def label_test(expressions: Sequence[str]) -> Predicate:
-    """Return whether a data point of the metric meets one of the expressions.
+    """Compile a predicate that is true if any data point of a metric matches any of the expressions.
 
     Raises:
-        ValueError: one of them is wrong.
+        ValueError: an expression is invalid.
 
     """
     conditions = [compile_condition(text, _NAMES) for text in expressions]

@@ -22,7 +22,7 @@ from sextant.telemetry.processors.matching import (
 
 
 def unwanted(signal: Signal, config: FilterConfig) -> Iterator[Mapping[str, Predicate]]:
-    """Yield predicates by context. An item is dropped if one is true."""
+    """Yield the drop predicates of the legacy filters, by OTTL context. An item is dropped if any is true."""
     if signal is Signal.TRACES:
         for properties in (config.spans.include, config.spans.exclude):
             if properties is not None:
@@ -67,7 +67,7 @@ def _log_test(properties: LogProperties) -> Predicate:
 
 
 def _metric_tests(properties: MetricProperties) -> dict[str, Predicate]:
-    """Return a test of the metric and one of the resource, each only if something is said of it."""
+    """Return the predicates for the metric and resource contexts, omitting one that has no criteria."""
     tests: dict[str, Predicate] = {}
     if properties.match_type == "expr":
         if properties.expressions:

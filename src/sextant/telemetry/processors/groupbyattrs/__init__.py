@@ -1,1 +1,1 @@
-"""Moves attributes of items to their resource, and puts equal resources together."""
+"""The ``groupbyattrs`` processor, which moves item attributes to the resource and merges identical resources."""

@@ -62,7 +62,7 @@ class Grouper(Processor):
         return groups.message
 
     def _resource(self, signal: Signal, resource: Any, item: Any) -> Any:
-        """Take the keys' attributes from the item, and return its resource with them."""
+        """Remove the grouping attributes from an item, and return a copy of its resource that has them."""
         attributes = Map(item.attributes)
         moved: dict[str, Value] = {}
         for key in self._keys:

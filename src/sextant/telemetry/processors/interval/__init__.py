@@ -1,1 +1,1 @@
-"""Keeps of every series the last data point of an interval."""
+"""The ``interval`` processor, which aggregates metrics and emits each series' latest value once per interval."""

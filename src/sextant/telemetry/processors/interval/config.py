@@ -4,14 +4,14 @@ from sextant.telemetry.component import Config, Duration
 
 
 class PassThrough(Config, frozen=True):
-    """Types that are passed on as they come."""
+    """``pass_through``: the metric types that are forwarded at once instead of being aggregated."""
 
     gauge: bool = False
     summary: bool = False
 
 
 class IntervalConfig(Config, frozen=True):
-    """How often metrics are sent on."""
+    """Configuration of the ``interval`` processor: how often the aggregated metrics are emitted."""
 
     interval: Duration = Duration(60)
     pass_through: PassThrough = PassThrough()

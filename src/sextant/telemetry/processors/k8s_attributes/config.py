@@ -73,7 +73,7 @@ class Extract(Config, frozen=True):
 
 
 class FieldFilter(Config, frozen=True):
-    """A condition on a field of pods."""
+    """A field selector that limits which pods are watched."""
 
     key: str = ""
     value: str = ""
@@ -81,7 +81,7 @@ class FieldFilter(Config, frozen=True):
 
 
 class LabelFilter(Config, frozen=True):
-    """A condition on a label of pods."""
+    """A label selector that limits which pods are watched."""
 
     key: str = ""
     value: str = ""

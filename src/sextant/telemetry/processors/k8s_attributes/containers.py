@@ -68,11 +68,11 @@ def image_parts(image: str) -> tuple[str, str, str]:
 
 
 def plain_id(status: Mapping[str, Any]) -> str:
-    """Return a container's id without the name of its runtime."""
+    """Return a container's ID without its runtime prefix, such as ``containerd://``."""
     return str(status.get("containerID", "")).rpartition("://")[2]
 
 
 def add_missing(attributes: Map, key: str, value: Value) -> None:
-    """Add an attribute unless there is one that is not empty."""
+    """Set an attribute unless it already has a non-empty value."""
     if attributes.get(key) in (None, ""):
         attributes.put(key, value)

@@ -14,7 +14,7 @@ _DAY: Final = 86400
 
 
 class FieldRules:
-    """The labels and annotations of one kind of objects."""
+    """The label and annotation extraction rules for one kind of Kubernetes object."""
 
     def __init__(self, kind: str, extract: Extract) -> None:
         annotations = [*extract.annotations, *([_OTEL_ANNOTATION] if extract.otel_annotations else [])]
@@ -27,7 +27,7 @@ class FieldRules:
         return bool(self.labels or self.annotations)
 
     def read(self, found: Object) -> dict[str, str]:
-        """Return the attributes of an object."""
+        """Extract attributes from an object's labels and annotations."""
         return read_fields(self.labels, found, "labels") | read_fields(self.annotations, found, "annotations")
 
 
@@ -59,19 +59,25 @@ def _reader(rule: FieldRule, prefix: str) -> Reader:
 
 
 def owner(found: Object, kind: str) -> Object | None:
-    """Return the reference to the owner of a kind."""
+    """Return the object's ownerReference of the given kind, or None."""
     references = found["metadata"].get("ownerReferences") or ()
     return next((reference for reference in references if reference.get("kind") == kind), None)
 
 
 def deployment_name(replicaset: str, pod: Object) -> str:
-    """Return the name of the deployment that made a pod's replica set, which ends in the hash of its template."""
+    """Derive a Deployment's name by removing the pod template hash from its ReplicaSet's name.
+
+    Return "" if there is no such suffix.
+    """
     template = (pod["metadata"].get("labels") or {}).get("pod-template-hash")
     return replicaset.removesuffix(f"-{template}") if template and replicaset.endswith(f"-{template}") else ""
 
 
 def cronjob_name(job: str, pod: Object) -> str:
-    """Return the name of the cron job that made a pod's job, which ends in the minute it was due."""
+    """Derive a CronJob's name by removing the scheduled-time suffix from its Job's name.
+
+    Return "" if there is no such suffix.
+    """
     _, name, minute = _SCHEDULED.groups(job) or ("", "", "")
     if not name or not minute:
         return ""

@@ -37,7 +37,7 @@ from sextant.telemetry.processors.k8s_attributes.owners import (
 )
 
 Identifier = tuple[tuple[str, str], ...]
-"""Pairs of a source's name, "" for the connection, and its value."""
+"""A pod association key, as (source name, value) pairs. The name "" stands for the connection's address."""
 
 _KINDS: Final[Mapping[str, ResourceType]] = {
     "namespace": NAMESPACES,
@@ -102,7 +102,7 @@ class ClusterView:
         yield factory.informer(PODS, namespace, selection).add_handler(handler)
 
     def pod(self, identifier: Identifier) -> Object | None:
-        """Return the pod with these values, unless it is to be ignored."""
+        """Look up a pod by its association identifier. Return None if it is unknown or ignored."""
         self._expire()
         found = self._pods.get(identifier)
         return None if found is None or self.is_ignored(found) else found
@@ -115,7 +115,7 @@ class ClusterView:
                 del self._pods[gone]
 
     def related(self, kind: str, key: str) -> Object | None:
-        """Return a followed object by its uid, a namespace or node by its name."""
+        """Look up a cached object: a namespace or node by name, and any other kind by UID."""
         return self._by_uid.get(kind, {}).get(key)
 
     def _add(self, pod: Object) -> None:
@@ -238,10 +238,10 @@ def _keeping(objects: dict[str, Object], key: str) -> EventHandler:
 
 
 def check_environment(config: K8sAttributesConfig) -> None:
-    """Refuse a filter by a variable that is not set.
+    """Check that the variable named by ``filter::node_from_env_var`` is set.
 
     Raises:
-        ValueError: there is no such variable.
+        ValueError: it is not set.
 
     """
     name = config.filter.node_from_env_var

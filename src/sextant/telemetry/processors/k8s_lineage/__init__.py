@@ -1,1 +1,1 @@
-"""The processor ``k8s_lineage``: the cluster's own spans, joined into traces."""
+"""The ``k8s_lineage`` processor, which joins the spans of the cluster's own components into causal traces."""

@@ -1,4 +1,4 @@
-"""Makes each span on an object a child of the write that caused it."""
+"""Reparents each span about a Kubernetes object under the span of the API write that caused it."""
 
 import asyncio
 from collections import OrderedDict
@@ -17,7 +17,10 @@ _MAX_AGE: Final = Duration(300)
 
 
 class LineageConfig(Config, frozen=True):
-    """How long a span waits for its cause to arrive, and for how long a write counts as a cause."""
+    """Configuration of ``k8s_lineage``.
+
+    It sets how long a span waits for the API write that caused it, and how long a write can still be a parent.
+    """
 
     wait: Duration = _WAIT
     max_age: Duration = _MAX_AGE
@@ -30,7 +33,11 @@ class _Write(NamedTuple):
 
 
 class Lineage(Processor):
-    """Remembers the latest write of each object. Payloads without the cluster's spans pass undecoded."""
+    """The ``k8s_lineage`` processor.
+
+    It tracks each object's latest API write span, to use as the parent of later spans. Payloads without spans from the
+    cluster's components pass through undecoded.
+    """
 
     needs = Level.RAW
 
@@ -65,7 +72,10 @@ class Lineage(Processor):
                     await self._changed.wait()
 
     def _adopt(self, span: Any, key: str) -> bool:
-        """Put the span below the latest write of the object that its attribute names; return whether one is known."""
+        """Reparent a span under the latest write to the object whose UID is in the attribute ``key``.
+
+        Return whether such a write is known.
+        """
         write = self._writes.get(_uid(span, key))
         if write is not None and span.start_time_unix_nano - write.start <= self._config.max_age * 1e9:
             span.trace_id, span.parent_span_id = write.trace_id, write.span_id

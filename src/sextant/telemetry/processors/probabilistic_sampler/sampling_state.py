@@ -17,12 +17,12 @@ class Carrier(Protocol):
     randomness: int | None
 
     def save(self, threshold: int, randomness: int | None) -> None:
-        """Write the new threshold, and random bits that were not there before."""
+        """Record the new sampling threshold in the item, and the randomness value if it had none."""
         ...
 
 
 class SpanCarrier:
-    """The member ``ot`` of a trace state: ``ot=rv:RANDOMNESS;th:THRESHOLD``."""
+    """A span's sampling information, in the ``ot`` member of its trace state: ``ot=rv:RANDOMNESS;th:THRESHOLD``."""
 
     def __init__(self, span: Any) -> None:
         self._span = span
@@ -50,7 +50,7 @@ class SpanCarrier:
 
 
 class RecordCarrier:
-    """The attributes ``sampling.threshold`` and ``sampling.randomness``."""
+    """A log record's sampling information, in the attributes ``sampling.threshold`` and ``sampling.randomness``."""
 
     def __init__(self, record: Any) -> None:
         self._attributes = Map(record.attributes)

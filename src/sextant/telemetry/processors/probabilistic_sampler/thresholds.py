@@ -14,7 +14,10 @@ class SamplingError(ValueError):
 
 
 def threshold_for(probability: float, precision: int) -> int:
-    """Return the threshold of a probability, rounded to hexadecimal digits; more of them near 0 and near 1."""
+    """Convert a sampling probability to a rejection threshold with ``precision`` hex digits.
+
+    Probabilities near 0 or 1 get more digits.
+    """
     if probability >= 1:
         return 0
     if probability < LEAST:
@@ -59,7 +62,10 @@ _BUCKETS: Final = 1 << 14
 
 
 def hashed_randomness(data: bytes, seed: int) -> int:
-    """Return random bits made from a hash, FNV-1a with 32 bits, whose lower 14 decide."""
+    """Derive the randomness value for ``hash_seed`` mode from a 32-bit FNV-1a hash.
+
+    The hash's low 14 bits determine the decision.
+    """
     digest = 0x811C9DC5
     for byte in seed.to_bytes(4, "little") + data:
         digest = (digest ^ byte) * 0x01000193 & 0xFFFFFFFF
@@ -68,5 +74,5 @@ def hashed_randomness(data: bytes, seed: int) -> int:
 
 
 def bucket_threshold(percentage: float) -> int:
-    """Return the threshold for hashed randomness."""
+    """Convert a sampling percentage to the rejection threshold for ``hash_seed`` mode."""
     return NEVER - (int(percentage * (_BUCKETS / 100)) << 42)

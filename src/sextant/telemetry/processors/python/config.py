@@ -8,7 +8,10 @@ from sextant.telemetry.component import Config
 
 
 class PythonConfig(Config, frozen=True):
-    """``function`` is ``module:name``. ``path`` lists additional directories to import the module from."""
+    """Configuration of the ``python`` processor.
+
+    ``function`` is ``module:name``, and ``path`` lists additional directories to import the module from.
+    """
 
     function: str = ""
     path: list[str] = msgspec.field(default_factory=list)

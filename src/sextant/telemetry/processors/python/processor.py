@@ -38,10 +38,10 @@ def load_function(config: PythonConfig) -> Function:
 
 
 def check_parameter(function: Function, signal: Signal) -> None:
-    """See that a function with type hints is meant for the items of ``signal``.
+    """Check that the function's type hint, if it has one, matches the item type of ``signal``.
 
     Raises:
-        TypeError: it is meant for others.
+        TypeError: the hint is for another signal's items.
 
     """
     target = function if inspect.isroutine(function) else type(function).__call__

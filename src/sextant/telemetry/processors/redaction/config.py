@@ -25,7 +25,7 @@ class UrlSanitizer(Config, frozen=True):
 
 
 class DatabaseSanitizer(Config, frozen=True):
-    """The attributes with statements of one kind of database."""
+    """Sanitizer settings for one database system: the attributes that contain its statements."""
 
     enabled: bool = False
     attributes: list[str] = msgspec.field(default_factory=list)
@@ -45,7 +45,10 @@ class DatabaseSanitizers(Config, frozen=True):
 
 
 class RedactionConfig(Config, frozen=True):
-    """Without ``allow_all_keys`` only ``allowed_keys`` stay."""
+    """Configuration of the ``redaction`` processor.
+
+    Unless ``allow_all_keys`` is set, attributes not in ``allowed_keys`` are removed.
+    """
 
     allow_all_keys: bool = False
     allowed_keys: list[str] = msgspec.field(default_factory=list)
@@ -77,10 +80,10 @@ class RedactionConfig(Config, frozen=True):
             self.patterns(name)
 
     def patterns(self, name: str) -> list[Regex]:
-        """Return one of the lists as regular expressions.
+        """Compile the configured pattern list ``name`` to regular expressions.
 
         Raises:
-            ValueError: one of them is wrong.
+            ValueError: a pattern is invalid.
 
         """
         try:

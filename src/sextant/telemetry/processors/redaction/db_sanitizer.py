@@ -14,7 +14,7 @@ _DIGITS: Final = Regex("[0-9]+")
 
 
 def without_sql_values(text: str) -> str:
-    """Replace literals by ``?``, and digits in names."""
+    """Obfuscate an SQL statement: replace literals, and digits in identifiers, with ``?``."""
 
     def changed(token: str) -> str:
         if token.startswith(("--", "/*", "$")):
@@ -50,7 +50,7 @@ _WORDS: Final = Regex(r'"(?:[^"\\]|\\.)*"|\S+')
 
 
 def without_redis_values(text: str) -> str:
-    """Replace the values of commands, which stand one in a line, by ``?``; keys stay."""
+    """Obfuscate Redis commands, one per line: replace values with ``?`` and keep the keys."""
     return "\n".join(_redis_line(line) for line in text.strip().splitlines())
 
 
@@ -69,7 +69,7 @@ def _redis_line(line: str) -> str:
 
 
 def without_memcached_values(text: str) -> str:
-    """Return the command without the data that follows it."""
+    """Obfuscate a Memcached command by dropping the data block that follows it."""
     return text.partition("\r\n")[0].strip()
 
 

@@ -18,7 +18,7 @@ _HASHES: Final[dict[str, Callable[[bytes], Any]]] = {
     "sha3": hashlib.sha3_256,
 }
 _DATABASE_KINDS: Final = (1, 2, 3)
-"""Internal, server, client."""
+"""The span kinds that can be database calls: internal, server and client."""
 
 
 class Masker:
@@ -46,7 +46,10 @@ class Masker:
         return str(_HASHES[name](text.encode()).hexdigest())
 
     def attribute(self, text: str, key: str, system: str) -> str:
-        """Return the text of an attribute; ``system`` is its database, which log records need not name."""
+        """Mask and sanitize an attribute's value.
+
+        ``system`` is the item's database system, which log records may omit.
+        """
         text = self._masked(text)
         if key in self._urls:
             text = sanitized(text)
@@ -56,7 +59,7 @@ class Masker:
         return text
 
     def body(self, text: str) -> str:
-        """Return a text of a log's body, which is cleaned in every way that is switched on."""
+        """Mask a string in a log body, and apply every enabled sanitizer to it."""
         text = self._masked(text)
         if self._config.url_sanitizer.enabled:
             text = sanitized(text)
@@ -65,7 +68,7 @@ class Masker:
         return text
 
     def name(self, span: Any) -> str:
-        """Return the name for a span."""
+        """Return the span's name after URL and database sanitizing, where those are enabled for span names."""
         urls, databases = self._config.url_sanitizer, self._config.db_sanitizer
         if urls.enabled and urls.sanitize_span_name:
             name = sanitized_name(span)
@@ -86,7 +89,7 @@ class Masker:
 
 
 def database_system(attributes: Any) -> str:
-    """Return the name of the database that a span is about, in small letters."""
+    """Return ``db.system.name`` or ``db.system`` in lowercase, or "" if neither is set."""
     found = Map(attributes)
     for key in ("db.system.name", "db.system"):
         value = found.get(key)

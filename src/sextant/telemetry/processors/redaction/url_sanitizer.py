@@ -25,7 +25,7 @@ _SERVER_OR_CLIENT: Final = (2, 3)
 
 
 def sanitized(path: str) -> str:
-    """Return a path without its query; segments with digits, and letters that make no word, are ``*``."""
+    """Strip a URL path's query, and replace segments that contain digits or do not look like words with ``*``."""
     segments = path.partition("?")[0].partition("#")[0].partition("&")[0].split("/")[:_MOST_SEGMENTS]
     return "/".join(segment if not segment or _is_word(segment) else "*" for segment in segments)
 
@@ -37,7 +37,10 @@ def _is_word(segment: str) -> bool:
 
 
 def sanitized_name(span: Any) -> str | None:
-    """Return a better name for a span of HTTP; None for others, and where nothing of the name would be left."""
+    """Return an HTTP span's name with its path sanitized.
+
+    Return None for other spans, or if nothing of the name would remain.
+    """
     if span.kind not in _SERVER_OR_CLIENT:
         return None
     attributes = Map(span.attributes)

@@ -18,7 +18,7 @@ from sextant.telemetry.processors.attributes.actions import Action, check, compi
 
 
 class ResourceConfig(Config, frozen=True):
-    """Actions for the attributes of each resource."""
+    """Configuration of the ``resource`` processor: the actions to apply to resource attributes."""
 
     attributes: list[Action] = msgspec.field(default_factory=list)
 

@@ -73,7 +73,7 @@ class Patterns(Config, frozen=True):
 
 
 class Env(Config, frozen=True):
-    """Which attributes of the environment variable are taken."""
+    """Settings of the ``env`` detector: which attributes to take from ``OTEL_RESOURCE_ATTRIBUTES``."""
 
     attributes: Patterns = Patterns()
 
@@ -109,7 +109,7 @@ class EC2(Tagged, frozen=True):
 
 
 class EKS(Remote, frozen=True):
-    """All is read from the metadata server, so the node's name is not needed."""
+    """Settings of the EKS detector. It reads everything from the metadata server, so it needs no node name."""
 
     node_from_env_var: str = ""
 
@@ -127,7 +127,10 @@ class Node(Cluster, frozen=True):
 
 
 class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
-    """Detectors run in order, and the first value found for an attribute wins."""
+    """Configuration of the ``resource_detection`` processor.
+
+    Detectors run in order, and the first value found for an attribute wins.
+    """
 
     detectors: list[str] = msgspec.field(default_factory=lambda: ["env"])
     override: bool = True
@@ -161,10 +164,10 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
             self.wanted(name)
 
     def wanted(self, detector: str) -> frozenset[str]:
-        """Return the names of the attributes that a detector is to find.
+        """Return the names of a detector's enabled resource attributes.
 
         Raises:
-            ValueError: the configuration names one that it does not know.
+            ValueError: the configuration names an attribute that the detector does not have.
 
         """
         section = getattr(self, "lambda_" if detector == "lambda" else detector)

@@ -42,10 +42,10 @@ class Detection:
         self._root = root
 
     async def detect(self) -> dict[str, Value]:
-        """Return the attributes of all detectors.
+        """Run all detectors and return their merged attributes.
 
         Raises:
-            SextantError: a detector failed, however often it was tried in the time there is.
+            SextantError: a detector still failed when its time for retries ran out.
 
         """
         config = self._config
@@ -158,7 +158,7 @@ class Detection:
 
 
 class DetectionFailedError(SextantError):
-    """A detector failed for good."""
+    """A resource detector failed, and will not be retried."""
 
 
 def _origin(endpoint: str) -> str:

@@ -100,7 +100,7 @@ def _cpu(root: Path) -> dict[str, Value]:
 
 
 def _ipv4(root: Path) -> Iterator[str]:
-    """Return the machine's addresses from the kernel's table of routes."""
+    """Yield the host's local IPv4 addresses, read from ``/proc/net/fib_trie``."""
     address, seen = "", set()
     for line in _text(root / "proc/net/fib_trie").splitlines():
         words = line.split()

@@ -1,4 +1,4 @@
-"""Policies that look at the spans of a trace."""
+"""The tail sampling policies that inspect a trace's spans, such as latency, attributes and status."""
 
 import logging
 from collections.abc import Callable
@@ -28,7 +28,7 @@ _INT64: Final = (-(1 << 63), (1 << 63) - 1)
 
 
 def latency(config: Latency) -> Policy:
-    """Return a policy on the time from the first start to the last end."""
+    """Build the ``latency`` policy. A trace's duration runs from its earliest span start to its latest span end."""
     upper = config.upper_threshold_ms
 
     def decide(trace: Trace) -> Decision:
@@ -46,10 +46,10 @@ def latency(config: Latency) -> Policy:
 
 
 def numeric_attribute(config: NumericAttribute) -> Policy:
-    """Return a policy on an integer attribute.
+    """Build the ``numeric_attribute`` policy, which tests an integer attribute against a range.
 
     Raises:
-        ValueError: there is no bound.
+        ValueError: neither bound is set.
 
     """
     if not config.min_value and not config.max_value:
@@ -67,10 +67,10 @@ def boolean_attribute(config: BooleanAttribute) -> Policy:
 
 
 def string_attribute(config: StringAttribute) -> Policy:
-    """Return a policy on an attribute's text.
+    """Build the ``string_attribute`` policy, which matches exact values or regular expressions.
 
     Raises:
-        ValueError: a regular expression is wrong.
+        ValueError: a regular expression is invalid.
 
     """
     if not config.enabled_regex_matching:
@@ -134,7 +134,7 @@ def trace_flags(trace: Trace) -> Decision:
 
 
 def trace_state(config: TraceState) -> Policy:
-    """Return a policy on a member of the trace state."""
+    """Build the ``trace_state`` policy, which samples a trace if any span's trace state has a configured value."""
     wanted = {f"{config.key}={value}" for value in config.values if value and len(config.key + value) < _STATE_LIMIT}
 
     def decide(trace: Trace) -> Decision:

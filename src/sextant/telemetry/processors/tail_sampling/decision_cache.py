@@ -25,7 +25,7 @@ class PendingTrace:
 
 
 class PendingTraces:
-    """Traces by id, the oldest first, and by the tick of their decision."""
+    """The buffer of undecided traces, indexed by trace ID (oldest first) and by the tick when each is due."""
 
     def __init__(self) -> None:
         self._traces: dict[bytes, PendingTrace] = {}
@@ -42,7 +42,7 @@ class PendingTraces:
         self._due.setdefault(trace.due, {})[id_] = None
 
     def hasten(self, id_: bytes, due: int) -> None:
-        """Decide at ``due`` if that is earlier."""
+        """Move a trace's decision forward to the tick ``due``, if that is earlier than scheduled."""
         trace = self._traces[id_]
         if due < trace.due:
             self._forget_tick(id_, trace.due)
@@ -58,7 +58,7 @@ class PendingTraces:
         return self.remove(next(iter(self._traces)))
 
     def take_due(self, tick: int) -> Iterator[tuple[bytes, PendingTrace]]:
-        """Take out the traces of one tick, one by one."""
+        """Remove and yield the traces whose decision is due at ``tick``, one at a time."""
         for id_ in list(self._due.get(tick, ())):
             if id_ in self._traces:
                 yield id_, self.remove(id_)

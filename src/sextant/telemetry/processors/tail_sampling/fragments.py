@@ -10,18 +10,18 @@ from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, Tr
 from sextant.wire.proto.codec import length_delimited
 
 _INNER: Final = 2
-"""The number of the field ``scope_spans`` of a resource's spans, and of ``spans`` of a scope's."""
+"""The protobuf field number of both ``ResourceSpans.scope_spans`` and ``ScopeSpans.spans``."""
 
 
 @dataclass(slots=True)
 class Fragment:
-    """The spans of one trace in one resource: the resource, and scopes each with their spans."""
+    """The encoded spans of one trace from one resource, grouped by scope."""
 
     head: bytes
     scopes: list[tuple[bytes, list[bytes]]] = field(default_factory=list)
 
     def encoded(self) -> bytes:
-        """Return a ``ResourceSpans``."""
+        """Return the fragment as an encoded ``ResourceSpans`` message."""
         return self.head + b"".join(_field(_INNER, scope + b"".join(spans)) for scope, spans in self.scopes)
 
 
@@ -64,7 +64,7 @@ def split(message: Any) -> dict[bytes, Arrival]:
 
 
 def joined(fragments: Iterable[Fragment]) -> Any:
-    """Return a ``TracesData`` with the spans."""
+    """Decode fragments into one ``TracesData`` message."""
     return TracesData.FromString(b"".join(_field(1, fragment.encoded()) for fragment in fragments))
 
 

@@ -66,7 +66,7 @@ class SamplerMetrics:
         self._late.record(age)
 
     def early(self, span_count: int, *, is_sampled: bool) -> None:
-        """Count spans of a trace whose decision was in a cache."""
+        """Count spans that were handled at once because their trace's sampling decision was cached."""
         name, text = "early_releases_from_cache_decision", "Number of spans that a cached decision was there for"
         self._meter.counter(f"{_PREFIX}{name}", text, sampled=str(is_sampled).lower()).add(span_count)
 

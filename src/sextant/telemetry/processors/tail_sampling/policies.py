@@ -18,7 +18,7 @@ from sextant.telemetry.processors.tail_sampling.trace import Decision, Policy, T
 
 @dataclass(frozen=True, slots=True)
 class NamedPolicy:
-    """A policy as it was configured."""
+    """A compiled sampling policy with its configured name."""
 
     name: str
     decide: Policy
@@ -36,10 +36,10 @@ class PolicyReader:
         self._is_final = True
 
     def read(self, configs: Sequence[PolicyConfig]) -> list[NamedPolicy]:
-        """Return the policies, those that drop first.
+        """Build the policies, with ``drop`` policies first.
 
         Raises:
-            ValueError: a policy has no name, the name of another, an unknown type, or settings that make no sense.
+            ValueError: a policy has a missing or duplicate name, an unknown type, or invalid settings.
 
         """
         policies: dict[str, NamedPolicy] = {}

@@ -88,7 +88,7 @@ class BooleanAttribute(Config, frozen=True):
 
 
 class OttlCondition(Config, frozen=True):
-    """Conditions on spans and on span events, of which one has to hold."""
+    """The ``ottl_condition`` policy: conditions on spans and span events, of which any one must hold."""
 
     error_mode: ErrorMode = ErrorMode.PROPAGATE
     span: list[str] = _list()
@@ -114,7 +114,7 @@ class PlainPolicy(Config, frozen=True):
 
 
 class Not(Config, frozen=True):
-    """The opposite of a policy."""
+    """The ``not`` policy, which inverts its sub-policy's decision."""
 
     not_sub_policy: PlainPolicy = PlainPolicy()
 
@@ -126,19 +126,19 @@ class NegatablePolicy(PlainPolicy, frozen=True):
 
 
 class And(Config, frozen=True):
-    """Policies that must all agree."""
+    """The ``and`` policy, which samples a trace if all its sub-policies do."""
 
     and_sub_policy: list[NegatablePolicy] = _list()
 
 
 class Drop(Config, frozen=True):
-    """Policies that drop a trace when they all agree."""
+    """The ``drop`` policy, which drops a trace if all its sub-policies match it."""
 
     drop_sub_policy: list[NegatablePolicy] = _list()
 
 
 class CompositePart(PlainPolicy, frozen=True):
-    """A policy with a share of a composite's rate."""
+    """A sub-policy of a ``composite`` policy, which gets a share of its rate."""
 
     and_: And = msgspec.field(default_factory=And, name="and")
 
@@ -160,7 +160,7 @@ class Composite(Config, frozen=True):
 
 
 class PolicyConfig(NegatablePolicy, frozen=True):
-    """A policy of any type."""
+    """One entry of ``policies``: a top-level tail sampling policy of any type."""
 
     and_: And = msgspec.field(default_factory=And, name="and")
     drop: Drop = msgspec.field(default_factory=Drop)

@@ -13,7 +13,10 @@ _UINT64: Final = (1 << 64) - 1
 def rate_limited(
     per_second: int, capacity: int, cost: Callable[[Trace], int], monotonic: Callable[[], float]
 ) -> Policy:
-    """Return a policy that samples while there are tokens; they come back ``per_second`` up to ``capacity``."""
+    """Build a token bucket policy, which samples while tokens last.
+
+    They refill at ``per_second``, up to ``capacity``.
+    """
     limit = capacity or 2 * per_second
     tokens, seen = float(limit), monotonic()
 
@@ -38,7 +41,7 @@ def probabilistic(config: Probabilistic) -> Policy:
 
 
 def _hash(data: bytes, digest: int) -> int:
-    """Go on with FNV-1a of 64 bits."""
+    """Continue a 64-bit FNV-1a hash from ``digest`` over ``data``."""
     for byte in data:
         digest = (digest ^ byte) * 0x100000001B3 & _UINT64
     return digest

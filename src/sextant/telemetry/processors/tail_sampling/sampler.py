@@ -24,7 +24,7 @@ _TICK: Final = 1.0
 
 
 class TailSampler(Processor):
-    """Passes sampled traces on, each as a payload of its own."""
+    """The ``tail_sampling`` processor. It forwards each sampled trace as a separate payload."""
 
     mutates = False
 
@@ -128,7 +128,10 @@ class TailSampler(Processor):
         self._measurements.ticked(self._clock.monotonic() - started, len(self._waiting) + len(self._decisions.recent))
 
     def _decide(self, id_: bytes, fragments: Sequence[Fragment], span_count: int, size: int) -> tuple[Decision, Any]:
-        """Return the decision and the decoded trace. Any drop wins, and otherwise any sample."""
+        """Evaluate the policies, and return the decision and the decoded trace.
+
+        A drop by any policy wins; otherwise one sampling policy is enough.
+        """
         trace = Trace(id_, joined(fragments), span_count, size)
         is_sampled = False
         for policy in self._policies:

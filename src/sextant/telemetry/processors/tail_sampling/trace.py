@@ -16,7 +16,7 @@ class Decision(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """The spans that arrived, as a ``TracesData``; ``size`` is in bytes."""
+    """A trace as policies see it: the spans received so far, as a ``TracesData``. ``size`` is in bytes."""
 
     id: bytes
     message: Any
@@ -28,7 +28,7 @@ class Trace:
 
 
 Policy = Callable[[Trace], Decision]
-"""Decides, or raises an ``OttlError`` if it cannot."""
+"""A sampling policy: returns its decision for a trace, or raises ``OttlError`` if evaluation fails."""
 
 
 def decision_if(is_sampled: bool) -> Decision:

@@ -18,7 +18,7 @@ _LISTS: Final = ("trace_statements", "metric_statements", "log_statements")
 
 
 class Group(Config, frozen=True):
-    """Statements that run together, if one of the conditions holds or there is none."""
+    """A group of OTTL statements. It runs on an item if any of its conditions holds, or if it has none."""
 
     context: str = ""
     conditions: list[str] = msgspec.field(default_factory=list)
@@ -44,9 +44,10 @@ class Group(Config, frozen=True):
 
 
 class TransformConfig(Config, frozen=True):
-    """Statements by signal, either plain or in groups with their own settings.
+    """Configuration of the ``transform`` processor: OTTL statements by signal.
 
-    Statements on profiles are accepted but have no effect.
+    They are listed plainly, or in groups with their own settings. Statements on profiles are accepted but have no
+    effect.
     """
 
     error_mode: ErrorMode = ErrorMode.IGNORE

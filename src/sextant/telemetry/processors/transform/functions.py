@@ -1,4 +1,4 @@
-"""The functions that statements of ``transform`` have besides the standard ones."""
+"""The extra OTTL functions available in the ``transform`` processor."""
 
 from sextant.telemetry.ottl.functions import standard
 from sextant.telemetry.ottl.signature import Functions
@@ -10,7 +10,7 @@ from sextant.telemetry.processors.transform.span_names import SPAN_NAMES
 
 
 def functions_for(context: str) -> Functions:
-    """Return all functions of a context."""
+    """Return the standard and transform-specific OTTL functions of a context."""
     own: dict[str, Functions] = {
         "metric": {**METRICS, **HISTOGRAMS, **AGGREGATION},
         "datapoint": DATA_POINTS,

@@ -1,4 +1,4 @@
-"""Functions of histograms: percentiles, fewer buckets, and fixed bounds for exponential ones."""
+"""OTTL functions on histograms: percentiles, bucket merging, and conversion from exponential to explicit buckets."""
 
 import itertools
 import math
@@ -155,7 +155,7 @@ def _check_target(value: float | None, method: str) -> None:
 
 
 def _kept_bounds(bounds: list[float], wanted: float, method: str) -> list[int]:
-    """Return the places of the bounds that stay."""
+    """Return the indexes of the bucket bounds that remain after merging buckets by ``method``."""
     if method == "remove_explicit_bound":
         gone = next((place for place, bound in enumerate(bounds) if abs(bound - wanted) < _EPSILON), None)
         return [place for place in range(len(bounds)) if place != gone]

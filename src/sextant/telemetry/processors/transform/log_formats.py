@@ -1,4 +1,4 @@
-"""Functions that read log lines of well-known formats."""
+"""OTTL converters that parse log lines in well-known formats."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -30,7 +30,7 @@ def _unescaped(text: str, escapes: Mapping[str, str]) -> str:
 
 
 def _fields(text: str, count: int) -> list[str]:
-    """Split at bars that are not escaped, ``count`` times at most."""
+    """Split at unescaped ``|`` characters, at most ``count`` times."""
     fields: list[str] = []
     start = position = 0
     while position < len(text) and len(fields) < count:

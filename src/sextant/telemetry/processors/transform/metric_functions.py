@@ -50,7 +50,7 @@ def build_convert_gauge_to_sum(_: Environment, temporality: Expression, is_monot
 
 
 def derived(source: Any, suffix: str) -> Any:
-    """Return an empty metric that is named after another one."""
+    """Return an empty metric with the source's unit and description, and its name plus ``suffix``."""
     return Metric(name=source.name + suffix, description=source.description, unit=source.unit)
 
 
@@ -63,7 +63,7 @@ def copy_point(source: Any, target: Any) -> Any:
 
 
 def add_metric(context: Context, metric: Any) -> None:
-    """Put a metric behind all others, unless it has no data points: later statements see it."""
+    """Append a metric to the current scope, where later statements see it. A metric without data points is skipped."""
     if getattr(metric, metric.WhichOneof("data")).data_points:
         context.metrics.add().CopyFrom(metric)
 

@@ -61,7 +61,7 @@ class _Attributes:
         return next((self._texts[name] for name in names if name in self._texts), None)
 
     def name(self, kind: int, version: Version) -> str:
-        """Return the name by the first of the conventions that the span's kind may follow; empty if there is none."""
+        """Return the span name from the first semantic convention that fits the span's kind, or "" if none does."""
         if kind == _SERVER:
             return self._http("http.route") or self._call(version) or self._message()
         if kind == _CLIENT:

@@ -24,7 +24,7 @@ class _Group:
 
 
 class Transform(Processor):
-    """Runs the statements of one signal."""
+    """The ``transform`` processor, which runs the OTTL statements of one signal."""
 
     def __init__(self, signal: Signal, config: TransformConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)

@@ -1,1 +1,1 @@
-"""The processor ``wasm``: a WebAssembly module by otelwasm's interface."""
+"""The ``wasm`` processor, which runs a WebAssembly module that implements the otelwasm ABI."""

@@ -1,4 +1,4 @@
-"""Which files are read: by patterns of their paths, age and order."""
+"""Selects the log files to read, by path globs, age and ordering."""
 
 import glob
 import os
@@ -28,7 +28,7 @@ class Sort(Config, frozen=True):
 
 
 class Ordering(Config, frozen=True):
-    """The first ``top_n`` files of each group are read; 0 reads all."""
+    """``ordering_criteria``: sorts the matched files and reads the first ``top_n`` of each group. 0 reads all."""
 
     regex: str = ""
     top_n: int | None = None
@@ -58,7 +58,7 @@ class Criteria:
 
 
 class FileMatcher:
-    """Finds files."""
+    """Finds the log files that match the configured criteria."""
 
     def __init__(self, criteria: Criteria) -> None:
         self._include = [pattern for text in criteria.include for pattern in expanded(text)]
@@ -76,7 +76,7 @@ class FileMatcher:
         self._limit = (1 if ordering.top_n is None else ordering.top_n) if self._keys else ordering.top_n or 0
 
     def find(self, now: float) -> list[str]:
-        """Return the paths, in their order."""
+        """Return the paths of the matching files, in the configured order."""
         paths: dict[str, None] = {}
         for pattern in self._include:
             for path in sorted(glob.iglob(pattern, recursive=True, include_hidden=True)):  # noqa: PTH207 - texts, and many
@@ -138,10 +138,10 @@ def _reader(sort: Sort) -> Callable[[str], Any]:
 
 
 def expanded(pattern: str) -> Iterator[str]:
-    """Yield the patterns that braces stand for: ``a.{b,c}``.
+    """Expand braces in a glob, so that ``a.{b,c}`` yields ``a.b`` and ``a.c``.
 
     Raises:
-        ValueError: they are too many.
+        ValueError: there are too many expansions.
 
     """
     waiting = [pattern]

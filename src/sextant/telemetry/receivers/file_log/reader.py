@@ -19,7 +19,7 @@ _GZIP: Final = b"\x1f\x8b"
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One record, where it begins, and where the next one does."""
+    """A record read from a log file, with its start offset and the offset of the next record."""
 
     body: Any
     begin: int
@@ -27,7 +27,7 @@ class Record:
 
 
 class LogFile:
-    """An open file."""
+    """An open log file, plain or compressed, from which records are read."""
 
     def __init__(self, path: str, config: FileLogConfig) -> None:
         self.path = path
@@ -42,7 +42,7 @@ class LogFile:
         """The error that prevents reading to the end: a corrupt or incomplete compressed file."""
 
     def stat(self) -> os.stat_result:
-        """Describe the file that is open, whatever has its name by now."""
+        """Return ``fstat`` of the open file, even if it has been renamed since."""
         return os.fstat(self._file.fileno())
 
     @property
@@ -140,7 +140,7 @@ class LogFile:
         return self._window[:size]
 
     def _cut(self, begin: int, end: int, next_: int) -> Iterator[tuple[int, int, int]]:
-        """Yield where a record is, in pieces if it is too long."""
+        """Yield a record's (begin, end, next) offsets, splitting or truncating it if it exceeds ``max_log_size``."""
         limit = self._config.max_log_size
         if self._config.max_log_size_behavior == "truncate":
             yield begin, min(end, begin + limit), next_

@@ -221,7 +221,7 @@ class FileLog:
         return entry
 
     def _about(self, file: LogFile) -> dict[str, Any]:
-        """Return the attributes of a file."""
+        """Return the enabled ``log.file.*`` attributes of a file."""
         config, path = self._config, Path(file.path)
         found: dict[str, Any] = {}
         if config.include_file_name:
@@ -244,7 +244,7 @@ class FileLog:
 
 
 def _name(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
-    """Return the name of a user or group; its number where it has none, as is usual in containers."""
+    """Return a user's or group's name, or its numeric ID if it has none, as is common in containers."""
     try:
         return str(look_up(number)[0])
     except KeyError:

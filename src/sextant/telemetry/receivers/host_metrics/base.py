@@ -32,10 +32,13 @@ class Scraper(Protocol):
     """A host metrics scraper. It runs in a worker thread, and never concurrently with itself."""
 
     def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
-        """Record values in the builder.
+        """Record the current values in the metrics builder.
 
-        Metrics with their own resources are written directly to ``message``. !OSError, ScrapeError: the scrape was
-        partial; the recorded values are still used.
+        Metrics with their own resources are written directly to ``message``.
+
+        Raises:
+            OSError, ScrapeError: the scrape was partial; the recorded values are still used.
+
         """
         ...
 

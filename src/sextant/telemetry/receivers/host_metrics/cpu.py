@@ -19,7 +19,7 @@ _MEGAHERTZ: Final = 1_000_000
 
 
 class CPUScraper:
-    """Reads /proc/stat."""
+    """Scrapes CPU metrics from /proc/stat."""
 
     def __init__(self, files: HostFiles, clock: Clock) -> None:
         self._files = files
@@ -66,7 +66,7 @@ class CPUScraper:
 
 
 class CPUConfig(ScraperConfig, frozen=True):
-    """``cpu``."""
+    """Configuration of the ``cpu`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}cpuscraper",
@@ -85,7 +85,7 @@ each state
 
 
 class LoadScraper:
-    """Reads /proc/loadavg."""
+    """Scrapes load averages from /proc/loadavg."""
 
     def __init__(self, files: HostFiles, *, is_by_cpu: bool) -> None:
         self._files = files
@@ -102,7 +102,7 @@ class LoadScraper:
 
 
 class LoadConfig(ScraperConfig, frozen=True):
-    """``load``; with ``cpu_average`` divided by the number of processors."""
+    """Configuration of the ``load`` scraper. ``cpu_average`` divides the load by the number of CPUs."""
 
     catalog = catalog(
         f"{SCOPE}loadscraper",
@@ -120,7 +120,7 @@ class LoadConfig(ScraperConfig, frozen=True):
 
 
 class SystemScraper:
-    """Reads /proc/uptime."""
+    """Scrapes the system's uptime from /proc/uptime."""
 
     def __init__(self, files: HostFiles) -> None:
         self._files = files
@@ -131,7 +131,7 @@ class SystemScraper:
 
 
 class SystemConfig(ScraperConfig, frozen=True):
-    """``system``."""
+    """Configuration of the ``system`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}systemscraper", "system.uptime | s | gauge double | | Time since the machine was started"

@@ -1,4 +1,4 @@
-"""Disks and the file systems on them."""
+"""The ``disk`` and ``filesystem`` scrapers."""
 
 import os
 from collections.abc import Iterator
@@ -22,13 +22,13 @@ _ESCAPED: Final = Regex(r"\\([0-7]{3})")
 
 
 class DeviceMatch(NameMatch, frozen=True):
-    """Devices by name."""
+    """A filter that matches devices by name."""
 
     devices: list[str] = msgspec.field(default_factory=list)
 
 
 class DiskConfig(ScraperConfig, frozen=True):
-    """``disk``; without filters all devices that did anything."""
+    """Configuration of the ``disk`` scraper. Without filters, it reports every device that has had any I/O."""
 
     catalog = catalog(
         f"{SCOPE}diskscraper",
@@ -52,7 +52,7 @@ times the operations that waited
 
 
 class DiskScraper:
-    """Reads /proc/diskstats."""
+    """Scrapes disk I/O metrics from /proc/diskstats."""
 
     def __init__(self, config: DiskConfig, files: HostFiles) -> None:
         self._files = files
@@ -82,19 +82,22 @@ class DiskScraper:
 
 
 class TypeMatch(NameMatch, frozen=True):
-    """File systems by type."""
+    """A filter that matches file systems by type."""
 
     fs_types: list[str] = msgspec.field(default_factory=list)
 
 
 class MountPointMatch(NameMatch, frozen=True):
-    """File systems by where they are mounted."""
+    """A filter that matches file systems by mount point."""
 
     mount_points: list[str] = msgspec.field(default_factory=list)
 
 
 class FilesystemConfig(ScraperConfig, frozen=True):
-    """``filesystem``; those without a device only with ``include_virtual_filesystems``."""
+    """Configuration of the ``filesystem`` scraper.
+
+    File systems without a device are reported only with ``include_virtual_filesystems``.
+    """
 
     catalog = catalog(
         f"{SCOPE}filesystemscraper",
@@ -199,5 +202,5 @@ class FilesystemScraper:
 
 
 def _plain(text: str) -> str:
-    r"""Return a name in which spaces were written ``\040``."""
+    r"""Decode the octal escapes in a mountinfo field, such as ``\040`` for a space."""
     return _ESCAPED.replace_each(text, lambda octal: chr(int(octal[1:], 8))) if "\\" in text else text

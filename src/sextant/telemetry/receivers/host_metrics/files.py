@@ -14,11 +14,11 @@ class HostFiles:
         self.root = root.rstrip("/")
 
     def path(self, path: str) -> Path:
-        """Return where a path of the host is found."""
+        """Return the location of a host path under ``root``."""
         return Path(f"{self.root}{path}")
 
     def text(self, path: str) -> str:
-        """Return a file's text, whatever bytes names in it have.
+        """Read a host file as text, replacing invalid UTF-8.
 
         Raises:
             OSError: it cannot be read.
@@ -27,7 +27,7 @@ class HostFiles:
         return self.path(path).read_text(errors="replace")
 
     def numbers(self, path: str, separator: str | None = None) -> dict[str, int]:
-        """Return a file of names and numbers, one a line; see ``text``."""
+        """Parse a host file of ``name value`` lines, such as /proc/meminfo, into a dict. Errors are as in ``text``."""
         found = {}
         for line in self.text(path).splitlines():
             name, *values = line.replace(":", " ", 1).split(separator)
@@ -36,10 +36,10 @@ class HostFiles:
         return found
 
     def boot_time(self) -> int:
-        """Return when the machine was started, in seconds since 1970.
+        """Return the host's boot time, in Unix seconds.
 
         Raises:
-            ScrapeError: the kernel does not say.
+            ScrapeError: ``btime`` cannot be read from /proc/stat.
 
         """
         try:

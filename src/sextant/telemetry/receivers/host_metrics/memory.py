@@ -14,7 +14,7 @@ _KIB: Final = 1024
 
 
 class MemoryScraper:
-    """Reads /proc/meminfo."""
+    """Scrapes memory metrics from /proc/meminfo."""
 
     def __init__(self, files: HostFiles) -> None:
         self._files = files
@@ -60,7 +60,7 @@ def _add_huge_pages(builder: MetricsBuilder, facts: dict[str, int]) -> None:
 
 
 class MemoryConfig(ScraperConfig, frozen=True):
-    """``memory``."""
+    """Configuration of the ``memory`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}memoryscraper",
@@ -89,7 +89,7 @@ of huge pages by state
 
 
 class PagingScraper:
-    """Reads /proc/swaps and /proc/vmstat."""
+    """Scrapes swap and paging metrics from /proc/swaps and /proc/vmstat."""
 
     def __init__(self, files: HostFiles) -> None:
         self._files = files
@@ -113,7 +113,7 @@ class PagingScraper:
 
 
 class PagingConfig(ScraperConfig, frozen=True):
-    """``paging``."""
+    """Configuration of the ``paging`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}pagingscraper",

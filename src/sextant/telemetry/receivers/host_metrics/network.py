@@ -1,4 +1,4 @@
-"""Network interfaces and connections."""
+"""The ``network`` scraper: interface and connection metrics."""
 
 from collections import Counter
 from typing import Any, Final
@@ -23,13 +23,13 @@ _CONNTRACK: Final = "/proc/sys/net/netfilter/nf_conntrack_"
 
 
 class InterfaceMatch(NameMatch, frozen=True):
-    """Interfaces by name."""
+    """A filter that matches network interfaces by name."""
 
     interfaces: list[str] = msgspec.field(default_factory=list)
 
 
 class NetworkConfig(ScraperConfig, frozen=True):
-    """``network``."""
+    """Configuration of the ``network`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}networkscraper",
@@ -52,7 +52,10 @@ class NetworkConfig(ScraperConfig, frozen=True):
 
 
 class NetworkScraper:
-    """Reads /proc/1/net, the network of the host even if the collector has another one."""
+    """Scrapes network metrics from /proc/1/net.
+
+    That is the host's network namespace, even if the collector runs in another.
+    """
 
     def __init__(self, config: NetworkConfig, files: HostFiles) -> None:
         self._files = files

@@ -42,7 +42,7 @@ class Stat:
         return cls(text[begin + 1 : end], text[end + 2 :].split())
 
     def number(self, place: int) -> int:
-        """Return a field by its number in the manual."""
+        """Return a numeric field by its 1-based position in proc(5)."""
         return int(self.fields[place - 3])
 
 
@@ -68,7 +68,7 @@ class ProcessesScraper:
 
 
 class ProcessesConfig(ScraperConfig, frozen=True):
-    """``processes``."""
+    """Configuration of the ``processes`` scraper."""
 
     catalog = catalog(
         f"{SCOPE}processesscraper",
@@ -84,13 +84,16 @@ class ProcessesConfig(ScraperConfig, frozen=True):
 
 
 class ProcessMatch(NameMatch, frozen=True):
-    """Processes by name."""
+    """A filter that matches processes by name."""
 
     names: list[str] = msgspec.field(default_factory=list)
 
 
 class ProcessConfig(ScraperConfig, frozen=True):
-    """``process``. The ``mute_…`` keys are accepted; unreadable data is always skipped silently."""
+    """Configuration of the ``process`` scraper.
+
+    The ``mute_…`` keys are accepted, but unreadable data is always skipped silently.
+    """
 
     catalog = catalog(
         f"{SCOPE}processscraper",
@@ -131,7 +134,7 @@ class ProcessConfig(ScraperConfig, frozen=True):
 
 
 class ProcessScraper:
-    """Reads /proc/<pid>; each process is a resource."""
+    """Scrapes per-process metrics from /proc/<pid>, with one OTLP resource per process."""
 
     def __init__(self, config: ProcessConfig, files: HostFiles, clock: Clock) -> None:
         self._files = files

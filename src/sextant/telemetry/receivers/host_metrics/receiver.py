@@ -1,4 +1,4 @@
-"""The receiver: all measurements of an interval in one payload."""
+"""The ``host_metrics`` receiver, which runs its scrapers and emits one payload per interval."""
 
 import asyncio
 from collections.abc import Mapping
@@ -40,7 +40,10 @@ class ScrapersConfig(Config, frozen=True):
 
 
 class HostMetricsConfig(IntervalConfig, frozen=True):
-    """``root_path`` is where the host's root directory is mounted, if the collector runs in a container."""
+    """Configuration of the ``host_metrics`` receiver.
+
+    ``root_path`` is where the host's root directory is mounted, if the collector runs in a container.
+    """
 
     scrapers: ScrapersConfig = ScrapersConfig()
     root_path: str = ""

@@ -8,13 +8,13 @@ from sextant.telemetry.net.listeners import host_and_port
 
 
 class GRPCProtocol(GRPCServerConfig, frozen=True):
-    """``grpc``."""
+    """Settings of the Jaeger ``grpc`` endpoint."""
 
     endpoint: str = "localhost:14250"
 
 
 class HTTPProtocol(HTTPServerConfig, frozen=True):
-    """``thrift_http``."""
+    """Settings of the Jaeger ``thrift_http`` endpoint."""
 
     endpoint: str = "localhost:14268"
 
@@ -30,13 +30,13 @@ class UDPProtocol(Config, frozen=True):
 
 
 class CompactProtocol(UDPProtocol, frozen=True):
-    """``thrift_compact``."""
+    """Settings of the Jaeger ``thrift_compact`` UDP endpoint."""
 
     endpoint: str = "localhost:6831"
 
 
 class BinaryProtocol(UDPProtocol, frozen=True):
-    """``thrift_binary``."""
+    """Settings of the Jaeger ``thrift_binary`` UDP endpoint."""
 
     endpoint: str = "localhost:6832"
 
@@ -59,7 +59,7 @@ _NAMES = {
 
 
 class JaegerConfig(Config, frozen=True):
-    """The protocols to serve."""
+    """Configuration of the ``jaeger`` receiver: the protocols to serve."""
 
     protocols: Protocols = Protocols()
     remote_sampling: dict[str, Any] | None = None

@@ -67,7 +67,7 @@ class JaegerSpan:
 
 
 def spans_of_protobuf(data: bytes) -> Iterator[JaegerSpan]:
-    """Read what ``PostSpans`` is called with.
+    """Decode the spans of a protobuf ``PostSpansRequest``.
 
     Raises:
         ValueError: it is malformed.
@@ -99,7 +99,7 @@ def spans_of_protobuf(data: bytes) -> Iterator[JaegerSpan]:
 
 
 def _parent(trace_id: bytes, references: list[Reference]) -> bytes:
-    """Return the parent of the same trace, or else the span that this one followed."""
+    """Return the parent span ID: the child-of reference within the same trace, or else a follows-from one."""
     same = [reference for reference in references if reference.trace_id == trace_id]
     found = next((reference for reference in same if reference.is_parent), same[0] if same else None)
     return found.span_id if found is not None else b""
@@ -129,10 +129,10 @@ def _id(data: bytes, size: int) -> bytes:
 
 
 def spans_of_thrift(batch: Fields) -> Iterator[JaegerSpan]:
-    """Read a ``Batch``.
+    """Decode the spans of a Jaeger Thrift ``Batch``.
 
     Raises:
-        ThriftError: fields have other types than they should.
+        ThriftError: a field has the wrong type.
 
     """
     try:
@@ -169,7 +169,7 @@ def _thrift_span(span: Fields, process: Process) -> JaegerSpan:
 
 
 def _thrift_tags(pairs: list[Fields] | None) -> Tags:
-    """Return tags; their types are a text, a float, a truth value, a number and bytes."""
+    """Decode Jaeger Thrift tags, whose values are strings, doubles, bools, integers or bytes."""
     tags: Tags = {}
     for pair in pairs or ():
         value = pair.get(_THRIFT_VALUES[pair.get(2, 0)])

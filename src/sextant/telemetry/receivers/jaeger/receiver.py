@@ -1,4 +1,4 @@
-"""The receiver ``jaeger``: a collector over gRPC and HTTP, an agent over UDP."""
+"""The ``jaeger`` receiver: Jaeger's collector API over gRPC and HTTP, and its agent API over UDP."""
 
 import asyncio
 from collections import deque
@@ -79,7 +79,7 @@ class JaegerReceiver:
             await agent.stop()
 
     async def consume(self, protocol: str, spans: Iterable[JaegerSpan], client: Client) -> None:
-        """Pass spans on.
+        """Translate Jaeger spans to OTLP and send them to the pipeline.
 
         Raises:
             ValueError: they are malformed.

@@ -19,7 +19,7 @@ _KINDS: Final = {
 
 
 def traces(spans: Iterable[JaegerSpan]) -> TracesData:
-    """Return the spans by process and instrumentation scope."""
+    """Translate Jaeger spans to OTLP traces, grouped by process and instrumentation scope."""
     message = TracesData()
     resources: dict[str, Any] = {}
     scopes: dict[tuple[str, str, str], Any] = {}
@@ -101,7 +101,7 @@ def _write_status(tags: Tags, span: Any) -> None:
 
 
 def _is_failure(status: Any, kind: int) -> bool:
-    """Whether a status of HTTP is an error; one from 400 on is the client's, not the server's."""
+    """Whether an HTTP status code marks the span as an error. A 4xx status does not for server spans."""
     text = str(status)
     if status is None or isinstance(status, bool | float) or not text.isdigit():
         return False

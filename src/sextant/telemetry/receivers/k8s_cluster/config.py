@@ -104,5 +104,5 @@ class K8sClusterConfig(ClusterAccess, frozen=True):
 
     @property
     def scope(self) -> list[str]:
-        """The namespaces to follow; "" is all of them."""
+        """The namespaces to watch. "" means all namespaces."""
         return self.namespaces or [self.namespace]

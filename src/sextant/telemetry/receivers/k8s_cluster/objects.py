@@ -1,4 +1,4 @@
-"""Objects of a cluster as metrics."""
+"""Converts the state of Kubernetes objects to metrics."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -71,7 +71,7 @@ _NAMES: Final = {
     "pods": "pod",
 }
 KINDS: Final = frozenset(_NAMES)
-"""The resources that are followed."""
+"""The kinds of Kubernetes objects that the receiver watches."""
 
 
 class ClusterMetrics:

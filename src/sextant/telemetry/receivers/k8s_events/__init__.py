@@ -1,1 +1,1 @@
-"""Makes a log record of each event in a cluster, from the start on."""
+"""The ``k8s_events`` receiver, which emits a log record for each Kubernetes event that occurs after it starts."""

@@ -26,7 +26,7 @@ _OF_OBJECT: Final = {
 
 
 class EventsConfig(ClusterAccess, frozen=True):
-    """Whose events are watched."""
+    """Configuration of the ``k8s_events`` receiver: the cluster and namespaces whose events are watched."""
 
     namespaces: list[str] = msgspec.field(default_factory=list)
     storage: str | None = None

@@ -1,1 +1,1 @@
-"""Passes objects of a cluster on as logs."""
+"""The ``k8s_objects`` receiver, which emits Kubernetes objects as log records."""

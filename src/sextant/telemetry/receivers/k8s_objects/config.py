@@ -29,7 +29,7 @@ class ExcludedNamespace(Config, frozen=True):
 
 
 class ObjectConfig(Config, frozen=True):
-    """One resource: all its objects in intervals (``pull``), or every change (``watch``)."""
+    """One entry of ``objects``: a Kubernetes resource to list periodically (``pull``) or to ``watch`` for changes."""
 
     name: str = ""
     group: str = ""

@@ -87,7 +87,7 @@ class K8sObjects:
         return None
 
     async def _namespaces(self, client: RestClient, one: ObjectConfig) -> Iterable[str]:
-        """Return where to look; "" is everywhere."""
+        """Return the namespaces to list or watch, after exclusions. "" means all namespaces."""
         if not one.exclude_namespaces:
             return one.namespaces or [""]
         patterns = [Regex(excluded.regex) for excluded in one.exclude_namespaces]

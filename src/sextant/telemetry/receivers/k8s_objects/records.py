@@ -1,4 +1,4 @@
-"""Objects as log records."""
+"""Converts Kubernetes objects to log records."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -12,7 +12,7 @@ _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/recei
 
 
 def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, change: str = "") -> LogsData:
-    """Return a record for each object by its namespace; with ``change``, what happened to them."""
+    """Convert objects to log records, grouped by namespace. ``change`` is the watch event type, if any."""
     message = LogsData()
     scopes: dict[str, Any] = {}
     for obj in objects:

@@ -1,4 +1,4 @@
-"""A kubelet's summary as metrics."""
+"""Converts a kubelet stats summary to OTLP metrics."""
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -45,7 +45,10 @@ _VOLUME: Final = {
 
 
 class MetricAccumulator:
-    """Builds metrics from a kubelet summary. ``claimed`` returns a claim's volume type by namespace and name."""
+    """Builds metrics from a kubelet stats summary.
+
+    ``claimed`` looks up a PersistentVolumeClaim's volume type by namespace and name.
+    """
 
     def __init__(self, config: KubeletStatsConfig) -> None:
         self._config = config
@@ -184,6 +187,6 @@ class MetricAccumulator:
 
 
 def _time(stats: Stats) -> int:
-    """Return when something was started, 0 if it is not known."""
+    """Return the ``startTime`` of a stats entry in Unix nanoseconds, or 0 if it is missing."""
     text = stats.get("startTime")
     return round(datetime.fromisoformat(text).timestamp()) * _NANO if text else 0

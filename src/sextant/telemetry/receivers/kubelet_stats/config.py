@@ -137,5 +137,5 @@ class KubeletStatsConfig(IntervalConfig, frozen=True):
 
     @property
     def needed_of_node(self) -> str:
-        """The first metric for which the node's size has to be known, "" if there is none."""
+        """The first enabled metric that needs the node's capacity, or "" if there is none."""
         return next((name for name in _OF_NODE if name in self.metrics and self.metrics[name].enabled), "")

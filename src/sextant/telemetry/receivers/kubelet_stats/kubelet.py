@@ -56,10 +56,10 @@ class Kubelet:
             raise ScrapeError(f"the certificates for the kubelet cannot be read: {error}") from error
 
     async def get(self, path: str) -> Any:
-        """Return a document.
+        """GET a path from the kubelet and return the decoded JSON.
 
         Raises:
-            ScrapeError: the kubelet did not send one.
+            ScrapeError: the kubelet did not return a JSON document.
 
         """
         if self._through is not None:

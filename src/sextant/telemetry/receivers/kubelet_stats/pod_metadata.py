@@ -23,7 +23,7 @@ CLAIM: Final = "persistentVolumeClaim"
 
 @dataclass(frozen=True, slots=True)
 class RequestsAndLimits:
-    """Requests and limits; 0 for none."""
+    """The CPU and memory requests and limits of a pod or container. 0 means unset."""
 
     cpu_request: float = 0.0
     cpu_limit: float = 0.0
@@ -51,7 +51,7 @@ class PodMetadata:
 
 
 def facts_of(pods: Iterable[Mapping[str, Any]], node: NodeCapacity) -> PodMetadata:
-    """Read pods as the API has them."""
+    """Extract ``PodMetadata`` from Pod objects."""
     facts = PodMetadata(node=node)
     for pod in pods:
         uid, spec, status = pod["metadata"]["uid"], pod.get("spec") or {}, pod.get("status") or {}

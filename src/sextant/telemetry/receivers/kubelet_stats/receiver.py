@@ -66,7 +66,7 @@ class KubeletStats(Controller):
         return Payload.of(Signal.METRICS, message)
 
     async def _size(self) -> NodeCapacity:
-        """Return the node's size, if a metric needs it."""
+        """Return the node's capacity, which is cached and fetched only if an enabled metric needs it."""
         if self._config.needed_of_node and self._api is not None and self._clock.monotonic() >= self._node_until:
             self._node = size_of(await self._api.get(NODES, self._config.node))
             self._node_until = self._clock.monotonic() + _NODE_SECONDS

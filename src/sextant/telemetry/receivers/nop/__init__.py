@@ -1,1 +1,1 @@
-"""Receives nothing."""
+"""The ``nop`` receiver, which produces no data."""

@@ -7,7 +7,7 @@ from sextant.telemetry.component import Consumer, NoConfig, Settings, Signal, St
 
 
 class NopReceiver:
-    """Never sends anything."""
+    """A receiver that never produces data."""
 
     async def start(self, host: Host) -> None:
         """Do nothing."""

@@ -21,13 +21,13 @@ class URLPath(str):
 
 
 class GRPCProtocol(GRPCServerConfig, frozen=True):
-    """Where OTLP over gRPC is served."""
+    """Settings of the OTLP/gRPC server."""
 
     endpoint: str = "localhost:4317"
 
 
 class HTTPProtocol(HTTPServerConfig, frozen=True):
-    """Where OTLP over HTTP is served, and under which paths."""
+    """Settings of the OTLP/HTTP server, including the URL path of each signal."""
 
     endpoint: str = "localhost:4318"
     read_header_timeout: Duration = Duration(0)
@@ -46,7 +46,7 @@ class Protocols(Config, frozen=True):
 
 
 class OTLPConfig(Config, frozen=True):
-    """The protocols to be served."""
+    """Configuration of the ``otlp`` receiver: the protocols to serve."""
 
     protocols: Protocols = Protocols()
 

@@ -1,1 +1,1 @@
-"""Scrapes targets as Prometheus does, and passes on metrics of OpenTelemetry."""
+"""The ``prometheus`` receiver, which scrapes targets as Prometheus does and emits OpenTelemetry metrics."""

@@ -95,10 +95,10 @@ def part_of(given: Mapping[str, Any]) -> ScrapeOnlyConfig:
 
 
 def jobs_of(part: ScrapeOnlyConfig) -> list[ScrapeConfig]:
-    """Return all jobs, those in files too.
+    """Return all scrape configs, including those from ``scrape_config_files``.
 
     Raises:
-        ValueError: a file has none, or two jobs have one name.
+        ValueError: a file has no scrape configs, or a job name is duplicated.
         OSError: a file cannot be read.
 
     """
@@ -122,7 +122,7 @@ def _fall_back_to_text(jobs: Sequence[ScrapeConfig]) -> None:
 
 
 def _without_lines(value: Any) -> Any:
-    """Return plain dicts, lists and scalars."""
+    """Convert parsed YAML to plain dicts, lists and scalars, without source line information."""
     if isinstance(value, Mapping):
         return {str(key): _without_lines(item) for key, item in value.items()}
     if isinstance(value, list | tuple):

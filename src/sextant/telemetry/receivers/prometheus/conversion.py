@@ -32,7 +32,10 @@ _WRITERS: Final[Mapping[str, Writer]] = {
 
 
 class Conversion:
-    """Converts one target's batches, caching its series layout. ``discovered`` returns its pre-relabeling labels."""
+    """Converts one target's scrapes to OTLP metrics, caching how its series group into data points.
+
+    ``discovered`` returns the target's labels before relabeling.
+    """
 
     def __init__(
         self,
@@ -84,7 +87,7 @@ class Conversion:
         return message
 
     def _add_metric(self, metrics: Any, family: Family, scrape: Scrape) -> None:
-        """Add a metric, unless none of its data points makes sense."""
+        """Append a metric family as an OTLP metric, unless it has no valid data points."""
         metric = metrics.add(description=family.metadata.help, unit=unit_symbol(family.metadata.unit))
         is_sum = family.kind == "sum"
         metric.name = trimmed(family.name, family.metadata.unit, is_sum=is_sum) if self._trims_suffixes else family.name

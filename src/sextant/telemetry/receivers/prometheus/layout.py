@@ -23,7 +23,7 @@ _KINDS: Final = {
 _BOUNDARIES: Final = {"histogram": "le", "summary": "quantile"}
 
 Scope = tuple[tuple[str, str], ...]
-"""The labels ``otel_scope_*``."""
+"""An instrumentation scope's identity: a series' ``otel_scope_*`` labels."""
 
 
 @dataclass(slots=True)
@@ -45,13 +45,13 @@ class Group:
 
 @dataclass(slots=True)
 class Family:
-    """The data points of one metric; ``kind`` is the name of its data in OTLP."""
+    """A scraped metric family, grouped into data points. ``kind`` is its OTLP data type, such as ``sum``."""
 
     name: str
     kind: str
     metadata: Metadata
     base: str
-    """The name in the metadata."""
+    """The family's name in the scraped metadata."""
     groups: dict[Labels, Group] = field(default_factory=dict)
 
 
@@ -64,7 +64,10 @@ class Layout:
 
 
 class Planner:
-    """Builds the layouts of one target. The ``external`` labels are added to each series."""
+    """Groups one target's scraped series into a ``Layout`` of metric families.
+
+    The ``external`` labels are added to each series.
+    """
 
     def __init__(self, target: Mapping[str, str], external: Mapping[str, str]) -> None:
         self._target = target
@@ -72,7 +75,10 @@ class Planner:
         self.metadata: dict[str, Metadata] = {}
 
     def layout(self, series: Sequence[Labels], native: Collection[int], custom: Collection[int]) -> Layout:
-        """Return the layout; the series at ``native`` are exponential histograms, ``custom`` have custom bounds."""
+        """Group series into metric families and data points.
+
+        ``native`` has the indexes of exponential native histograms, and ``custom`` of those with custom buckets.
+        """
         layout = Layout()
         for place, labels in enumerate(series):
             values = {**dict(labels), **self._external}
@@ -110,7 +116,7 @@ class Planner:
         _add(group, family, name, place, values.get(boundary, "") if boundary else None)
 
     def _described(self, name: str) -> tuple[Metadata, str, str]:
-        """Return the metadata of a series, the name that they are known by, and the metric's name."""
+        """Return a series' metadata, the name that the metadata is stored under, and the OTLP metric name."""
         if name in OWN:
             return OWN[name], name, name
         if name in self.metadata:

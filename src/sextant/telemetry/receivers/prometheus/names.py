@@ -22,13 +22,13 @@ OWN: Final = {
 
 
 def unit_symbol(word: str) -> str:
-    """Return ``By/s`` for ``bytes_per_second``."""
+    """Translate a Prometheus unit to OpenTelemetry's notation, such as ``bytes_per_second`` to ``By/s``."""
     unit, _, per = word.partition("_per_")
     return _UNITS.get(unit, unit) + (f"/{_PER_UNITS.get(per, per)}" if per else "")
 
 
 def without_suffix(name: str) -> str:
-    """Return a series' name without what histograms, summaries and counters add."""
+    """Strip the histogram, summary or counter suffix, such as ``_bucket`` or ``_total``, from a series name."""
     for suffix in SUFFIXES:
         if name.endswith(suffix) and name != suffix:
             return name.removesuffix(suffix)
@@ -36,7 +36,7 @@ def without_suffix(name: str) -> str:
 
 
 def trimmed(name: str, unit: str, *, is_sum: bool) -> str:
-    """Return a metric's name without its type and unit."""
+    """Strip the type (``_total``) and unit suffixes from a metric name."""
     words = name.split("_")
     if is_sum and len(words) > 1 and words[-1] == "total":
         words.pop()

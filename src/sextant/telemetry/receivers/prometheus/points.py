@@ -1,4 +1,4 @@
-"""Data points from the values of a scrape."""
+"""Builds OTLP data points from scraped samples."""
 
 import math
 from collections.abc import Callable, Iterable
@@ -20,7 +20,7 @@ MAX_BUCKETS: Final = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Scrape:
-    """One batch as a flat list of values. Stale series come after the scraped ones."""
+    """The sample values of one scrape as a flat list. Stale series come after the scraped ones."""
 
     batch: Batch
     values: list[float]
@@ -45,7 +45,7 @@ Writer = Callable[[Any, Group, Scrape], None]
 
 
 def add_number(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a number, if there is one."""
+    """Append a number data point, if the group has a value series."""
     if group.value < 0:
         return
     point = _added(points, group, scrape, group.value)
@@ -62,7 +62,7 @@ def add_counted(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def add_summary(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a summary, unless its count is missing."""
+    """Append a summary data point, unless its ``_count`` series is missing."""
     if group.count < 0:
         return
     point = _added(points, group, scrape, group.count)
@@ -77,7 +77,7 @@ def add_summary(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def add_histogram(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a histogram with buckets, unless its counts make no sense."""
+    """Append an explicit-bucket histogram data point, unless its counts are invalid."""
     if group.value >= 0:
         _add_custom(points, group, scrape)
         return
@@ -100,7 +100,7 @@ def add_histogram(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def _add_custom(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a native histogram that names its bounds."""
+    """Append a native histogram with custom buckets as an explicit-bucket data point."""
     histogram = scrape.batch.histograms.get(group.value, Histogram())
     point = _added(points, group, scrape, group.value)
     if scrape.is_stale(group.value):
@@ -113,7 +113,10 @@ def _add_custom(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def add_exponential(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a native histogram; OpenTelemetry's bucket i is Prometheus' bucket i + 1."""
+    """Append a native histogram as an exponential histogram data point.
+
+    Prometheus' bucket i + 1 is OpenTelemetry's i.
+    """
     if group.value < 0:
         return
     histogram = scrape.batch.histograms.get(group.value, Histogram())
@@ -157,7 +160,7 @@ def _add_exemplars(point: Any, exemplars: Iterable[Exemplar]) -> None:
 
 
 def _id(name: str, value: str) -> bytes:
-    """Return the id in a label, b"" if it is none."""
+    """Decode the trace or span ID in an exemplar label. Return b"" if the label is not a valid ID."""
     if len(value) != 2 * _IDS.get(name, 0):
         return b""
     try:

@@ -113,10 +113,10 @@ class TargetWriter:
         self._conversion.set_metadata(metric, metadata)
 
     def close(self) -> None:
-        """Nothing is held for a target."""
+        """Do nothing: the appender has no resources to release."""
 
     async def deliver(self) -> None:
-        """Pass on batches until none waits."""
+        """Send the pending batches to the pipeline, in order, until none is left."""
         try:
             while self._waiting:
                 await self._receiver.consume(self._conversion, self._waiting[0])

@@ -23,7 +23,7 @@ _CONTROLLERS: Final = {
 
 
 def resource_attributes(job: str, instance: str, discovered: Mapping[str, str]) -> dict[str, str]:
-    """Return the attributes for a job and an instance; ``discovered`` are the target's labels before relabelling."""
+    """Return the resource attributes of a scrape target. ``discovered`` has its labels before relabeling."""
     host, port = _host_and_port(instance)
     attributes = {"service.name": job, "service.instance.id": instance}
     if _tells_hosts_apart(host):

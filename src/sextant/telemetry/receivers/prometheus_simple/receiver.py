@@ -1,4 +1,4 @@
-"""One target as a configuration of the receiver ``prometheus``."""
+"""The ``prometheus_simple`` receiver: translates one target's settings to a ``prometheus`` receiver configuration."""
 
 from collections.abc import Mapping
 from typing import Any, Final

@@ -12,7 +12,7 @@ _TYPES: Final = ("pod", "pod.container", "port", "hostport", "container", "k8s.s
 
 
 class Template(Config, frozen=True):
-    """A receiver for each endpoint that the rule matches."""
+    """A receiver template. One receiver is created from it for each endpoint that matches its ``rule``."""
 
     rule: str = ""
     config: dict[str, Any] = msgspec.field(default_factory=dict)
@@ -34,7 +34,10 @@ class Discovery(Config, frozen=True):
 
 
 class CreatorConfig(Config, frozen=True):
-    """``resource_attributes`` go by the type of endpoint; an empty value removes one of the usual ones."""
+    """Configuration of ``receiver_creator``.
+
+    ``resource_attributes`` is keyed by endpoint type, and an empty value removes a default attribute.
+    """
 
     watch_observers: list[str] = msgspec.field(default_factory=list)
     receivers: dict[str, Template] = msgspec.field(default_factory=dict)

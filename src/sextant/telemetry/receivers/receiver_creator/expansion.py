@@ -11,10 +11,12 @@ _BACKTICK: Final = re.compile(r"(?<!\\)`")
 
 
 def expanded(value: Any, endpoint: Endpoint) -> Any:
-    """Fill in expressions at every depth; one that is a whole text keeps its type.
+    """Recursively expand backtick expressions with an endpoint's variables.
+
+    An expression that is a whole string keeps its result's type.
 
     Raises:
-        ValueError: one is wrong, or not closed.
+        ValueError: an expression is invalid or unterminated.
 
     """
     if isinstance(value, dict):

@@ -47,7 +47,7 @@ _ATTRIBUTES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
-    """A receiver for one endpoint."""
+    """The desired state of one receiver for one endpoint."""
 
     id: ComponentID
     factory: TelemetryFactory
@@ -66,7 +66,10 @@ class _Served:
 
 
 class ReceiverCreator:
-    """A change of an endpoint restarts its receivers only if it changes their configuration or attributes."""
+    """The ``receiver_creator`` receiver, which runs receivers for observed endpoints.
+
+    When an endpoint changes, its receivers restart only if their configuration or attributes change.
+    """
 
     def __init__(self, config: CreatorConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config

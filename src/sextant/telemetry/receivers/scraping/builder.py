@@ -90,7 +90,7 @@ class MetricsBuilder:
         return any(name in self._metrics for name in names)
 
     def add(self, name: str, value: float, **attributes: str) -> None:
-        """Add a value."""
+        """Record a value for the metric ``name``, unless that metric is disabled."""
         recorded = self._metrics.get(name)
         if recorded is not None:
             recorded.add(value, attributes)
@@ -124,7 +124,7 @@ class MetricsBuilder:
 
 
 def _matchers(filters: list[dict[str, Any]]) -> list[str | Regex]:
-    """Read ``{strict: value}`` and ``{regexp: pattern}``."""
+    """Compile attribute filters of the forms ``{strict: value}`` and ``{regexp: pattern}``."""
     return [Regex(rule["regexp"]) if "regexp" in rule else str(rule.get("strict", "")) for rule in filters]
 
 

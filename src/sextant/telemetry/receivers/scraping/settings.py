@@ -20,7 +20,7 @@ class MetricSettings(Config, frozen=True):
 
 
 class AttributeSettings(Config, frozen=True):
-    """Whether resources have an attribute; with filters only resources with certain values are kept."""
+    """Settings of one resource attribute: whether it is emitted, and filters that select resources by its value."""
 
     enabled: bool | None = None
     metrics_include: list[dict[str, Any]] = msgspec.field(default_factory=list)

@@ -1,1 +1,1 @@
-"""Sockets for receivers of plain protocols: datagrams, and streams of bytes."""
+"""Datagram and stream servers for receivers of raw socket protocols."""

@@ -10,7 +10,7 @@ from sextant.telemetry.component import Settings
 from sextant.telemetry.net.listeners import host_and_port
 
 Receive = Callable[[bytes, Any], None]
-"""Takes a datagram and its sender's address: host and port, or a path."""
+"""The callback for each datagram, given its bytes and its sender's address: a host and port, or a path."""
 
 _BUFFER_BYTES: Final = 4 << 20
 
@@ -45,7 +45,7 @@ class DatagramServer:
         self._transport, _ = await loop.create_datagram_endpoint(lambda: _Receiver(receive), sock=self._socket.dup())
 
     def stop(self) -> None:
-        """Stop listening. Safe twice, and before the start."""
+        """Stop listening. Safe to call twice, or before ``start``."""
         if self._transport is not None:
             self._transport.close()
             self._transport = None
@@ -57,7 +57,7 @@ class DatagramServer:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where it listens."""
+        """The host and port that the server listens on."""
         assert self._socket is not None, "not started"
         host, port, *_ = self._socket.getsockname()
         return host, port

@@ -11,14 +11,14 @@ from sextant.wire.tls import ServerTLS
 
 @dataclass(frozen=True, slots=True)
 class ConnectionAddresses:
-    """Both addresses of a connection, each a host and a port."""
+    """The local and peer addresses of a TCP connection, each a host and a port."""
 
     peer: tuple[str, int]
     own: tuple[str, int]
 
 
 Serve = Callable[[asyncio.StreamReader, ConnectionAddresses], Awaitable[None]]
-"""Reads a connection to its end."""
+"""A connection handler, which reads the stream until it ends."""
 
 
 class StreamServer:
@@ -47,7 +47,7 @@ class StreamServer:
         self._server = await asyncio.start_server(self._connected, sock=opened.sock, ssl=context)
 
     async def stop(self) -> None:
-        """End all connections. Safe twice, and before the start."""
+        """Stop listening and close all connections. Safe to call twice, or before ``start``."""
         server, self._server = self._server, None
         if server is not None:
             server.close()
@@ -58,7 +58,7 @@ class StreamServer:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where it listens."""
+        """The host and port that the server listens on."""
         assert self._server is not None, "not started"
         host, port, *_ = self._server.sockets[0].getsockname()
         return host, port

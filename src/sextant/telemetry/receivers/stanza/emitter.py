@@ -18,7 +18,7 @@ class LogSender:
         self._retry = retry
         self._counters = ReceiverCounters(settings.meter, Signal.LOGS, transport)
         self.is_ending = False
-        """Set before the last entries: they have one attempt each."""
+        """Set at shutdown, after which entries get one attempt and no retries."""
 
     async def send(self, entries: list[Entry]) -> bool:
         """Send entries until they are accepted or dropped. Return False if shutdown prevented a retry."""

@@ -9,7 +9,10 @@ from typing import Any, Final
 NAMES: Final = ("$", "body", "attributes", "resource", "timestamp", "severity", "env")
 """The names that expressions of operators may use."""
 MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
-"""Where a task sets this to false, ``env()`` finds no variable in it or in the tasks that it starts."""
+"""Whether the expression function ``env()`` may read environment variables.
+
+False applies to the task that sets it and the tasks that it starts.
+"""
 
 
 @dataclass(slots=True)
@@ -33,7 +36,7 @@ class Entry:
         return copy.deepcopy(self)
 
     def environment(self) -> dict[str, Any]:
-        """Return the values of ``NAMES``."""
+        """Return the variables that operator expressions can use, such as ``body`` and ``attributes``."""
         return {
             "$": self.body,
             "body": self.body,

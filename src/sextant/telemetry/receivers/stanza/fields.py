@@ -21,10 +21,10 @@ class Field:
 
     @classmethod
     def parse(cls, text: str) -> "Field":
-        """Read a field that is not all attributes or all of the resource.
+        """Parse a field reference. Bare ``attributes`` and ``resource`` are not allowed.
 
         Raises:
-            ValueError: the text is no field, or names all of them.
+            ValueError: the text is not a field reference, or is one of those two.
 
         """
         field = cls.rootable(text)
@@ -34,7 +34,7 @@ class Field:
 
     @classmethod
     def rootable(cls, text: str) -> "Field":
-        """Read any field."""
+        """Parse a field reference, allowing bare ``attributes`` and ``resource``."""
         root, *keys = _split(text)
         if root not in _ROOTS:
             raise ValueError(f'unrecognized prefix in field "{text}" (valid values: {", ".join(_ROOTS)})')
@@ -99,7 +99,7 @@ class Field:
 
 
 class RootableField(Field):
-    """A field that may also be all attributes or all of the resource."""
+    """A field reference that may also be the whole ``attributes`` or ``resource`` map."""
 
     __slots__ = ()
 

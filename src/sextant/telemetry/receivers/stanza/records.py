@@ -1,4 +1,4 @@
-"""Entries as OTLP's log records."""
+"""Converts stanza entries to OTLP log records."""
 
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Numbers of bytes as configurations write them: ``16kb``, ``1MiB``, ``1000``."""
+"""Byte sizes in configuration files, such as ``16kb``, ``1MiB`` or ``1000``."""
 
 import re
 from typing import Final

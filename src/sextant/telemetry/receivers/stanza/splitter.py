@@ -1,4 +1,4 @@
-"""From bytes to records: by line ends, or by patterns for records of several lines."""
+"""Splits bytes into log records, at newlines or by multiline patterns."""
 
 import codecs
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ _WHITESPACE: Final = "\r\n\t "
 
 
 class Multiline(Config, frozen=True):
-    """A pattern that begins, or one that ends, every record."""
+    """``multiline``: a pattern that matches either the start or the end of each log record."""
 
     line_start_pattern: str = ""
     line_end_pattern: str = ""
@@ -35,10 +35,10 @@ class Multiline(Config, frozen=True):
         self.pattern()
 
     def pattern(self) -> Regex | None:
-        """Return the pattern that is set.
+        """Compile ``line_start_pattern`` or ``line_end_pattern``. Return None if neither is set.
 
         Raises:
-            ValueError: it is wrong.
+            ValueError: the pattern is invalid.
 
         """
         text = self.line_start_pattern or self.line_end_pattern
@@ -50,7 +50,7 @@ class Multiline(Config, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A record among bytes: from ``begin`` to ``end``; the next one begins at ``next``."""
+    """The byte range of a log record, from ``begin`` to ``end``. The following record starts at ``next``."""
 
     begin: int
     end: int
@@ -58,10 +58,10 @@ class Piece:
 
 
 class Splitter:
-    """Finds records in bytes of one encoding.
+    """Splits bytes in a given character encoding into log records.
 
     Raises:
-        ValueError: the encoding is unknown, or does not go with patterns.
+        ValueError: the encoding is unknown, or cannot be used with multiline patterns.
 
     """
 
@@ -83,7 +83,7 @@ class Splitter:
         self._keeps = keeps_leading, keeps_trailing
 
     def split(self, data: bytes) -> Iterator[Piece]:
-        """Yield the records that are certainly whole."""
+        """Yield the byte ranges of the complete records in ``data``, leaving out a possibly incomplete last one."""
         if self._is_whole:
             return iter(())
         return self._lines(data) if self._pattern is None else self._matches(data, self._pattern)

@@ -29,12 +29,12 @@ _PARAMETER: Final = re.compile(r' ([^\s=\]"]+)="((?:[^"\\\]]|\\.)*)"')
 
 
 class SyslogError(ValueError):
-    """A message does not have the form it should have."""
+    """A syslog message is malformed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Syslog:
-    """How messages are read; ``zone`` is for times of RFC 3164, which name none."""
+    """A syslog message parser. ``zone`` is the time zone for RFC 3164 timestamps, which have none."""
 
     protocol: str
     zone: tzinfo
@@ -44,10 +44,10 @@ class Syslog:
     takes_fractions: bool = False
 
     def read(self, text: str, now: int) -> tuple[dict[str, Any], int]:
-        """Return the parts of a message, and its time in nanoseconds, 0 for none.
+        """Parse a syslog message. Return its fields, and its timestamp in nanoseconds or 0 if it has none.
 
         Raises:
-            SyslogError: the message has another form.
+            SyslogError: the message is malformed.
 
         """
         if self.has_octet_counts:

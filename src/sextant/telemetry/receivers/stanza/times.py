@@ -1,4 +1,4 @@
-"""Timestamps in log records: by a layout of strptime or of Go, or as a number since 1970."""
+"""Parsers of log timestamps: strptime layouts, Go layouts and Unix epoch numbers."""
 
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, tzinfo
@@ -56,7 +56,7 @@ ReadTime = Callable[[Any, int], int]
 
 
 def layout_of_go(layout: str) -> str:
-    """Return a layout of Go's ``time`` as one of strptime."""
+    """Convert a Go time layout to a strptime layout."""
     parts: list[str] = []
     position = 0
     while position < len(layout):
@@ -127,7 +127,10 @@ def by_layout(layout: str, location: tzinfo, others: Mapping[str, tzinfo]) -> Re
 
 
 def with_year(time: Time, now: int) -> int:
-    """Return a time as nanoseconds; one without a year is in this year, or the last if over a week ahead."""
+    """Convert a time to Unix nanoseconds, inferring a missing year.
+
+    That is the current year, or the previous one if the time would be over a week ahead.
+    """
     if time.year > 0:
         return time.nanoseconds
     today = datetime.fromtimestamp(now / _SECOND, UTC)

@@ -54,7 +54,7 @@ class Aggregator:
         }
 
     def add(self, line: str, host: str, port: int | str, now: int) -> None:
-        """Take in a line.
+        """Parse a StatsD line and add it to the current interval's aggregates.
 
         Raises:
             LineError: it is malformed, or there are too many series already.
@@ -113,7 +113,7 @@ class Aggregator:
         return ExponentialHistogram(mapping.histogram.max_size or _BUCKETS)
 
     def take(self, now: int) -> Iterator[tuple[str, MetricsData]]:
-        """Yield what each sender measured since the last time, with its address."""
+        """Yield each sender's address and aggregated metrics, and start a new interval."""
         senders, self._senders, self._held = self._senders, {}, 0
         since, self._since = self._since, now
         for sender in senders.values():

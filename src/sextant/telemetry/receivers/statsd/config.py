@@ -11,7 +11,7 @@ MAX_BUCKETS = 16384
 
 
 class ExplicitBuckets(Config, frozen=True):
-    """Bounds for metrics in whose names a pattern is found."""
+    """Explicit histogram bucket bounds for the metrics whose names match a pattern."""
 
     matcher_pattern: str = ""
     buckets: list[float] = msgspec.field(default_factory=list)
@@ -30,7 +30,10 @@ class ExplicitBuckets(Config, frozen=True):
 
 
 class HistogramSettings(Config, frozen=True):
-    """Exponential histograms of at most ``max_size`` buckets, where no bounds are given."""
+    """Histogram settings.
+
+    Metrics without explicit bounds get exponential histograms of at most ``max_size`` buckets.
+    """
 
     max_size: int = 0
     explicit_buckets: list[ExplicitBuckets] = msgspec.field(default_factory=list)
@@ -41,7 +44,7 @@ class HistogramSettings(Config, frozen=True):
 
 
 class SummarySettings(Config, frozen=True):
-    """Which percentiles; the usual ones if none are given."""
+    """Summary settings: the percentiles to report. A default set is used if none are given."""
 
     percentiles: list[float] = msgspec.field(default_factory=list)
 
@@ -87,7 +90,7 @@ class StatsDConfig(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        """Give unix sockets their own default."""
+        """Default the endpoint to a socket path when the transport is ``unixgram``."""
         if raw.get("transport") == "unixgram" and not raw.get("endpoint"):
             return {**raw, "endpoint": "/var/run/statsd-receiver.sock"}
         return raw

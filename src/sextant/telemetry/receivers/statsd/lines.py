@@ -1,4 +1,4 @@
-"""Lines of StatsD, with the additions of DogStatsD."""
+"""Parses StatsD lines, including the DogStatsD extensions."""
 
 import math
 from dataclasses import dataclass
@@ -36,15 +36,17 @@ class Measurement:
 
     @property
     def weight(self) -> float:
-        """How many measurements it stands for."""
+        """The number of events that this measurement represents: the inverse of its sample rate."""
         return 1 / self.rate if 0 < self.rate < 1 else 1.0
 
 
 def parse(line: str, *, has_type: bool = False, has_simple_tags: bool = False) -> Measurement:
-    """Read a line. ``has_type`` adds the tag ``metric_type``; ``has_simple_tags`` admits tags without a value.
+    """Parse a StatsD line.
+
+    ``has_type`` adds the tag ``metric_type``, and ``has_simple_tags`` allows tags without a value.
 
     Raises:
-        LineError: in upstream's words.
+        LineError: the line is malformed; the message follows the Collector's.
 
     """
     head, bar, rest = line.partition("|")

@@ -22,7 +22,7 @@ _LONGEST_LINE: Final = 1 << 16
 
 
 class StatsD:
-    """Adds measurements up and passes them on in intervals."""
+    """The ``statsd`` receiver, which aggregates measurements and emits them as metrics at an interval."""
 
     def __init__(self, config: StatsDConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._config = config

@@ -52,7 +52,7 @@ class InputConfig(Config, frozen=True):
 
 
 class TCPConfig(InputConfig, frozen=True):
-    """``tcp``; 0 for ``max_connections`` and ``connection_idle_timeout`` is no limit."""
+    """Settings of the syslog TCP input. A ``max_connections`` or ``connection_idle_timeout`` of 0 means no limit."""
 
     max_log_size: ByteSize = ByteSize(1 << 20)
     tls: ServerTLSConfig | None = None
@@ -70,7 +70,7 @@ class TCPConfig(InputConfig, frozen=True):
 
 
 class UDPConfig(InputConfig, frozen=True):
-    """``udp``; ``async`` and ``resolve_names`` are accepted, names are never looked up."""
+    """Settings of the syslog UDP input. ``async`` and ``resolve_names`` are accepted, but names are never looked up."""
 
     resolve_names: bool = True
     async_: dict[str, int] = msgspec.field(name="async", default_factory=dict)
@@ -102,10 +102,10 @@ class SyslogConfig(SyslogSettings, frozen=True):
             template(value)
 
     def pipeline(self, logger: logging.Logger) -> LogPipeline:
-        """Return the parser of messages with the operators behind it.
+        """Build the operator pipeline: the syslog parser, followed by the configured operators.
 
         Raises:
-            ValueError: one of them is wrong.
+            ValueError: an operator's configuration is invalid.
 
         """
         own: Mapping[str, Any] = {

@@ -20,10 +20,10 @@ class Framing:
         self._rest = b""
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the messages that are whole now.
+        """Buffer ``data``, and yield the messages that are now complete.
 
         Raises:
-            ValueError: one is too long, or its length does not stand before it.
+            ValueError: a message is too long, or lacks its octet count.
 
         """
         self._rest += data

@@ -32,7 +32,7 @@ class SpanError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One side of a call."""
+    """A Zipkin endpoint: the local or remote side of a span."""
 
     service: str = ""
     address: str = ""
@@ -72,10 +72,10 @@ def hex_id(text: Any, size: int, what: str) -> bytes:
 
 
 def loaded(data: bytes) -> list[dict[str, Any]]:
-    """Return a list of objects from JSON.
+    """Parse a JSON array of objects.
 
     Raises:
-        SpanError: it is something else.
+        SpanError: the data is anything else.
 
     """
     try:
@@ -88,10 +88,10 @@ def loaded(data: bytes) -> list[dict[str, Any]]:
 
 
 def spans_of_json(data: bytes) -> Iterator[ZipkinSpan]:
-    """Read JSON.
+    """Decode Zipkin v2 spans from JSON.
 
     Raises:
-        SpanError: it is malformed.
+        SpanError: the request is malformed.
 
     """
     for entry in loaded(data):
@@ -141,7 +141,7 @@ def _endpoint(given: Any) -> Endpoint:
 
 
 def spans_of_protobuf(data: bytes) -> Iterator[ZipkinSpan]:
-    """Read protobuf; see ``spans_of_json``."""
+    """Decode Zipkin v2 spans from protobuf. Errors are as in ``spans_of_json``."""
     try:
         found = _PROTO["ListOfSpans"].FromString(data)
     except DecodeError as error:

@@ -20,7 +20,7 @@ _TRANSPORTS: Final = ("http_v1_thrift", "http_v1_json", "http_v2_json", "http_v2
 
 
 class ZipkinConfig(HTTPServerConfig, frozen=True):
-    """Where to listen, and whether numbers in tags become numbers."""
+    """Configuration of the ``zipkin`` receiver: the HTTP server, and whether string tags are parsed to typed values."""
 
     endpoint: str = "localhost:9411"
     parse_string_tags: bool = False

@@ -113,10 +113,12 @@ _DECIMAL: Final = re.compile(r"-?\d+\.\d+")
 
 
 def traces(spans: Iterable[ZipkinSpan], *, parses_tags: bool) -> TracesData:
-    """Return the spans by service and instrumentation scope; with ``parses_tags`` numbers in tags become numbers.
+    """Translate Zipkin spans to OTLP traces, grouped by service and instrumentation scope.
+
+    With ``parses_tags``, numeric tag values become numbers.
 
     Raises:
-        SpanError: a link or an event that was written into a tag is malformed.
+        SpanError: a link or an event encoded in a tag is malformed.
 
     """
     message = TracesData()
@@ -174,7 +176,7 @@ def _ends(name: str, endpoint: Endpoint) -> dict[str, Any]:
 
 
 def parsed(text: str) -> str | int | float | bool:
-    """Return a number or a truth value, if a text is one."""
+    """Parse a tag value as an int, a float or a bool, or return it unchanged."""
     if _WHOLE.fullmatch(text):
         return int(text)
     if _DECIMAL.fullmatch(text):
@@ -183,7 +185,7 @@ def parsed(text: str) -> str | int | float | bool:
 
 
 def _write_links(tags: dict[str, str], links: Any) -> None:
-    """Read links as the collector writes them for Zipkin: ``trace id|span id|state|attributes|dropped``."""
+    """Convert ``otlp.link.N`` tags, of the form ``trace id|span id|state|attributes|dropped``, to span links."""
     for number in range(_MOST_LINKS):
         text = tags.pop(f"otlp.link.{number}", None)
         if text is None:
@@ -197,7 +199,7 @@ def _write_links(tags: dict[str, str], links: Any) -> None:
 
 
 def _write_event(text: str, event: Any) -> None:
-    """Read an annotation, which may have attributes: ``name|attributes|dropped``."""
+    """Convert an annotation to a span event. It may carry attributes, as ``name|attributes|dropped``."""
     parts = text.split("|")
     event.name = parts[0]
     if len(parts) >= 3:

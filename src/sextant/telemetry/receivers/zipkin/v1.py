@@ -22,21 +22,21 @@ _KINDS: Final = {
     "sr": Span.SPAN_KIND_SERVER,
 }
 _NUMBERS: Final = {2: ">h", 3: ">i", 4: ">q", 5: ">d"}
-"""Types of values in Thrift."""
+"""The ``struct`` format of each numeric binary annotation type in Zipkin's Thrift encoding."""
 
 
 def traces_of_json(data: bytes, now: int, *, parses_tags: bool) -> TracesData:
-    """Read JSON.
+    """Decode Zipkin v1 JSON spans to OTLP traces.
 
     Raises:
-        SpanError: it is malformed.
+        SpanError: the request is malformed.
 
     """
     return _traces(loaded(data), now, parses_tags=parses_tags)
 
 
 def traces_of_thrift(data: bytes, now: int) -> TracesData:
-    """Read a list in Thrift's binary encoding; see ``traces_of_json``."""
+    """Decode Zipkin v1 spans in Thrift's binary protocol to OTLP traces. Errors are as in ``traces_of_json``."""
     try:
         return _traces(map(_plain_span, BinaryReader(data).list()), now, parses_tags=False)
     except (ThriftError, AttributeError, TypeError) as error:
@@ -103,7 +103,7 @@ def _read_annotations(span: Any, annotations: Iterable[Mapping[str, Any]]) -> Ma
 
 
 def _read_tags(span: Any, annotations: Iterable[Mapping[str, Any]], *, parses_tags: bool) -> str:
-    """Write attributes and status, and return a service that one of them names."""
+    """Set the span's attributes and status from its binary annotations, and return the service name found in them."""
     service = component = ""
     attributes: dict[str, Any] = {}
     for annotation in annotations:
@@ -122,7 +122,7 @@ def _read_tags(span: Any, annotations: Iterable[Mapping[str, Any]], *, parses_ta
 
 
 def _plain_span(fields: Fields) -> dict[str, Any]:
-    """Return a span of Thrift as JSON has it."""
+    """Convert a decoded Thrift span to the structure of a Zipkin v1 JSON span."""
     return {
         "traceId": f"{fields.get(12, 0) % (1 << 64):016x}{fields.get(1, 0) % (1 << 64):016x}",
         "name": _text(fields.get(3)),

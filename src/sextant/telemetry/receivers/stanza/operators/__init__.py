@@ -1,1 +1,1 @@
-"""The operators by their types."""
+"""The stanza operators, registered by their ``type`` names."""

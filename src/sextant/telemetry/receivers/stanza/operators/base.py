@@ -17,7 +17,10 @@ class OperatorError(Exception):
 
 
 class OperatorConfig(Config, frozen=True):
-    """``output`` names the operators that follow; by default it is the next one."""
+    """Settings common to all stanza operators.
+
+    ``output`` names the downstream operators, and defaults to the next one in the list.
+    """
 
     type: str = ""
     id: str = ""
@@ -105,7 +108,7 @@ def _closing(text: str) -> int:
 
 
 class Operator:
-    """Changes entries and hands them to ``outputs``."""
+    """Base class of stanza operators, which transform log entries and send them to ``outputs``."""
 
     def __init__(self, config: OperatorConfig, logger: logging.Logger) -> None:
         self.name = config.name
@@ -116,7 +119,7 @@ class Operator:
         self._condition = condition(config.if_) if config.if_ else None
 
     def process(self, entry: Entry, now: int) -> None:
-        """Take an entry."""
+        """Transform an entry if the ``if`` condition holds, and send it on. Errors are handled by ``on_error``."""
         try:
             if self._condition is None or self._condition(entry.environment()):
                 entry = self.change(entry, now)

@@ -1,4 +1,4 @@
-"""Logs of containers as Docker, containerd and CRI-O write them into files."""
+"""The ``container`` operator, which parses the log file formats of Docker, containerd and CRI-O."""
 
 import json
 import logging

@@ -1,4 +1,4 @@
-"""Operators that are one block each: ``time_parser``, ``severity_parser``, ``trace_parser``, ``scope_name_parser``."""
+"""The standalone ``time_parser``, ``severity_parser``, ``trace_parser`` and ``scope_name_parser`` operators."""
 
 import logging
 from collections.abc import Mapping
@@ -24,19 +24,19 @@ class BlockConfig(OperatorConfig, frozen=True):
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Put the keys of the block into it."""
+        """Move the inlined parser keys into ``block``, leaving the common operator keys at the top level."""
         common = super().prepared({key: value for key, value in raw.items() if key in _COMMON})
         return {**common, "block": {key: value for key, value in raw.items() if key not in _COMMON}}
 
 
 class TimeParserConfig(BlockConfig, frozen=True):
-    """As a ``timestamp`` block."""
+    """Configuration of ``time_parser``, with the keys of a parser's ``timestamp`` block."""
 
     block: TimeBlock | None = None
 
 
 class TimeParser(Operator):
-    """Reads the time of an entry."""
+    """The ``time_parser`` operator, which sets an entry's timestamp from a field."""
 
     def __init__(self, config: TimeParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -50,13 +50,13 @@ class TimeParser(Operator):
 
 
 class SeverityParserConfig(BlockConfig, frozen=True):
-    """As a ``severity`` block."""
+    """Configuration of ``severity_parser``, with the keys of a parser's ``severity`` block."""
 
     block: SeverityBlock | None = None
 
 
 class SeverityParser(Operator):
-    """Reads the severity of an entry."""
+    """The ``severity_parser`` operator, which sets an entry's severity from a field."""
 
     def __init__(self, config: SeverityParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -70,13 +70,13 @@ class SeverityParser(Operator):
 
 
 class TraceParserConfig(BlockConfig, frozen=True):
-    """As a ``trace`` block."""
+    """Configuration of ``trace_parser``, with the keys of a parser's ``trace`` block."""
 
     block: TraceBlock = TraceBlock()
 
 
 class TraceParser(Operator):
-    """Reads trace and span of an entry."""
+    """The ``trace_parser`` operator, which sets an entry's trace context from fields."""
 
     def __init__(self, config: TraceParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -89,13 +89,13 @@ class TraceParser(Operator):
 
 
 class ScopeNameParserConfig(BlockConfig, frozen=True):
-    """As a ``scope_name`` block."""
+    """Configuration of ``scope_name_parser``, with the keys of a parser's ``scope_name`` block."""
 
     block: FieldBlock = FieldBlock()
 
 
 class ScopeNameParser(Operator):
-    """Reads the scope of an entry."""
+    """The ``scope_name_parser`` operator, which sets an entry's scope name from a field."""
 
     def __init__(self, config: ScopeNameParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)

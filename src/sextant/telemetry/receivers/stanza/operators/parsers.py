@@ -64,10 +64,10 @@ class TimeBlock(Config, frozen=True):
 
 
 def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None:
-    """Give an entry its time.
+    """Set an entry's timestamp from the block's ``parse_from`` field.
 
     Raises:
-        OperatorError: the field is not there, or is no time.
+        OperatorError: the field is missing, or is not a valid time.
 
     """
     assert block.parse_from is not None, "the block was checked"
@@ -206,10 +206,10 @@ class ParserOperator(Operator):
 
 
 def parse_scope(block: Any, entry: Entry) -> None:
-    """Give an entry the name of its scope.
+    """Set an entry's scope name from the block's ``parse_from`` field.
 
     Raises:
-        OperatorError: there is no such text.
+        OperatorError: the field is missing, or is not a string.
 
     """
     value = MISSING if block.parse_from is None else block.parse_from.get(entry)

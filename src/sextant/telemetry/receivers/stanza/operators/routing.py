@@ -16,7 +16,7 @@ from sextant.telemetry.receivers.stanza.sizes import ByteSize
 
 
 class Route(Config, frozen=True):
-    """Entries that meet ``expr`` go to ``output``."""
+    """A route of the ``router`` operator: entries that match ``expr`` go to ``output``."""
 
     expr: str = ""
     output: list[str] = msgspec.field(default_factory=list)
@@ -34,7 +34,7 @@ class Route(Config, frozen=True):
 
 
 class RouterConfig(OperatorConfig, frozen=True):
-    """Routes are tried in their order; ``default`` takes the rest."""
+    """Configuration of the ``router`` operator. Routes are tried in order, and unmatched entries go to ``default``."""
 
     routes: list[Route] = msgspec.field(default_factory=list)
     default: list[str] = msgspec.field(default_factory=list)
@@ -47,7 +47,7 @@ class RouterConfig(OperatorConfig, frozen=True):
 
 
 class Router(Operator):
-    """Sends every entry to the outputs of one route."""
+    """The ``router`` operator, which sends each entry to the outputs of the first matching route."""
 
     def __init__(self, config: RouterConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -76,7 +76,7 @@ class Router(Operator):
 
 
 class RecombineConfig(OperatorConfig, frozen=True):
-    """Which entries begin or end a record, and when to stop waiting."""
+    """Configuration of ``recombine``: how to recognize a record's first or last entry, and when to flush."""
 
     is_first_entry: str = ""
     is_last_entry: str = ""

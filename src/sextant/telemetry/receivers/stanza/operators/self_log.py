@@ -1,4 +1,4 @@
-"""The operator ``otelcol``: lines of a collector's own log."""
+"""The ``otelcol`` operator, which parses a collector's own log lines."""
 
 import json
 import re
@@ -17,7 +17,7 @@ _MOST_TRIES: Final = 50
 
 
 class SelfLogConfig(OperatorConfig, frozen=True):
-    """There is nothing to configure: the form is fixed."""
+    """Configuration of the ``otelcol`` operator. It has no settings of its own, as the log format is fixed."""
 
 
 class SelfLog(Operator):
@@ -56,7 +56,7 @@ def _object(line: str) -> dict[str, Any]:
 
 
 def _fields(line: str) -> dict[str, Any]:
-    """Read ``time level [logger] [caller] message [fields]``, with a stack trace below."""
+    """Parse a console log line, ``time level [logger] [caller] message [fields]``, and any trailing stack trace."""
     head, found, trace = _split(line)
     time, *parts = head.split("\t")
     if len(parts) < 2:
@@ -72,7 +72,7 @@ def _fields(line: str) -> dict[str, Any]:
 
 
 def _split(line: str) -> tuple[str, dict[str, Any], str]:
-    """Return what stands before the fields, the fields, and what stands below them."""
+    """Split a console log line into the text before its JSON fields, the fields, and the trailing stack trace."""
     decoder = json.JSONDecoder()
     end = len(line)
     for _ in range(_MOST_TRIES):

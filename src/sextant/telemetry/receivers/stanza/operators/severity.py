@@ -73,17 +73,17 @@ def _written(value: Any) -> Iterator[str]:
 
 
 class SeverityReader:
-    """Gives entries their severity."""
+    """Parses the severity of log entries according to a ``severity`` block."""
 
     def __init__(self, block: SeverityBlock) -> None:
         self._block = block
         self._numbers = block.numbers()
 
     def apply(self, entry: Entry) -> None:
-        """Read it from its field.
+        """Set an entry's severity from the ``parse_from`` field.
 
         Raises:
-            OperatorError: the field is not there, or is no text and no whole number.
+            OperatorError: the field is missing, or is neither a string nor an integer.
 
         """
         field = self._block.parse_from

@@ -26,7 +26,7 @@ def text_of(value: Any, what: str) -> str:
 
 
 class JsonParserConfig(ParserConfig, frozen=True):
-    """Numbers are floating ones unless ``parse_ints`` is true."""
+    """Configuration of ``json_parser``. All numbers become floats unless ``parse_ints`` is true."""
 
     parse_ints: bool = False
 
@@ -83,7 +83,7 @@ class RegexParser(ParserOperator):
 
 
 class CsvParserConfig(ParserConfig, frozen=True):
-    """The names of the columns, or the attribute that has them."""
+    """Configuration of ``csv_parser``. The column names are given directly, or read from an attribute."""
 
     header: str = ""
     header_attribute: str = ""
@@ -203,7 +203,7 @@ class UriParser(ParserOperator):
 
 
 class JsonArrayParserConfig(ParserConfig, frozen=True):
-    """With a ``header`` the parts get names."""
+    """Configuration of ``json_array_parser``. An optional ``header`` gives names to the array's elements."""
 
     header: str = ""
 

@@ -34,7 +34,7 @@ class SyslogSettings(Config, frozen=True):
         """Return the syslog message parser.
 
         Raises:
-            ValueError: the settings exclude each other.
+            ValueError: the settings are incomplete or contradictory.
 
         """
         protocol, trailer = self.protocol.lower(), self.non_transparent_framing_trailer
@@ -68,7 +68,7 @@ class SyslogParserConfig(ParserConfig, frozen=True):
 
     @classmethod
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Put the settings together."""
+        """Move the inlined syslog keys into the ``syslog`` section."""
         own = {key: value for key, value in raw.items() if key in SyslogSettings.__struct_fields__}
         return {**super().prepared({key: value for key, value in raw.items() if key not in own}), "syslog": own}
 

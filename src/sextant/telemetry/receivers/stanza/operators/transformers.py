@@ -37,7 +37,7 @@ def _there(field: Field, entry: Entry, what: str) -> Any:
 
 
 class AddConfig(OperatorConfig, frozen=True):
-    """A value, or a text with ``EXPR(...)``."""
+    """Configuration of the ``add`` operator. A string value may contain ``EXPR(...)`` expressions."""
 
     field: RootableField = _CLOSED
     value: Any = None
@@ -66,7 +66,7 @@ class Add(Operator):
 
 
 class FieldConfig(OperatorConfig, frozen=True):
-    """One field."""
+    """Configuration of an operator that acts on a single field."""
 
     field: RootableField = _CLOSED
 
@@ -179,7 +179,7 @@ class Move(Copy):
 
 
 class AssignKeysConfig(FieldConfig, frozen=True):
-    """Names for the parts of a list."""
+    """Configuration of ``assign_keys``: the keys to give to a list's elements."""
 
     keys: list[str] = msgspec.field(default_factory=list)
 
@@ -207,7 +207,7 @@ class AssignKeys(FieldOperator):
 
 
 class RegexReplaceConfig(FieldConfig, frozen=True):
-    """A pattern, or the name of one."""
+    """Configuration of ``regex_replace``. The pattern is a ``regex``, or a predefined one named by ``regex_name``."""
 
     regex: str = ""
     regex_name: str = ""
@@ -218,10 +218,10 @@ class RegexReplaceConfig(FieldConfig, frozen=True):
         self.pattern()
 
     def pattern(self) -> Regex:
-        """Return the pattern.
+        """Compile the pattern.
 
         Raises:
-            ValueError: it is wrong, there is none, or there are two.
+            ValueError: it is invalid, or not exactly one of ``regex`` and ``regex_name`` is set.
 
         """
         if bool(self.regex) == bool(self.regex_name):
@@ -252,7 +252,7 @@ class RegexReplace(FieldOperator):
 
 
 class RetainConfig(OperatorConfig, frozen=True):
-    """The fields to keep."""
+    """Configuration of the ``retain`` operator: the fields to keep."""
 
     fields: list[RootableField] = msgspec.field(default_factory=list)
 
@@ -294,7 +294,7 @@ class FilterConfig(OperatorConfig, frozen=True):
 
 
 class Filter(Operator):
-    """Drops entries."""
+    """The ``filter`` operator, which drops entries that match an expression."""
 
     def __init__(self, config: FilterConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
