@@ -110,7 +110,10 @@ def is_due(request: JSONObject) -> bool:
 def sign(
     authority: Authority, wanted: x509.CertificateSigningRequest, usages: set[str], seconds: int | None, now: float
 ) -> bytes:
-    """Return a leaf certificate in PEM with the request's subject and names; it never outlives its authority."""
+    """Sign a CSR and return the certificate in PEM, with the requested subject and alternative names.
+
+    It never expires later than the CA.
+    """
     if not wanted.is_signature_valid:
         raise TerminalError("the request is not signed with its own key")
     begin = datetime.fromtimestamp(now, UTC).replace(microsecond=0)

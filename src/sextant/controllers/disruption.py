@@ -44,10 +44,10 @@ class ScaleFinder:
         }
 
     async def expected(self, pods: Pods) -> int:
-        """Sum up the sizes of all controllers of ``pods``, each once.
+        """Return the expected pod count: the sum of the desired replicas of the pods' distinct controllers.
 
         Raises:
-            UnknownScaleError: a controller has no size.
+            UnknownScaleError: a controller's scale cannot be determined.
 
         """
         sizes: dict[str, int] = {}
@@ -143,7 +143,7 @@ class DisruptionController:
 
 
 def counted(budget: JSONObject, pods: Pods, expected: int, wanted: int, now: float) -> JSONObject:
-    """Return the budget's status. No I/O."""
+    """Compute the PodDisruptionBudget's status from its pods and the expected and desired healthy counts."""
     old = budget.get("status") or {}
     disrupted = {
         name: at
@@ -170,7 +170,7 @@ def counted(budget: JSONObject, pods: Pods, expected: int, wanted: int, now: flo
 
 
 def failed(budget: JSONObject, message: str, now: float) -> JSONObject:
-    """Return the status while the pods cannot be counted: nothing may be evicted. No I/O."""
+    """Return the fail-safe PodDisruptionBudget status after a failed sync, which allows no disruptions."""
     judged = _judged(budget, "False", "SyncFailed", message, now)
     return {**(budget.get("status") or {}), "disruptionsAllowed": 0, "conditions": judged}
 

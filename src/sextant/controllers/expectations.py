@@ -21,14 +21,14 @@ class _Expected:
 
 
 class Expectations:
-    """Expectations by the key of the controlling object."""
+    """Tracks the creations and deletions that a controller expects to see in its cache, per owner."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._expected: dict[str, _Expected] = {}
 
     def satisfied(self, key: str) -> bool:
-        """Whether everything expected for ``key`` has been seen, or is overdue."""
+        """Whether all creations and deletions expected for ``key`` were observed, or the expectations expired."""
         expected = self._expected.get(key)
         if expected is None or (expected.creations <= 0 and not expected.deletions):
             return True
@@ -41,7 +41,7 @@ class Expectations:
         self._renewed(key).deletions = set(uids)
 
     def creation_observed(self, key: str, count: int = 1) -> None:
-        """Count creations seen, or known to have failed."""
+        """Lower the number of expected creations by ``count``, because they were observed or have failed."""
         if expected := self._expected.get(key):
             expected.creations -= count
 

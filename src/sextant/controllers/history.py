@@ -38,7 +38,7 @@ def snapshot(owner: JSONObject) -> JSONObject:
 
 
 def template_of(revision: JSONObject) -> JSONObject:
-    """Return the template that a revision keeps."""
+    """Return the pod template stored in a ControllerRevision."""
     template = revision["data"]["spec"]["template"]
     return {key: value for key, value in template.items() if key != "$patch"}
 
@@ -80,7 +80,10 @@ class ControllerHistory:
         return self._store.by_index(CONTROLLER_INDEX, owner["metadata"]["uid"])
 
     async def current(self, owner: JSONObject) -> JSONObject:
-        """Return the revision of the owner's present template, which becomes the newest; made if there is none."""
+        """Return the ControllerRevision of the owner's current pod template, creating it if necessary.
+
+        It is given the highest revision number.
+        """
         known = self.of(owner) + await self._adopt(owner)
         data = snapshot(owner)
         newest = max((revision["revision"] for revision in known), default=0)
@@ -103,7 +106,7 @@ class ControllerHistory:
                     raise
 
     async def _adopt(self, owner: JSONObject) -> Revisions:
-        """Take over the revisions that a predecessor left, so that ``rollout undo`` still finds them."""
+        """Adopt the orphaned ControllerRevisions that match the owner, so that ``rollout undo`` finds them."""
         selector = selector_of(owner)
         orphans = [revision for revision in candidates(self._store, owner, selector) if controller_of(revision) is None]
         return await self._ref_manager.claim(owner, selector, orphans)

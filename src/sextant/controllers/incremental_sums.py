@@ -9,7 +9,7 @@ Name = TypeVar("Name", bound=Hashable)
 
 
 class IncrementalSum(Generic[Part, Name]):
-    """An incremental sum.
+    """A sum of per-part counters that is updated one part at a time.
 
     ``total`` adds up the last value ``put`` for each part and omits zeros. ``stale`` holds the parts to recount.
     ``basis`` is the input that all counts depend on; if it changes, a new instance is needed.

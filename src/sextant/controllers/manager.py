@@ -1,4 +1,4 @@
-"""The controller manager: one process, shared caches, the chosen controllers, perhaps behind a leader election."""
+"""The controller manager: runs the enabled controllers with shared caches and optional leader election."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -99,7 +99,7 @@ class ControllerManager:
 
 
 def chosen(wanted: tuple[str, ...], known: Mapping[str, Constructor]) -> list[str]:
-    """Resolve a choice such as ``("*", "-cronjob")`` to names, in the order of ``known``.
+    """Resolve a selection such as ``("*", "-cronjob")`` to controller names, in the order of ``known``.
 
     Raises:
         UnknownControllerError: a name is not known; the message lists those that are.

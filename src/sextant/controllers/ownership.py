@@ -44,7 +44,7 @@ def by_controller(obj: JSONObject) -> Iterable[str]:
 
 
 def candidates(store: Indexer, owner: JSONObject, selector: Selector = EVERYTHING) -> Objects:
-    """Return what ``owner`` controls or might adopt, from a store that has the controller index."""
+    """Return the objects that ``owner`` controls or might adopt. ``store`` must have the controller index."""
     namespace = owner["metadata"].get("namespace", "")
     controlled = store.by_index(CONTROLLER_INDEX, owner["metadata"]["uid"])
     if not store.count(CONTROLLER_INDEX, f"orphan/{namespace}"):

@@ -62,7 +62,10 @@ class PodControl:
         runner.watch(pod_informer, self._adopters, when=_may_be_adopted)
 
     async def claim(self, owner: JSONObject, counts: Callable[[JSONObject], bool] = lambda _pod: True) -> OwnedPods:
-        """Adopt and release by the owner's selector, among the pods that ``counts`` accepts."""
+        """Adopt and release pods by the owner's selector, and return its pods.
+
+        Only pods for which the predicate ``counts`` is true are considered.
+        """
         return await self.claim_among(owner, filter(counts, self.candidates(owner)))
 
     def candidates(self, owner: JSONObject) -> list[JSONObject]:
@@ -75,7 +78,10 @@ class PodControl:
         return OwnedPods(await self._ref_manager.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
-        """Create ``make(place)`` for each place in slow-start batches. The first failure stops this and is raised."""
+        """Create one pod for each item of ``places``, built by ``make``, in slow-start batches.
+
+        The first failure stops further batches and is raised.
+        """
         if not places:
             return
         self._expectations.expect_creations(_uid(owner), len(places))
@@ -158,7 +164,7 @@ def pod_of(owner: JSONObject, kind: ResourceType) -> JSONObject:
 
 
 def _may_be_adopted(old: JSONObject | None, new: JSONObject | None) -> bool:
-    """Whether a pod has just become an orphan, or is one and has other labels now."""
+    """Whether a pod update may lead to adoption: the pod is newly orphaned, or an orphan's labels changed."""
     if new is None or controller_of(new):
         return False
     return old is None or _uid(old) != _uid(new) or bool(controller_of(old)) or labels(old) != labels(new)

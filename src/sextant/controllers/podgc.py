@@ -54,7 +54,7 @@ class PodGarbageCollector:
         await self._collect_orphans()
 
     async def _collect_orphans(self) -> None:
-        """Delete pods of nodes that are gone: after a quarantine, and after asking the server."""
+        """Delete pods bound to deleted nodes, after a quarantine period and a check with the API server."""
         now = self._clock.monotonic()
         missing = [node for node in self._pods.index_values(NODE_INDEX) if node not in self._nodes]
         self._missing_since = {node: self._missing_since.get(node, now) for node in missing}
@@ -108,7 +108,7 @@ class PodGarbageCollector:
 
 
 def terminated_beyond(found: Pods, kept: int) -> Pods:
-    """Return the ended pods beyond ``kept``, evicted ones first, then the oldest. No I/O."""
+    """Return the terminated pods in excess of the threshold ``kept``: evicted ones first, then the oldest."""
     ended = [pod for pod in found if pods.is_finished(pod)]
     excess = len(ended) - kept
     if kept <= 0 or excess <= 0:

@@ -57,7 +57,7 @@ def is_available(pod: JSONObject, min_ready_seconds: int, now: float) -> bool:
 
 
 def seconds_to_available(pods: Iterable[JSONObject], min_ready_seconds: int, now: float) -> float:
-    """Return when the next of the ready pods becomes available, 0 if none will."""
+    """Return the seconds until the next ready pod passes ``minReadySeconds``, or 0 if none is waiting."""
     waits = [since + min_ready_seconds - now for pod in pods if (since := ready_since(pod)) is not None]
     return min((wait for wait in waits if wait > 0), default=0.0)
 

@@ -89,7 +89,10 @@ class ResourceQuotaController:
         return Result(after=RECOUNT_SECONDS) if unwatched else None
 
     def _recount(self, quota: JSONObject) -> _Usage:
-        """Count the watched objects that have changed; for a new or changed quota, all of its namespace."""
+        """Update a quota's usage by recounting the objects that changed.
+
+        For a new or changed quota, all watched objects of its namespace are recounted.
+        """
         usage, basis = self._usage.get(key_of(quota)), (uid(quota), quota["spec"])
         if usage is None or usage.basis != basis:
             namespace = quota["metadata"]["namespace"]

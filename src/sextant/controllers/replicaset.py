@@ -23,7 +23,7 @@ BURST = 500
 
 
 class ReplicaSetController:
-    """Creates and deletes pods, and keeps the counts in the status."""
+    """Reconciles ReplicaSets: creates and deletes pods to match ``spec.replicas``, and updates the status."""
 
     owners: ClassVar[ResourceType] = REPLICASETS
 
@@ -87,7 +87,7 @@ class ReplicaSetController:
 
 
 def next_status(replica_set: JSONObject, owned: Objects, failure: Exception | None, now: float) -> JSONObject:
-    """Count the pods for the status. No I/O."""
+    """Compute the ReplicaSet's status from its pods."""
     spec = replica_set["spec"]
     template_labels = (spec["template"].get("metadata") or {}).get("labels") or {}
     min_ready = spec.get("minReadySeconds") or 0

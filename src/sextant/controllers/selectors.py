@@ -19,7 +19,10 @@ _PLAIN_KINDS = frozenset({"Service", "ReplicationController"})
 
 
 def selector_of(obj: JSONObject) -> Selector:
-    """Return ``spec.selector``: a plain set of labels in the oldest kinds, a label selector in the others."""
+    """Parse an object's ``spec.selector``.
+
+    It is a plain label map in the oldest kinds, such as Service, and a LabelSelector in the others.
+    """
     selector = obj["spec"].get("selector")
     if obj["kind"] in _PLAIN_KINDS:
         return selector_from_set(selector) if selector else NOTHING

@@ -1,4 +1,4 @@
-"""Every active namespace has its ``default`` service account."""
+"""The ServiceAccount controller: ensures that every active namespace has a ``default`` ServiceAccount."""
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
@@ -11,7 +11,7 @@ NAME = "default"
 
 
 class ServiceAccountController:
-    """Creates the account where it is missing, and again when it is deleted."""
+    """Creates the ``default`` ServiceAccount in each active namespace, and recreates it if it is deleted."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

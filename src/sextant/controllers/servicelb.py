@@ -11,7 +11,10 @@ from sextant.controllers.context import ControllerContext
 from sextant.foundation.jsonio import JSONObject
 
 NODE_LABEL = "sextant.dev/isolation"
-"""Present on Sextant's own nodes. Without one, as in a test or beside other kubelets, no address is assigned."""
+"""The label that marks Sextant's own nodes.
+
+If no node has it, as in tests or with other kubelets, no load balancer address is assigned.
+"""
 
 
 def is_pending(service: JSONObject) -> bool:

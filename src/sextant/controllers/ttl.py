@@ -1,4 +1,4 @@
-"""Time to live of finished jobs.
+"""The TTL-after-finished controller, which deletes finished Jobs.
 
 Upstream counterpart: ``pkg/controller/ttlafterfinished``.
 """
@@ -53,7 +53,7 @@ class TTLAfterFinishedController:
 
 
 def seconds_left(job: JSONObject, now: float) -> float | None:
-    """Return how long a job may stay, None for no limit. No I/O."""
+    """Return the seconds until a finished Job's ``ttlSecondsAfterFinished`` expires, or None if none applies."""
     ttl = job["spec"].get("ttlSecondsAfterFinished")
     if ttl is None or job["metadata"].get("deletionTimestamp"):
         return None

@@ -1,4 +1,4 @@
-"""The scheduling cycle: a pure function of a pod, the columns and a tie-break.
+"""The scheduling cycle: filters and scores all nodes for one pod, as a pure function.
 
 No clock, no I/O, no randomness of its own: the same input always gives the same decision and the same explanation.
 """
@@ -65,7 +65,7 @@ class FilterResult:
     refusal: str = ""
 
     def reject(self, plugin: str, rejections: Iterable[Rejection]) -> None:
-        """Note a plug-in's rejections of the nodes that are still feasible."""
+        """Remove the nodes that a plug-in rejected from the feasible set, and record the reasons."""
         before = self.feasible
         for rejection in rejections:
             hit = rejection.nodes & before
@@ -115,7 +115,10 @@ def begin(pod: PodInfo, columns: Columns, plugins: Iterable[Plugin]) -> None:
 def run_filters(
     pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated = NOBODY
 ) -> FilterResult:
-    """Filters in order; a node is counted for the reasons of the first plug-in that rejects it."""
+    """Run the PreFilter and Filter plug-ins in order.
+
+    Each rejected node is attributed to the first plug-in that rejects it.
+    """
     found = FilterResult(columns.live)
     for plugin in filters:
         if why := plugin.refuse(pod):
@@ -131,7 +134,7 @@ def run_filters(
 def respect_nominated(
     pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated, found: FilterResult
 ) -> None:
-    """Reject the nodes on which the pod fits only while the pods nominated for them are absent."""
+    """Filter again with the nominated pods added to their nodes, and reject nodes where the pod no longer fits."""
     for node in nominated:
         slot = columns.slot_of.get(node)
         if slot is None or not found.feasible[slot] or not (competitors := competing_nominations(pod, node, nominated)):
@@ -143,7 +146,7 @@ def respect_nominated(
 
 
 def competing_nominations(pod: PodInfo, node: str, nominated: Nominated) -> list[PodInfo]:
-    """Return the pods nominated for a node whose resources ``pod`` must leave free."""
+    """Return the other pods nominated for ``node`` whose priority is at least that of ``pod``."""
     return [
         other for other in nominated.get(node, {}).values() if other.priority >= pod.priority and other.uid != pod.uid
     ]
@@ -155,7 +158,10 @@ def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> 
 
 
 def first_rejection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
-    """The first plug-in that rejects one node because of other pods, and its reasons."""
+    """Run the filters that depend on other pods for one node.
+
+    Returns the name and reasons of the first that rejects it.
+    """
     begin(pod, columns, filters)
     for plugin in pod_dependent(pod, columns, filters):
         if reasons := [rejection.reason for rejection in plugin.filter(pod, columns) if rejection.nodes[slot]]:
@@ -164,7 +170,7 @@ def first_rejection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], s
 
 
 def total_score(pod: PodInfo, columns: Columns, scores: Sequence[Plugin], feasible: Mask) -> Numbers:
-    """Sum the weighted scores."""
+    """Return each node's weighted sum of the Score plug-ins' results."""
     total: Numbers = np.zeros(columns.capacity)
     for plugin in scores:
         total += plugin.weight * plugin.score(pod, columns, feasible)
@@ -172,7 +178,7 @@ def total_score(pod: PodInfo, columns: Columns, scores: Sequence[Plugin], feasib
 
 
 def best_slot(total: Numbers, feasible: Mask, tie_break: TieBreak) -> int:
-    """One of the feasible slots with the highest total."""
+    """Return the slot index of the feasible node with the highest score. ``tie_break`` chooses among equals."""
     top = total.argmax()
     if not feasible[top]:
         top = np.where(feasible, total, -np.inf).argmax()

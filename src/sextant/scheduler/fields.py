@@ -1,4 +1,4 @@
-"""The parts of pods and nodes that the scheduler keeps: its own, and those that plug-ins name by dotted paths."""
+"""Trims cached pods and nodes to the fields that the scheduler and its plug-ins need."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -48,7 +48,7 @@ NODE_FIELDS = (
 
 
 def values_at(document: JSONMapping, paths: Iterable[str]) -> JSONObject:
-    """Return the values by path; a path that leads nowhere is left out."""
+    """Return the document's values at the dotted ``paths``, keyed by path. Missing fields are omitted."""
     found = {}
     for path in paths:
         value: Any = document
@@ -77,7 +77,7 @@ def trimmed_pod(pod: JSONObject, paths: Iterable[str] = ()) -> JSONObject:
 
 
 def trimmed(document: JSONObject, paths: Iterable[str]) -> JSONObject:
-    """An object's identity and the given paths."""
+    """Return the object reduced to its identifying metadata and the fields at the dotted ``paths``."""
     identity = _only(document["metadata"], ("name", "namespace", "uid", "resourceVersion"))
     return _with_paths({"metadata": identity}, document, paths)
 

@@ -41,7 +41,7 @@ class Event(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A cluster event with its node and pod, if any. The columns already reflect it."""
+    """A cluster event with the affected node and pod, if any. The scheduler cache already reflects it."""
 
     event: Event
     node: str = ""
@@ -49,7 +49,10 @@ class Change:
 
 
 class Scope(Enum):
-    """The inputs of a plug-in's result. They decide how long it can be cached for pods of one template."""
+    """Declares which inputs a plug-in's result depends on.
+
+    This decides how long the result can be reused for pods of the same template.
+    """
 
     NONE = auto()
     """All nodes pass, or score alike: the plug-in is skipped."""
@@ -140,7 +143,7 @@ class Plugin:
         return Scope.CLUSTER
 
     def passes(self, pod: PodInfo, columns: Columns, at: Slots) -> Mask:
-        """Return the filter's result for only the slots ``at``."""
+        """Run the filter for only the node slots ``at``, and return the mask of those that pass."""
         passing = columns.live[at]
         for rejection in self.filter(pod, columns):
             passing = passing & ~rejection.nodes[at]
@@ -151,9 +154,9 @@ class Plugin:
         return self.score(pod, columns, columns.live)[at]
 
     def passes_on(self, pod: PodInfo, columns: Columns, slot: int) -> bool:
-        """``passes`` for one slot, where plain numbers are several times faster than arrays."""
+        """Whether a single node passes the filter. This scalar form of ``passes`` is several times faster."""
         return bool(self.passes(pod, columns, slice(slot, slot + 1))[0])
 
     def score_on(self, pod: PodInfo, columns: Columns, slot: int) -> float:
-        """``score_at`` for one slot."""
+        """Return the score of a single node. This is the scalar form of ``score_at``."""
         return float(self.score_at(pod, columns, slice(slot, slot + 1))[0])

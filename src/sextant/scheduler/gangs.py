@@ -45,7 +45,10 @@ def placed_members(group: str, columns: Columns) -> list[PodInfo]:
 
 
 def domain_candidates(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
-    """Yield the pods constrained to each candidate topology domain: that of the group's placed pods, or else all."""
+    """Yield a copy of the gang's pods for each candidate topology domain, constrained to that domain.
+
+    If members of the group are already placed, only their domain is a candidate.
+    """
     if not key:
         yield pods
         return

@@ -48,7 +48,7 @@ class HostPort:
     port: int
 
     def conflicts(self, other: "HostPort") -> bool:
-        """Same port and protocol, and the same address or either of them the wildcard."""
+        """Whether two host ports conflict: same port and protocol, and equal or wildcard host IPs."""
         if (self.port, self.protocol) != (other.port, other.protocol):
             return False
         return self.address == other.address or WILDCARD_ADDRESS in (self.address, other.address)
@@ -72,7 +72,7 @@ class PodInfo:
     labels: Mapping[str, str] = field(default_factory=dict)
     claims: tuple[str, ...] = ()
     volume_selectors: tuple[JSONMapping, ...] = ()
-    """The node affinities of the volumes that its claims are bound to."""
+    """The node affinities of the PersistentVolumes bound to the pod's claims."""
     ephemeral_claims: tuple[str, ...] = ()
     disks: tuple[Disk, ...] = ()
     near: tuple[AffinityTerm, ...] = ()
@@ -95,12 +95,12 @@ class PodInfo:
     volumes: VolumeNeeds = NO_VOLUMES
     scheduler: str = DEFAULT_NAME
     group: str = ""
-    """``namespace/name`` of its PodGroup."""
+    """The ``namespace/name`` of the pod's PodGroup, or ""."""
     features: frozenset[str] = frozenset()
     """The features that the pod's node must declare."""
     claims_devices: bool = False
     fields: JSONMapping = field(default_factory=dict)
-    """The values of the paths that plug-ins name in ``pod_fields``."""
+    """The values of the Pod fields that plug-ins request through ``pod_fields``, by dotted path."""
     template: bytes = field(default=b"", compare=False, repr=False)
     """A signature shared by pending pods that differ only in their names."""
 
@@ -171,7 +171,7 @@ class PodInfo:
 
 
 def is_final(pod: JSONMapping) -> bool:
-    """Whether the pod has ended and holds nothing on its node."""
+    """Whether the pod is in a terminal phase, and so uses no node resources."""
     return (pod.get("status") or {}).get("phase") in FINAL_PHASES
 
 
@@ -195,7 +195,10 @@ def _controller(meta: JSONMapping) -> tuple[str, str]:
 
 
 def _images(spec: JSONMapping) -> Iterable[str]:
-    """Every image once for each use, with its tag: that is how ImageLocality counts them."""
+    """Yield the tagged image name of each container and image volume.
+
+    Duplicates are kept, because ImageLocality counts them.
+    """
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         yield _tagged(container.get("image") or "")
     for volume in spec.get("volumes") or ():

@@ -28,7 +28,7 @@ from sextant.scheduler.plugins.node_resources_fit import NodeResourcesFit, short
 from sextant.scheduler.podinfo import PodInfo
 
 NOT_STARTED = "9999"
-"""Sorts after every start time."""
+"""The placeholder start time of a pod that has not started. It sorts after every real timestamp."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class PreemptionResult:
 
 
 class PreemptionSearch:
-    """The preemption search for one pod. It leaves the columns unchanged."""
+    """Searches for preemption victims for one pod. It leaves the scheduler cache unchanged."""
 
     def __init__(
         self,
@@ -188,7 +188,10 @@ class PreemptionSearch:
     def _by_resources(
         self, slot: int, lower: Sequence[PodInfo], competitors: Sequence[PodInfo], needs: Mapping[str, int]
     ) -> tuple[list[PodInfo], list[str]]:
-        """Like ``_by_filters``, but with plain sums, for when only resources can prevent a fit."""
+        """Select preemption victims on one node by resource arithmetic alone.
+
+        This is a fast form of ``_by_filters`` for when only resources can prevent a fit.
+        """
         columns = self._columns
         spare = [
             columns.column(columns.allocatable, name).item(slot)
@@ -212,7 +215,7 @@ class PreemptionSearch:
 
 
 def importance(pod: PodInfo) -> tuple[int, str]:
-    """Sorts the most important pod first."""
+    """Sort key for pods in preemption: highest priority first, then earliest start time."""
     return -pod.priority, pod.started or NOT_STARTED
 
 

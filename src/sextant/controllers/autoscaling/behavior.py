@@ -48,7 +48,7 @@ class ScaleHistory:
         return wanted, "DesiredWithinRange"
 
     def _step(self, rules: JSONMapping, current: int, sign: int, now: float) -> int:
-        """How many replicas the policies of one direction still allow in their periods."""
+        """Return how many replicas the scale-up or scale-down rate policies still allow to add or remove."""
         if rules["selectPolicy"] == "Disabled":
             return 0
         steps: list[int] = []

@@ -46,7 +46,10 @@ _METRIC_FAILED = "the HPA was unable to compute the replica count: {}"
 
 
 class _BlockedError(Exception):
-    """Ends a reconcile without scaling. The arguments are the false condition's type, reason and message."""
+    """Aborts an autoscaler's reconcile without scaling.
+
+    The arguments are the type, reason and message of the status condition to set to False.
+    """
 
 
 class _Reconciliation:
@@ -163,7 +166,10 @@ class HorizontalAutoscaler:
         return desired, f"{highest.description} above target" if desired > current else "All metrics below target"
 
     async def _highest(self, reconciliation: _Reconciliation, observed: JSONObject, current: int) -> Proposal:
-        """The proposal with the most replicas. While a metric fails, the others may scale up but not down."""
+        """Evaluate all metrics and return the highest proposed replica count.
+
+        While one metric fails, the others may scale up but not down.
+        """
         selector = observed.get("selector", "")
         workload = ReplicaCalculator(
             current,

@@ -146,7 +146,10 @@ def _head(measured: JSONObject, usage: Usage) -> JSONObject:
 
 
 class ResourceMetrics:
-    """The component that serves metrics.k8s.io. An APIService of that name, such as metrics-server's, overrides it."""
+    """The component that serves the resource metrics API (metrics.k8s.io).
+
+    An APIService for that group, such as metrics-server's, overrides it.
+    """
 
     def __init__(self, endpoint: ApiEndpoint) -> None:
         collector = UsageCollector(client_for(endpoint, USER))

@@ -26,7 +26,7 @@ class MetricError(SextantError):
 class Reading(NamedTuple):
     value: int
     since: float = math.inf
-    """The start of a rate's measurement window."""
+    """The start of the measurement window, for a metric that is a rate."""
 
 
 class Tolerance(NamedTuple):
@@ -88,7 +88,11 @@ class ReplicaCalculator:
         busy: dict[str, int],
         unready: Sequence[str],
     ) -> int:
-        """Recompute conservatively: pods without metrics count as idle for scale-up, ``busy`` for scale-down."""
+        """Recompute the replica count conservatively when some pods have no metrics or are unready.
+
+        On scale-up they count as zero usage. On scale-down, pods without metrics are assumed to have the values in
+        ``busy``.
+        """
         ratio = ratio_of(values)
         assumed = busy if ratio <= 1 else dict.fromkeys((*busy, *unready), 0)
         damped = ratio_of(values | assumed)

@@ -29,7 +29,7 @@ class Proposal(NamedTuple):
 
 
 class MetricSources:
-    """The metrics of the pods that ``selector`` finds in ``namespace``."""
+    """Fetches an autoscaler's metrics for the pods that match ``selector`` in ``namespace``."""
 
     def __init__(self, client: RestClient, discovery: Discovery, namespace: str, selector: str) -> None:
         self._client, self._discovery, self._namespace, self._selector = client, discovery, namespace, selector
@@ -84,7 +84,10 @@ class MetricSources:
         return readings
 
     async def _place_of(self, described: JSONObject) -> tuple[str, ...]:
-        """Return the metrics API path of a described object. A Namespace always means the autoscaler's own."""
+        """Return the custom metrics API path segments for a metric's ``describedObject``.
+
+        A Namespace always means the autoscaler's own namespace.
+        """
         if described["kind"] == "Namespace":
             return ("metrics",)
         return (await resource_of(described, self._discovery)).group_resource, described["name"]
@@ -109,7 +112,7 @@ class MetricSources:
 
 
 async def resource_of(reference: JSONObject, discovery: Discovery) -> ResourceType:
-    """The resource of a CrossVersionObjectReference, whose version does not count."""
+    """Resolve a CrossVersionObjectReference to its API resource by group and kind, ignoring the version."""
     group, kind = reference.get("apiVersion", "").rpartition("/")[0], reference["kind"]
     for _ in range(2):
         for resource in (await discovery.mapper()).resources:

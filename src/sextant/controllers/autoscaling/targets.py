@@ -10,7 +10,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class TargetSelectors:
-    """The selector that each autoscaler's target last had, by the autoscaler's key."""
+    """The last known pod selector of each autoscaler's scale target, by autoscaler key."""
 
     def __init__(self) -> None:
         self._selectors: dict[str, Selector] = {}

@@ -51,7 +51,10 @@ def read_counters(text: str, now: float) -> dict[ContainerKey, Counters]:
 
 
 def usage_between(before: Counters | None, after: Counters) -> Usage | None:
-    """Return the usage between two readings. A container started after ``before`` is measured from its start."""
+    """Compute CPU and memory usage from two scrapes.
+
+    A container that started after ``before`` is measured from its start time.
+    """
     if after.started and (before is None or after.started > before.started):
         before = Counters(after.started, 0.0)
     if before is None or after.cpu_seconds < before.cpu_seconds or after.time - before.time < SHORTEST_WINDOW_SECONDS:

@@ -90,7 +90,7 @@ def _local_stamp(cron_job: JSONObject, due: datetime) -> str:
 
 
 def active_references(owned: Jobs) -> list[JSONObject]:
-    """Return references to the jobs that have not ended."""
+    """Return object references to the unfinished Jobs, for the CronJob's ``status.active``."""
     return [
         {
             "apiVersion": "batch/v1",
@@ -110,7 +110,7 @@ def has_succeeded(job: JSONObject) -> bool:
 
 
 def beyond_history(cron_job: JSONObject, owned: Jobs) -> Jobs:
-    """Return the ended jobs beyond the limits of the history, oldest first."""
+    """Return the finished Jobs that exceed the CronJob's history limits, oldest first."""
     spec = cron_job["spec"]
     ended = sorted(
         (job for job in owned if is_finished(job)),
@@ -128,7 +128,7 @@ def beyond_history(cron_job: JSONObject, owned: Jobs) -> Jobs:
 
 
 def last_success(owned: Jobs) -> str | None:
-    """Return when the latest job that succeeded ended."""
+    """Return the completion time of the most recent successful Job, or None."""
     times = [
         job["status"]["completionTime"] for job in owned if has_succeeded(job) and job["status"].get("completionTime")
     ]

@@ -27,7 +27,7 @@ _HORIZON = timedelta(days=366 * 5)
 
 
 class ScheduleError(ValueError):
-    """The text is not a schedule."""
+    """The text is not a valid cron schedule."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Schedule:
     zone: ZoneInfo | timezone = UTC
 
     def next_after(self, moment: datetime) -> datetime | None:
-        """Return the first due minute after ``moment``, None if none comes within five years."""
+        """Return the next scheduled time after ``moment``, or None if there is none within five years."""
         found = moment.astimezone(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
         end = found + _HORIZON
         while found < end:
@@ -61,7 +61,7 @@ class Schedule:
         return None
 
     def between(self, after: datetime, until: datetime) -> Iterator[datetime]:
-        """Yield the due minutes after ``after``, up to and including ``until``."""
+        """Yield the scheduled times after ``after``, up to and including ``until``."""
         moment = self.next_after(after)
         while moment is not None and moment <= until:
             yield moment

@@ -70,9 +70,9 @@ class DaemonSetController:
         return Result(after=pods.seconds_to_available(owned, min_ready, now))
 
     def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> IncrementalSum[str, str]:
-        """Return the set's per-node counts.
+        """Return the DaemonSet's incrementally maintained per-node status counts.
 
-        For a new or changed set, all nodes and its pods' nodes are marked stale.
+        For a new or changed DaemonSet, all nodes and the nodes of its pods are marked for recounting.
         """
         basis = (uid(daemon_set), daemon_set["spec"], digest)
         if key not in self._tallies or self._tallies[key].basis != basis:
@@ -81,7 +81,7 @@ class DaemonSetController:
         return self._tallies[key]
 
     def _recount(self, tally: IncrementalSum[str, str], daemon_set: JSONObject, digest: str, now: float) -> Pods:
-        """Count the stale nodes, and return the set's pods on them."""
+        """Recompute the status counts of the nodes marked stale, and return the DaemonSet's pods on them."""
         selector = selector_of(daemon_set)
         owned: Pods = []
         for name in list(tally.stale):
@@ -92,7 +92,7 @@ class DaemonSetController:
         return owned
 
     async def _settle(self, daemon_set: JSONObject, names: set[str], digest: str, now: float) -> set[str]:
-        """Create and delete pods on these nodes; return the nodes that need another sync."""
+        """Create and delete the DaemonSet's pods on the named nodes. Returns the nodes that need another sync."""
         nodes = [node for name in sorted(names) if (node := self._nodes.get(name))]
         found = [pod for name in names for pod in self._candidates_on(name, daemon_set)]
         owned, is_current = await self._control.claim_among(daemon_set, found)
@@ -120,7 +120,7 @@ class DaemonSetController:
 
 
 def _by_target(pod: JSONObject) -> Iterable[str]:
-    """Index function: the namespace and node of a pod that is a daemon, or an orphan that may become one."""
+    """Index function: ``<namespace>/<target node>`` for DaemonSet pods and for orphans that may be adopted."""
     if controller_of(pod) and not _set_of(pod):
         return ()
     return (f"{pod['metadata']['namespace']}/{target_node(pod)}",)
@@ -133,7 +133,7 @@ def _pod_for(daemon_set: JSONObject, node: str, digest: str) -> JSONObject:
 
 
 def _node_changed(old: JSONObject | None, new: JSONObject | None) -> bool:
-    """Whether a node's change can matter: heartbeats come often and never do."""
+    """Whether a node was added or removed, or its labels or taints changed. Heartbeat updates are ignored."""
     if old is None or new is None:
         return True
     return labels(old) != labels(new) or (old.get("spec") or {}).get("taints") != (new.get("spec") or {}).get("taints")

@@ -13,7 +13,7 @@ _EXISTS_NO_SCHEDULE = ("disk-pressure", "memory-pressure", "pid-pressure", "unsc
 
 
 def daemon_tolerations(spec: JSONObject) -> list[JSONObject]:
-    """Return the pod's tolerations plus the default DaemonSet tolerations of node problems."""
+    """Return the pod's tolerations plus the default DaemonSet tolerations for node condition taints."""
     wanted = [(name, "NoExecute") for name in _EXISTS_NO_EXECUTE] + [
         (name, "NoSchedule") for name in _EXISTS_NO_SCHEDULE
     ]
@@ -70,7 +70,10 @@ def _requirement(expression: JSONObject) -> Requirement:
 
 
 def pin(spec: JSONObject, node_name: str) -> JSONObject:
-    """Return a pod spec that only fits one node: the scheduler binds it there, after its usual checks."""
+    """Return a copy of the pod spec with required node affinity to one node.
+
+    The scheduler still runs its usual checks before it binds the pod there.
+    """
     pinned = deepcopy(spec)
     affinity = pinned.setdefault("affinity", {}).setdefault("nodeAffinity", {})
     required = affinity.setdefault("requiredDuringSchedulingIgnoredDuringExecution", {})
@@ -82,7 +85,7 @@ def pin(spec: JSONObject, node_name: str) -> JSONObject:
 
 
 def target_node(pod: JSONObject) -> str:
-    """Return the node a daemon's pod is on or pinned to."""
+    """Return the node that a DaemonSet pod is bound to, or else the one that its node affinity names."""
     spec = pod["spec"]
     if spec.get("nodeName"):
         return str(spec["nodeName"])

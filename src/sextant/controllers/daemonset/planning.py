@@ -33,7 +33,10 @@ def by_target(owned: Pods) -> dict[str, Pods]:
 
 
 def plan(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> DaemonPlan:
-    """Plan one sync: first give every node its pod, then replace old pods as availability allows."""
+    """Plan one DaemonSet sync.
+
+    Each eligible node first gets its pod; then outdated pods are replaced as far as availability allows.
+    """
     result = DaemonPlan()
     placed = by_target(owned)
     rolling = _rolling_update(daemon_set)
@@ -83,7 +86,10 @@ def _surplus(there: Pods, surging_to: str | None) -> Pods:
 
 @dataclass(frozen=True, slots=True)
 class _Update:
-    """A rolling update to the revision ``digest``. ``active`` has the pods of each node that should run one."""
+    """A DaemonSet rolling update to the revision with the hash ``digest``.
+
+    ``active`` maps each node that should run a daemon pod to its pods.
+    """
 
     active: dict[str, Pods]
     digest: str
@@ -99,7 +105,10 @@ class _Update:
         return DaemonPlan(delete=idle + serving[: max(0, max_unavailable - unavailable)])
 
     def surge(self, max_surge: int) -> DaemonPlan:
-        """Start new pods beside old ones on ``max_surge`` nodes at a time; an old pod stays while it is needed."""
+        """Plan a surge update: start new pods beside the old ones, on at most ``max_surge`` nodes at a time.
+
+        An old pod is kept for as long as it is needed.
+        """
         result = DaemonPlan()
         waiting: list[str] = []
         surged = 0
@@ -132,7 +141,10 @@ def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, di
 
 
 def count_node(daemon_set: JSONObject, node: JSONObject | None, there: Pods, digest: str, now: float) -> Counter[str]:
-    """Return one node's share of the status, its pods by revision, and whether a rolling update has work there."""
+    """Return one node's contribution to the DaemonSet's status counters.
+
+    The counter also holds the node's pods per revision, and whether a rolling update has work to do there.
+    """
     counts = Counter(_REVISION + labels(pod).get(HASH_LABEL, "") for pod in there)
     if node is None:
         return counts

@@ -26,7 +26,7 @@ class NameTakenError(SextantError):
 
 @dataclass(slots=True)
 class _Rollout:
-    """A deployment and its sets as one sync sees them."""
+    """The state of one Deployment sync: the Deployment with its new and old ReplicaSets."""
 
     deployment: JSONObject
     old: ReplicaSets
@@ -204,7 +204,10 @@ class DeploymentController:
         return created
 
     async def _existing_set(self, rollout: _Rollout, name: str) -> JSONObject:
-        """Return the existing ReplicaSet of this name if it is ours; otherwise increment collisionCount."""
+        """Handle a ReplicaSet name collision.
+
+        Return the existing ReplicaSet if it belongs to this Deployment; otherwise increment ``status.collisionCount``.
+        """
         deployment = rollout.deployment
         metadata = deployment["metadata"]
         found = await self._client.get(REPLICASETS, name, metadata["namespace"])

@@ -1,4 +1,4 @@
-"""The status of a deployment: counts, Available, Progressing, and when to look again. No I/O."""
+"""Pure functions for a Deployment's status: replica counts, conditions and the progress deadline."""
 
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.controllers import conditions
@@ -28,7 +28,7 @@ def has_deadline(deployment: JSONObject) -> bool:
 
 
 def counts(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None) -> JSONObject:
-    """Return the status without its conditions."""
+    """Compute the replica counts of the Deployment's status, without conditions."""
     old = deployment.get("status") or {}
     available, total = total_status(sets, "availableReplicas"), sum(replicas_of(replica_set) for replica_set in sets)
     numbers = {
@@ -44,7 +44,10 @@ def counts(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None) ->
 
 
 def next_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None, now: float) -> JSONObject:
-    """Return the status with the conditions that depend on counts; Progressing stays as it was."""
+    """Compute the Deployment's status with the conditions derived from replica counts.
+
+    The Progressing condition is left unchanged.
+    """
     status = counts(deployment, sets, new)
     found = list((deployment.get("status") or {}).get("conditions") or ())
     if status.get("availableReplicas", 0) >= replicas_of(deployment) - max_unavailable(deployment):
@@ -139,7 +142,7 @@ def has_progressed(deployment: JSONObject, status: JSONObject) -> bool:
 
 
 def has_timed_out(deployment: JSONObject, status: JSONObject, found: list[JSONObject], now: float) -> bool:
-    """Whether nothing has progressed for longer than the deadline."""
+    """Whether the rollout has made no progress for longer than ``progressDeadlineSeconds``."""
     current = conditions.find(found, PROGRESSING)
     if current is None or current["reason"] == NEW_AVAILABLE or is_complete(deployment, status):
         return False
@@ -165,7 +168,7 @@ def seconds_to_deadline(deployment: JSONObject, status: JSONObject, now: float) 
 
 
 def paused_conditions(deployment: JSONObject, now: float) -> list[JSONObject] | None:
-    """Return the conditions with the note that the rollout was paused or resumed; None if nothing is to be noted."""
+    """Return the conditions with Progressing updated for a pause or resume, or None if nothing changes."""
     if not has_deadline(deployment):
         return None
     found = list((deployment.get("status") or {}).get("conditions") or ())
@@ -182,7 +185,7 @@ def paused_conditions(deployment: JSONObject, now: float) -> list[JSONObject] | 
 
 
 def _replica_failure(sets: ReplicaSets, new: JSONObject | None) -> JSONObject | None:
-    """Return the failure of the newest set if it has one, else of any."""
+    """Return the new ReplicaSet's ReplicaFailure condition, or else that of any other ReplicaSet."""
     for condition in ([new] if new else []) + sets:
         if failure := conditions.find((condition.get("status") or {}).get("conditions"), REPLICA_FAILURE):
             return failure

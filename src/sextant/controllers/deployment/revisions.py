@@ -38,7 +38,7 @@ def template_hash(template: JSONObject, collision_count: int) -> str:
 
 
 def same_template(left: JSONObject, right: JSONObject) -> bool:
-    """Whether two templates are equal but for the hash label."""
+    """Whether two pod templates are equal, ignoring the pod-template-hash label."""
     return _without_hash(left) == _without_hash(right)
 
 
@@ -57,7 +57,7 @@ def old_replica_sets(sets: ReplicaSets, new: JSONObject | None) -> ReplicaSets:
 
 
 def by_age(sets: ReplicaSets) -> ReplicaSets:
-    """Order by creation, oldest first, names deciding between equals."""
+    """Sort ReplicaSets by creation time, oldest first. Ties are broken by name."""
     return sorted(sets, key=lambda one: (parse_rfc3339(one["metadata"]["creationTimestamp"]), one["metadata"]["name"]))
 
 
@@ -71,7 +71,7 @@ def next_revision(old_sets: ReplicaSets) -> int:
 
 
 def make_replica_set(deployment: JSONObject, replicas: int, revision: int, maximum: int) -> JSONObject:
-    """Make the set of the present template."""
+    """Build the ReplicaSet for the Deployment's current pod template."""
     spec, metadata = deployment["spec"], deployment["metadata"]
     template = deepcopy(spec["template"])
     name = template_hash(template, (deployment.get("status") or {}).get("collisionCount") or 0)
@@ -101,12 +101,15 @@ def make_replica_set(deployment: JSONObject, replicas: int, revision: int, maxim
 
 
 def copied_annotations(deployment: JSONObject) -> dict[str, str]:
-    """Return the annotations that a deployment hands down to its newest set."""
+    """Return the Deployment's annotations that are copied to its new ReplicaSet."""
     return {key: value for key, value in annotations(deployment).items() if key not in _NOT_COPIED}
 
 
 def updated_annotations(deployment: JSONObject, replica_set: JSONObject, revision: int) -> dict[str, str]:
-    """Return the newest set's annotations; when its revision rises, the old one is noted in its history."""
+    """Return the updated annotations of the new ReplicaSet.
+
+    If its revision increases, the previous one is added to the revision history annotation.
+    """
     current = annotations(replica_set)
     result = {**current, **copied_annotations(deployment)}
     old = revision_of(replica_set)
@@ -119,7 +122,7 @@ def updated_annotations(deployment: JSONObject, replica_set: JSONObject, revisio
 
 
 def to_clean_up(deployment: JSONObject, old_sets: ReplicaSets) -> ReplicaSets:
-    """Return the old, empty sets beyond the history limit, oldest revision first."""
+    """Return the old, empty ReplicaSets that exceed ``revisionHistoryLimit``, oldest revision first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None:
         return []

@@ -47,7 +47,7 @@ def fenceposts(deployment: JSONObject) -> tuple[int, int]:
 
 
 def resolve(value: IntOrPercent, total: int, *, round_up: bool) -> int:
-    """Turn a number or percentage into pods."""
+    """Convert an integer or a percentage of ``total`` (an IntOrString) to a number of pods."""
     if isinstance(value, int):
         return value
     if value.endswith("%"):
@@ -67,7 +67,7 @@ def max_unavailable(deployment: JSONObject) -> int:
 
 
 def new_size(deployment: JSONObject, sets: ReplicaSets, new: JSONObject) -> int:
-    """Return the size of the newest set: as far up as the surge allows."""
+    """Return the replica count for the new ReplicaSet, scaled up as far as ``maxSurge`` allows."""
     desired = replicas_of(deployment)
     if not is_rolling(deployment) or replicas_of(new) > desired:
         return desired
@@ -78,7 +78,10 @@ def new_size(deployment: JSONObject, sets: ReplicaSets, new: JSONObject) -> int:
 
 
 def old_sizes(deployment: JSONObject, sets: ReplicaSets, old: ReplicaSets, new: JSONObject) -> Sizes:
-    """Return the smaller sizes of old sets, by name: first pods that are not healthy, then as availability allows."""
+    """Return the scaled-down replica counts of the old ReplicaSets, by name.
+
+    Unhealthy replicas are removed first, then healthy ones as far as ``maxUnavailable`` allows.
+    """
     if total_replicas(old) == 0:
         return {}
     minimum = replicas_of(deployment) - max_unavailable(deployment)
@@ -114,7 +117,10 @@ def _without_unhealthy(old: ReplicaSets, room: int) -> Sizes:
 
 
 def active_or_latest(new: JSONObject | None, old: ReplicaSets) -> JSONObject | None:
-    """Return the only set with replicas, the newest if none has any, None if several have."""
+    """Return the only ReplicaSet that has replicas, or the newest if none has.
+
+    Returns None if several have replicas.
+    """
     active = [replica_set for replica_set in ([new] if new else []) + old if replicas_of(replica_set) > 0]
     if len(active) == 1:
         return active[0]
@@ -124,7 +130,7 @@ def active_or_latest(new: JSONObject | None, old: ReplicaSets) -> JSONObject | N
 
 
 def is_saturated(deployment: JSONObject, new: JSONObject | None) -> bool:
-    """Whether the newest set carries the whole deployment, all of it available."""
+    """Whether the new ReplicaSet has all of the Deployment's desired replicas, and all are available."""
     if new is None:
         return False
     desired = str(replicas_of(deployment))
@@ -136,7 +142,7 @@ def is_saturated(deployment: JSONObject, new: JSONObject | None) -> bool:
 
 
 def needs_scaling(deployment: JSONObject, sets: ReplicaSets) -> bool:
-    """Whether the desired size has changed since a set with replicas was last sized."""
+    """Detect a scaling event: whether ``spec.replicas`` changed since an active ReplicaSet was last scaled."""
     desired = str(replicas_of(deployment))
     noted = (annotations(replica_set).get(DESIRED_REPLICAS) for replica_set in sets if replicas_of(replica_set) > 0)
     return any(value is not None and value != desired for value in noted)

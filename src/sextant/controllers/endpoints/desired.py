@@ -1,4 +1,4 @@
-"""The endpoints a service should have. No I/O."""
+"""Pure functions that compute a Service's desired endpoints from its pods."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -44,7 +44,7 @@ def publishes_unready(service: JSONObject) -> bool:
 def group_by_ports(
     service: JSONObject, found: Iterable[JSONObject], family: str, zone_of: Callable[[str], str]
 ) -> dict[bytes, EndpointGroup]:
-    """Return the groups of endpoints of one address family, by their ports."""
+    """Build a Service's endpoints for one IP family, grouped by their set of ports."""
     groups: dict[bytes, EndpointGroup] = {}
     for pod in sorted(found, key=lambda pod: pod["metadata"]["name"]):
         address = pod_address(pod, family)
@@ -57,7 +57,7 @@ def group_by_ports(
 
 
 def ports_key(ports: Objects | None) -> bytes:
-    """Return the same bytes for the same ports in any order."""
+    """Return a key that identifies a set of endpoint ports, regardless of their order."""
     ordered = sorted(
         ports or (), key=lambda port: (port.get("name", ""), port.get("port") or 0, port.get("protocol", ""))
     )
@@ -65,7 +65,7 @@ def ports_key(ports: Objects | None) -> bytes:
 
 
 def pod_address(pod: JSONObject, family: str) -> str:
-    """Return the pod's address of a family, "" if it has none."""
+    """Return the pod's IP address in the given IP family, or "" if it has none."""
     status = pod.get("status") or {}
     addresses = [entry["ip"] for entry in status.get("podIPs") or () if entry.get("ip")]
     if not addresses and status.get("podIP"):

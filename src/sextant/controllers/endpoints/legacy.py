@@ -1,4 +1,4 @@
-"""The Endpoints controller: one object per service, for readers older than EndpointSlices."""
+"""The legacy Endpoints controller: one Endpoints object per Service, for clients without EndpointSlices."""
 
 from ipaddress import ip_address
 
@@ -30,7 +30,7 @@ MANAGER = "endpoint-controller"
 
 
 class EndpointsController:
-    """Keeps the Endpoints of each service with a selector equal to its pods."""
+    """Keeps the Endpoints object of each Service that has a selector in sync with the selected pods."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

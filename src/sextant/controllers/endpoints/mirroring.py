@@ -31,7 +31,7 @@ SliceKey = tuple[str, bytes]
 
 
 class EndpointSliceMirroringController:
-    """Keeps one slice per address family and set of ports equal to each such Endpoints object."""
+    """Mirrors user-managed Endpoints objects to EndpointSlices, one per IP family and set of ports."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

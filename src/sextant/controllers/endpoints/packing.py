@@ -19,7 +19,7 @@ _OWN_LABELS = {SERVICE_LABEL, MANAGED_BY_LABEL, HEADLESS_LABEL}
 
 @dataclass(slots=True)
 class SlicePlan:
-    """The writes that bring a service's slices in line."""
+    """The API writes needed to reconcile a Service's EndpointSlices."""
 
     create: Objects = field(default_factory=list)
     update: Objects = field(default_factory=list)
@@ -39,10 +39,10 @@ def plan_slices(
     wanted_labels: dict[str, str],
     make: Callable[[Objects], JSONObject],
 ) -> SlicePlan:
-    """Plan for one address family. ``make`` gives an empty slice with the given ports.
+    """Plan the EndpointSlice writes for one IP family. ``make`` builds an empty slice with the given ports.
 
-    Slices keep their endpoints; new ones fill slices that must be written anyway, then those with room, then new
-    slices. Without any endpoint one empty slice remains, so that readers see the service has none.
+    Existing endpoints stay in their slices. New ones go first into slices that must be written anyway, then into those
+    with room, then into new slices. A Service without endpoints keeps one empty placeholder slice.
     """
     plan = SlicePlan()
     if not groups:
@@ -59,7 +59,7 @@ def plan_slices(
 
 @dataclass(slots=True)
 class _Draft:
-    """A slice with the endpoints it will have."""
+    """An EndpointSlice being planned, with the endpoints it will contain."""
 
     original: JSONObject
     endpoints: Objects

@@ -38,7 +38,7 @@ def services_of_pod(services: Indexer, pod: JSONObject) -> Iterable[str]:
 
 
 class EndpointSliceController:
-    """Keeps the slices of each service with a selector equal to its pods."""
+    """Keeps the EndpointSlices of each Service that has a selector in sync with the selected pods."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._client = context.client

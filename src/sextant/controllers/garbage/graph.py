@@ -43,7 +43,7 @@ def is_foreign(owner: Node, dependent: Node) -> bool:
 
 
 class Graph:
-    """Nodes by UID, with edges in both directions."""
+    """The garbage collector's ownership graph: nodes by UID, linked to their owners and their dependents."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, Node] = {}

@@ -32,7 +32,10 @@ def ownership_only(obj: JSONObject) -> JSONObject:
 
 
 class Monitors:
-    """One metadata informer per kind, each feeding ``upsert`` and ``remove``."""
+    """The garbage collector's metadata informers, one per resource.
+
+    They pass changes to the ``upsert`` and ``remove`` callbacks.
+    """
 
     def __init__(
         self, client: RestClient, upsert: Callable[[JSONObject], None], remove: Callable[[JSONObject], None]

@@ -1,4 +1,4 @@
-"""Counting ended pods exactly once. No I/O."""
+"""Pure functions that count each of a Job's terminated pods exactly once."""
 
 from dataclasses import dataclass, field
 

@@ -35,7 +35,7 @@ MANAGER = "kubernetes.io/job-controller"
 
 @dataclass(slots=True)
 class _SyncContext:
-    """What one sync sees of a job."""
+    """The state computed for one Job sync: its pods, counters and final condition, if any."""
 
     job: JSONObject
     owned: Pods

@@ -15,7 +15,7 @@ BACKOFF_MAXIMUM = 600.0
 
 @dataclass(frozen=True, slots=True)
 class FinishedCondition:
-    """The reason for which a Job finishes; a failure by default."""
+    """The condition with which a Job finishes: a reason, a message and whether it is a success or a failure."""
 
     reason: str
     message: str
@@ -39,7 +39,7 @@ class PolicyOutcome:
 
 
 def apply_policy(job: JSONObject, owned: Pods) -> PolicyOutcome:
-    """Match failed pods with the rules; the first rule that matches a pod decides."""
+    """Apply the Job's pod failure policy to its failed pods. For each pod, the first matching rule decides."""
     outcome = PolicyOutcome()
     for pod in owned if job["spec"].get("podFailurePolicy") else ():
         rule = matching_rule(job, pod) if is_failed(job, pod) else None
@@ -63,7 +63,7 @@ def matching_rule(job: JSONObject, pod: JSONObject) -> MatchingRule | None:
 
 
 def ending_of(job: JSONObject, active: Pods, counters: PodCounters, now: float) -> FinishedCondition | None:
-    """Return why the job must end as failed, by its limits."""
+    """Return the Job's failure condition if it exceeded ``backoffLimit`` or its active deadline, otherwise None."""
     spec = job["spec"]
     limit = spec.get("backoffLimit", 6)
     if counters.total_failed > limit or _restarts_exceed(job, active, limit):
@@ -74,7 +74,7 @@ def ending_of(job: JSONObject, active: Pods, counters: PodCounters, now: float) 
 
 
 def seconds_to_deadline(job: JSONObject, now: float) -> float | None:
-    """Return the time left of activeDeadlineSeconds; None without one."""
+    """Return the seconds left until ``activeDeadlineSeconds`` expires, or None if no deadline applies."""
     seconds = job["spec"].get("activeDeadlineSeconds")
     start = (job.get("status") or {}).get("startTime")
     if seconds is None or start is None or job["spec"].get("suspend"):
@@ -83,7 +83,10 @@ def seconds_to_deadline(job: JSONObject, now: float) -> float | None:
 
 
 def backoff_left(job: JSONObject, owned: Pods, now: float) -> float:
-    """Return how long to wait before pods are replaced: it doubles with each failure since the last success."""
+    """Return the remaining backoff in seconds before failed pods are replaced.
+
+    The delay doubles with each failure since the last success.
+    """
     success = max((finished_at(pod) for pod in owned if pods.phase(pod) == "Succeeded"), default=0.0)
     failures = [finished_at(pod) for pod in owned if is_failed(job, pod) and finished_at(pod) > success]
     return max(0.0, max(failures) + delay_after(len(failures)) - now) if failures else 0.0
@@ -95,7 +98,7 @@ def delay_after(failures: int) -> float:
 
 
 def _restarts_exceed(job: JSONObject, active: Pods, limit: int) -> bool:
-    """Whether containers restarted in place have used the limit up."""
+    """Whether container restarts under ``restartPolicy: OnFailure`` have reached the Job's backoff limit."""
     if job["spec"]["template"]["spec"].get("restartPolicy") != "OnFailure":
         return False
     total = sum(
@@ -108,7 +111,10 @@ def _restarts_exceed(job: JSONObject, active: Pods, limit: int) -> bool:
 
 
 def finished_at(pod: JSONObject) -> float:
-    """When the last container ended; else when the pod stopped being ready, was to be gone, or was made."""
+    """Return the Unix time at which a pod finished, which is when its last container terminated.
+
+    The fallbacks are, in order, the time it became unready, its deletion time and its creation time.
+    """
     status, metadata = pod.get("status") or {}, pod["metadata"]
     containers = status.get("containerStatuses") or ()
     ends = [(container.get("state") or {}).get("terminated", {}).get("finishedAt") for container in containers]

@@ -1,4 +1,4 @@
-"""The completion indexes of Indexed jobs: ``0-2,5`` and back. No I/O."""
+"""Parsing and formatting of the completion index lists of Indexed Jobs, such as ``0-2,5``."""
 
 from collections.abc import Iterable
 
@@ -41,6 +41,6 @@ def render(indexes: Iterable[int]) -> str:
 
 
 def missing(completions: int, taken: set[int], count: int) -> list[int]:
-    """Return the lowest ``count`` indexes that are not taken."""
+    """Return the lowest ``count`` completion indexes that are not in ``taken``."""
     free = (index for index in range(completions) if index not in taken)
     return [index for index, _ in zip(free, range(count), strict=False)]

@@ -22,7 +22,11 @@ _MAX_INT32 = (1 << 31) - 1
 
 @dataclass(frozen=True, slots=True)
 class IndexFailures:
-    """Per-index failures: the permanently ``failed`` indexes, and the failed pods ``held`` until they are replaced."""
+    """The per-index failure state of an Indexed Job.
+
+    ``failed`` has the indexes that failed permanently. ``held`` has the failed pods that keep their finalizer until
+    they are replaced.
+    """
 
     failed: set[int] = field(default_factory=set)
     held: dict[int, JSONObject] = field(default_factory=dict)
@@ -110,7 +114,7 @@ def _seconds_left(failed: JSONObject | None, now: float) -> float:
 
 
 def _count(pod: JSONObject, annotation: str) -> int:
-    """The number in an annotation; users can write it, so anything else is 0."""
+    """Parse a pod's failure count annotation. Users can edit it, so an invalid value counts as 0."""
     text = annotations(pod).get(annotation, "")
     number = int(text) if text.isascii() and text.isdigit() and len(text) <= 10 else 0
     return number if number <= _MAX_INT32 else 0

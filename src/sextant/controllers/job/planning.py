@@ -38,7 +38,7 @@ def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
 
 
 def is_complete(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> bool:
-    """Whether the job has reached its goal."""
+    """Whether the Job has enough successful pods or completed indexes to be complete."""
     completions = job["spec"].get("completions")
     if is_indexed(job):
         return len(done) >= (completions or 0)
@@ -49,7 +49,7 @@ def is_complete(job: JSONObject, active: Pods, counters: PodCounters, done: set[
 
 
 def wanted_active(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> int:
-    """Return how many pods should run now."""
+    """Return the desired number of active pods, given the Job's parallelism and remaining completions."""
     spec = job["spec"]
     parallelism: int = spec.get("parallelism", 1)
     completions = spec.get("completions")
@@ -69,7 +69,10 @@ def replaceable(job: JSONObject, terminating: int, shortage: int) -> int:
 
 
 def surplus(job: JSONObject, active: Pods, wanted: int, now: float, done: set[int]) -> Pods:
-    """Return the active pods to delete: doubled or finished indexes first, then the usual order."""
+    """Return the Job's excess active pods.
+
+    Pods with a duplicate or finished completion index come first, then the rest in the usual deletion order.
+    """
     doomed: Pods = []
     rest = active
     if is_indexed(job):
@@ -87,7 +90,10 @@ def surplus(job: JSONObject, active: Pods, wanted: int, now: float, done: set[in
 
 
 def free_indexes(job: JSONObject, owned: Pods, settled: set[int], count: int) -> list[int]:
-    """Return the lowest ``count`` indexes that need a pod: not settled, and without one that counts."""
+    """Return the lowest ``count`` completion indexes that need a new pod.
+
+    Indexes in ``settled``, and those that still have a pod, are skipped.
+    """
     waits_for_ended = replaces_only_ended(job)
     present = {
         index
@@ -129,7 +135,7 @@ def _give_index(pod: JSONObject, job_name: str, index: int) -> None:
 def next_status(
     job: JSONObject, owned: Pods, counters: PodCounters, done: set[int], now: float, failed: set[int] | None = None
 ) -> JSONObject:
-    """Return the status with its counts; conditions stay as they were."""
+    """Compute the Job's status with updated pod counts. The conditions are left unchanged."""
     old = job.get("status") or {}
     active = [pod for pod in owned if pods.is_active(pod)]
     terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in owned)
@@ -152,7 +158,7 @@ def next_status(
 
 
 def with_suspension(job: JSONObject, status: JSONObject, now: float) -> JSONObject:
-    """Note in the conditions that the job was suspended or resumed."""
+    """Return the status with the Suspended condition updated if the Job was suspended or resumed."""
     found = status.get("conditions")
     is_suspended = bool(job["spec"].get("suspend"))
     was_suspended = conditions.is_true(found, "Suspended")
@@ -166,7 +172,10 @@ def with_suspension(job: JSONObject, status: JSONObject, now: float) -> JSONObje
 
 
 def with_ending(status: JSONObject, ending: FinishedCondition, *, is_over: bool, now: float) -> JSONObject:
-    """Set the condition that the Job is finishing and, once all pods are gone, the terminal condition."""
+    """Add the SuccessCriteriaMet or FailureTarget condition to a Job's status.
+
+    Once all pods are gone, also add Complete or Failed.
+    """
     found = status.get("conditions")
     first, last = ("SuccessCriteriaMet", "Complete") if ending.is_success else ("FailureTarget", "Failed")
     reason, message = ending.reason, ending.message

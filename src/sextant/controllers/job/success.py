@@ -6,7 +6,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def ending_of(job: JSONObject, done: set[int]) -> FinishedCondition | None:
-    """The success that the first matching rule of the job's success policy declares."""
+    """Return the Job's success condition if a rule of its ``successPolicy`` matches, otherwise None."""
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for position, rule in enumerate(rules if done else ()):
         if _matches(rule, done, job["spec"].get("completions") or 0):

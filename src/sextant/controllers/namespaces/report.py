@@ -40,7 +40,7 @@ class DeletionReport:
 
 
 def deletion_conditions(old: list[JSONObject] | None, report: DeletionReport, now: float) -> list[JSONObject]:
-    """Return the namespace's conditions after a round."""
+    """Return the namespace's status conditions after one deletion pass."""
     found = list(old or ())
     for kind, is_bad, bad, good in _verdicts(report):
         reason, message = bad if is_bad else good

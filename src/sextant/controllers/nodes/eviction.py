@@ -1,4 +1,4 @@
-"""Taint eviction: pods leave nodes whose NoExecute taints they do not tolerate, or not for so long."""
+"""Taint eviction: deletes pods that do not tolerate a node's NoExecute taint, or whose toleration expired."""
 
 from collections.abc import Callable, Iterable
 
@@ -97,9 +97,9 @@ def no_execute_taints(node: JSONObject) -> list[JSONObject]:
 
 
 def eviction_time(pod: JSONObject, taints: list[JSONObject], since: Callable[[JSONObject], float]) -> float:
-    """Return the Unix time at which the pod must go: 0 for at once, ``FOREVER`` for never. No I/O.
+    """Return the Unix time at which to evict the pod: 0 for immediately, ``FOREVER`` for never.
 
-    Of several tolerations of a taint the shortest counts, of several taints the earliest end.
+    If several tolerations match a taint, the shortest applies. With several taints, the earliest time applies.
     """
     due = FOREVER
     for taint in taints:

@@ -44,7 +44,7 @@ def ready_condition(node: JSONObject) -> JSONObject | None:
 
 
 def ready_status(node: JSONObject) -> str:
-    """Return True, False or Unknown; a node that never said anything is unknown."""
+    """Return the status of the node's Ready condition, or "Unknown" if it has never reported one."""
     condition = ready_condition(node)
     return condition["status"] if condition else "Unknown"
 

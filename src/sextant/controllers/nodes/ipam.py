@@ -64,7 +64,10 @@ class RangeAllocator:
 
 
 class GatewayApprover:
-    """Approves a node's serving CSR for the first address of a pod CIDR that belongs only to that node."""
+    """Approves a node's serving CSR for its gateway address, the first address of its pod CIDR.
+
+    The CIDR must belong to that node alone.
+    """
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock
@@ -108,7 +111,7 @@ def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
 
 
 def _by_requesting_node(request: JSONObject) -> list[str]:
-    """Index function: the node that waits for a serving certificate."""
+    """Index function: the name of the node that submitted a pending kubelet-serving CSR."""
     if request["spec"]["signerName"] != "kubernetes.io/kubelet-serving" or request.get("status"):
         return []
     return [request["spec"].get("username", "").removeprefix("system:node:")]

@@ -35,7 +35,7 @@ _WORKERS = {
     "concurrent-service-endpoint-syncs": "endpointslice",
     "concurrent-statefulset-syncs": "statefulset",
 }
-"""Flag -> the controller's key in ``ControllersConfig.concurrency``."""
+"""Maps each ``--concurrent-*`` flag to its controller's key in ``ControllersConfig.concurrency``."""
 _WITHOUT_EFFECT = {
     "service-account-private-key-file": "the API server signs all tokens",
     "client-ca-file": "the secure port takes bearer tokens",
@@ -66,7 +66,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def kube_controller_manager(arguments: Sequence[str], serve: Serve) -> int:
-    """The controllers, with kube-controller-manager's flags."""
+    """Run the controller manager with kube-controller-manager's flags, and return the exit code."""
     parser = _parser()
     try:
         flags = parser.parse_args(arguments)

@@ -24,7 +24,7 @@ ALIASES: Final = {
     "svm": "storage-version-migrator-controller",
     "tokencleaner": "token-cleaner-controller",
 }
-"""Former names. The others only lack the suffix ``-controller``."""
+"""Maps legacy controller names to current ones. Other legacy names just lack the ``-controller`` suffix."""
 
 ABSENT: Final = frozenset(
     {
@@ -45,4 +45,4 @@ ABSENT: Final = frozenset(
         "volumeattributesclass-protection-controller",
     }
 )
-"""The original's controllers that this manager does not have. Disabling one is accepted."""
+"""The kube-controller-manager controllers that are not implemented here. Disabling one is not an error."""

@@ -24,7 +24,7 @@ class StandaloneConfig:
     connection: ClientConfig
     controllers: ControllersConfig
     reviewer: ClientConfig
-    """The cluster that authenticates and authorizes the port's callers."""
+    """The API server connection used for delegated authentication and authorization on the secure port."""
     lease: LeaseSettings | None = None
     listening: SecureServingOptions | None = None
     uses_service_accounts: bool = False

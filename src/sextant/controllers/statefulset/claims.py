@@ -21,7 +21,10 @@ def keeps_all(stateful_set: JSONObject) -> bool:
 
 
 def owners(stateful_set: JSONObject, pod: JSONObject | None, *, is_wanted: bool) -> References:
-    """The references that a claim should have; ``pod`` is None before there is one."""
+    """Return the owner references that the retention policy requires on a PVC.
+
+    ``pod`` is None if the PVC's pod does not exist yet.
+    """
     policy = _policy(stateful_set)
     if not is_wanted and pod is not None and policy.get("whenScaled") == "Delete":
         return [controller_reference(pod, PODS)]

@@ -85,7 +85,10 @@ class StatefulSetController:
         return Result(after=step.wait)
 
     def _sets_of_pod(self, pod: JSONObject) -> list[str]:
-        """Return the sets matching a pod's name rather than its owner, since it may be adopted or block a name."""
+        """Return the key of the StatefulSet that a pod's name belongs to, if any.
+
+        The name is used instead of the owner, because the pod may be adoptable or may occupy a name that the set needs.
+        """
         key = key_of(pod).rpartition("-")[0]
         return [key] if key in self._sets else []
 
@@ -108,7 +111,7 @@ class StatefulSetController:
                     await self._client.update(PERSISTENTVOLUMECLAIMS, {**claim, "metadata": metadata})
 
     def _has_stale_claim(self, at: StatefulSetState, number: int) -> bool:
-        """Whether a claim of this ordinal is about to be deleted with its former pod."""
+        """Whether a PVC of this ordinal is still owned by a previous pod, and so is about to be garbage collected."""
         pod = {"metadata": {"name": f"{at.stateful_set['metadata']['name']}-{number}"}}
         if claims.keeps_all(at.stateful_set):
             return False

@@ -78,13 +78,16 @@ class StatefulSetState:
 
 
 def ordinal(stateful_set: JSONObject, pod: JSONObject) -> int | None:
-    """Return the number in a pod's name, None if it is not one of this set's names."""
+    """Return the ordinal in a pod's name, or None if the name does not belong to this StatefulSet."""
     parent, _, number = pod["metadata"]["name"].rpartition("-")
     return int(number) if parent == stateful_set["metadata"]["name"] and number.isdigit() else None
 
 
 def is_of(pod: JSONObject, revision: JSONObject) -> bool:
-    """Whether a pod was made from a revision. Version 0.1 wrote the hash alone where the revision's name belongs."""
+    """Whether a pod was created from a ControllerRevision, according to its revision label.
+
+    The label holds the revision's name, or only its hash if Sextant 0.1 wrote it.
+    """
     return labels(pod).get(HASH_LABEL) in {revision["metadata"]["name"], hash_of(revision)}
 
 
@@ -117,7 +120,10 @@ def next_step(at: StatefulSetState) -> StatefulSetPlan:
 
 
 def _scale_down_ordered(at: StatefulSetState, condemned: Pods) -> Pods:
-    """Return the highest condemned pod to delete, unless both it and a predecessor are unhealthy."""
+    """Return the excess pod with the highest ordinal, for an OrderedReady scale-down.
+
+    Nothing is returned while an excess pod is terminating, or if both that pod and a lower excess pod are unavailable.
+    """
     last, *before = condemned
     if any(map(pods.is_terminating, condemned)):
         return []
@@ -125,7 +131,7 @@ def _scale_down_ordered(at: StatefulSetState, condemned: Pods) -> Pods:
 
 
 def _next_update(at: StatefulSetState, found: dict[int, JSONObject]) -> Pods:
-    """Return the outdated pods to replace now: those that are down anyway, and others within maxUnavailable."""
+    """Return the outdated pods to delete now: those already unavailable, and others within maxUnavailable."""
     down = {number for number, pod in found.items() if pods.is_terminating(pod) or not at.is_available(pod)}
     allowed = max(1, resolve(at.rolling_update.get("maxUnavailable", 1), len(at.wanted), round_up=False))
     outdated = [
@@ -138,7 +144,7 @@ def _next_update(at: StatefulSetState, found: dict[int, JSONObject]) -> Pods:
 
 
 def make_pod(at: StatefulSetState, number: int) -> JSONObject:
-    """Make the pod of an ordinal, of the revision it is due."""
+    """Build the StatefulSet's pod for an ordinal, from the revision that applies to that ordinal."""
     revision = at.revision_for(number)
     metadata = at.stateful_set["metadata"]
     name = f"{metadata['name']}-{number}"
@@ -159,7 +165,10 @@ def make_pod(at: StatefulSetState, number: int) -> JSONObject:
 
 
 def make_claims(at: StatefulSetState, number: int) -> list[JSONObject]:
-    """Build an ordinal's claims. They outlive its pod and, unless the retention policy differs, the set."""
+    """Build the PVCs for an ordinal from the volumeClaimTemplates.
+
+    They outlive the pod, and by default also the StatefulSet.
+    """
     metadata = at.stateful_set["metadata"]
     selected = (at.spec.get("selector") or {}).get("matchLabels") or {}
     claims = []
@@ -182,7 +191,7 @@ def _claim_templates(at: StatefulSetState) -> list[JSONObject]:
 
 
 def next_status(at: StatefulSetState) -> JSONObject:
-    """Count for the status; when all pods are of the new revision, it becomes the current one."""
+    """Compute the StatefulSet's status. Once all pods are updated, the update revision becomes the current one."""
     found = list(at.by_ordinal().values())
     alive = [pod for pod in found if pods.is_active(pod)]
     wanted = at.spec.get("replicas", 1)

@@ -1,6 +1,6 @@
-"""Binds claims to volumes.
+"""The PersistentVolume binder: binds PersistentVolumeClaims to PersistentVolumes.
 
-Each step is written before the next, so that a crash between two is continued, not repeated.
+Each step is written to the API before the next, so binding resumes after a crash and is not repeated.
 """
 
 from collections.abc import Iterable
@@ -39,7 +39,7 @@ def claims_of_pod(pod: JSONObject) -> Iterable[str]:
 
 
 def _by_awaited(claim: JSONObject) -> Iterable[str]:
-    """Index function: the volume that a claim names, or the class in which it waits for one."""
+    """Index function for PVCs: the volume that the claim names, or else its storage class."""
     spec = claim["spec"]
     if spec.get("volumeName"):
         return (f"volume {spec['volumeName']}",)
@@ -47,7 +47,7 @@ def _by_awaited(claim: JSONObject) -> Iterable[str]:
 
 
 def _by_offer(volume: JSONObject) -> Iterable[str]:
-    """Index function: the key of the claim that a volume is for, or the class in which it is free."""
+    """Index function for PersistentVolumes: the key of the ``claimRef``, or else the storage class."""
     spec = volume["spec"]
     if reference := spec.get("claimRef"):
         return (f"{reference.get('namespace', '')}/{reference.get('name', '')}",)

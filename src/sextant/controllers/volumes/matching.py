@@ -19,7 +19,10 @@ def is_reserved_for(volume: JSONObject, claim: JSONObject) -> bool:
 
 
 def best_volume(claim: JSONObject, volumes: Iterable[JSONObject], node: JSONObject | None) -> JSONObject | None:
-    """Return the volume set aside for the claim, else the smallest free one that fits, on ``node`` if one is given."""
+    """Return the volume pre-bound to the claim, or else the smallest unbound volume that matches.
+
+    If ``node`` is given, the unbound volume must be accessible from it.
+    """
     found = list(volumes)
     reserved = next((volume for volume in found if is_reserved_for(volume, claim)), None)
     free = (volume for volume in found if not volume["spec"].get("claimRef") and fits(volume, claim, node))
@@ -38,7 +41,10 @@ def fits(volume: JSONObject, claim: JSONObject, node: JSONObject | None) -> bool
 
 
 def mismatch(volume: JSONObject, claim: JSONObject) -> str | None:
-    """Say in Kubernetes' words why a free volume cannot serve a claim, even one that names it."""
+    """Return upstream's message for why an unbound volume cannot satisfy a claim, or None if it can.
+
+    These checks apply even if the claim names the volume.
+    """
     has, wants = volume["spec"], claim["spec"]
     if volume["metadata"].get("deletionTimestamp"):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'

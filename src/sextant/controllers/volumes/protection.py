@@ -46,7 +46,10 @@ class ClaimProtection:
         return None
 
     async def _find_unused(self, namespace: str) -> None:
-        """Find unused claims with one pod list for all claims deleted before it. Terminated pods do not count."""
+        """Record which terminating PVCs of a namespace no pod uses.
+
+        One live pod list serves all PVCs deleted before it. Terminated pods do not count as users.
+        """
         held = self._claims.by_index("held", namespace)
         pods = (await self._client.list(PODS, namespace))["items"]
         used = {key for pod in pods if not is_finished(pod) for key in claims_of_pod(pod)}

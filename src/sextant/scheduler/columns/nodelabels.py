@@ -47,25 +47,28 @@ class ValueColumn(Generic[V]):
         return twin
 
     def among(self, values: Iterable[V]) -> NDArray[np.bool_]:
-        """Return which slots have one of ``values``."""
+        """Return the mask of the node slots whose value is one of ``values``."""
         table = np.zeros(len(self.values), dtype=np.bool_)
         table[[self._id_of[value] for value in values if value in self._id_of]] = True
         return table[self.ids]
 
     def sums(self, counts: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return the sum of ``counts`` for each id. Most slots count nothing, and are skipped."""
+        """Sum the per-node ``counts`` by value id, for example per zone. Nodes with a count of zero are skipped."""
         at = (counts > 0).nonzero()[0]
         return np.bincount(self.ids[at], counts[at], len(self.values)).astype(np.float64, copy=False)
 
     def present(self, slots: NDArray[np.bool_]) -> NDArray[np.bool_]:
-        """Return, for each value id, whether any of these slots has it. The last result is cached."""
+        """Return, for each value id, whether any of the given nodes has that value. The last result is cached."""
         key = slots.tobytes()
         if self._present is None or self._present[0] != key:
             self._present = key, np.bincount(self.ids[slots], minlength=len(self.values)) > 0
         return self._present[1]
 
     def judge(self, key: object, rule: Callable[[V], float]) -> NDArray[np.float64]:
-        """Return ``rule(value)`` for every slot. Results are cached under ``key``."""
+        """Evaluate ``rule`` once per distinct value and return the result for each node.
+
+        Results are cached under ``key``.
+        """
         key = key, getattr(rule, "__code__", None)  # two plug-ins may choose the same name
         table = self._tables.get(key)
         known = 0 if table is None else len(table)

@@ -45,7 +45,10 @@ class SelectorIndex(Generic[T]):
 
 
 def _demanded(selector: Selector) -> set[tuple[str, str]]:
-    """Return labels of which a pod must have one to match; none if the selector demands no value."""
+    """Return the label pairs under which to index a selector: a matching pod has at least one of them.
+
+    The set is empty if the selector requires no specific value.
+    """
     for requirement in selector.requirements:
         if requirement.operator in ("=", "==", "in"):
             return {(requirement.key, value) for value in requirement.values}
@@ -53,7 +56,10 @@ def _demanded(selector: Selector) -> set[tuple[str, str]]:
 
 
 class PodQuery(NamedTuple):
-    """A pod query: pods that match every (namespaces, selector) part. Namespaces of None means all."""
+    """A query for the pods that match all of several (namespaces, selector) pairs.
+
+    A namespace set of None means all namespaces.
+    """
 
     parts: tuple[tuple[frozenset[str] | None, Selector], ...]
     counts_leaving: bool
@@ -111,7 +117,7 @@ class PodCounts:
             self._answers[query] = np.concatenate([counts, np.zeros(added)])
 
     def find(self, uid: str) -> tuple[PodInfo, int] | None:
-        """A pod and its slot."""
+        """Look up a pod by UID. Returns the pod and its node's slot index, or None."""
         return self._pods.get(uid)
 
     def add(self, pod: PodInfo, slot: int) -> None:

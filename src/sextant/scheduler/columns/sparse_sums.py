@@ -36,7 +36,7 @@ class SparseSums:
         return total
 
     def slots(self, key: Hashable) -> Mapping[int, int]:
-        """The sums that are not zero."""
+        """Return the key's non-zero sums by node slot index."""
         return self._sparse.get(key, {})
 
     def per_node(self, key: Hashable) -> Numbers:

@@ -27,7 +27,10 @@ Mask = NDArray[np.bool_]
 FIRST_CAPACITY = 16
 PODS = "pods"
 MAX_CHARGE = 1 << 50
-"""The cap on one request, above any node's capacity. A larger one would erase others from the float sum."""
+"""The cap on a single resource request, above any node's capacity.
+
+A larger value would make other requests vanish from the floating-point sum.
+"""
 MAX_GROWTH = 256
 MAX_MASKS = 2048
 MAX_JOURNAL = 4096
@@ -45,7 +48,7 @@ NO_CSI = CsiState()
 
 @dataclass(slots=True)
 class NodeSlot:
-    """A node's non-columnar state: parts of its object, its pods and its used ports."""
+    """The per-node data that is not stored in arrays: selected Node fields, its pods and its used host ports."""
 
     name: str
     labels: Mapping[str, str]
@@ -56,7 +59,7 @@ class NodeSlot:
     """Image sizes by name."""
     csi: CsiState = NO_CSI
     fields: JSONMapping = field(default_factory=dict)
-    """The values of the paths that plug-ins name in ``node_fields``."""
+    """The values of the Node fields that plug-ins request through ``node_fields``, by dotted path."""
     pods: dict[str, PodInfo] = field(default_factory=dict)
 
 
@@ -126,7 +129,7 @@ class Columns:
 
     # ------------------------------------------------------------------------------------------------------------ nodes
     def node(self, index: int) -> NodeSlot:
-        """The node of a live slot."""
+        """Return the node at a slot index, which must be in use."""
         slot = self.slots[index]
         assert slot is not None, "the slot is live"
         return slot
@@ -179,7 +182,7 @@ class Columns:
         self._attach(slot.csi.attachments, index, sign)
 
     def label(self, key: str) -> LabelColumn:
-        """The values that nodes have for a label."""
+        """Return the dictionary-encoded column of each node's value for the label ``key``."""
         column = self._labels.get(key)
         if column is None:
             column = self._labels[key] = ValueColumn(self.capacity, None)
@@ -188,7 +191,10 @@ class Columns:
         return column
 
     def field(self, path: str) -> ValueColumn[Any]:
-        """The values that nodes have at a path of some plug-in's ``node_fields``; they must be hashable."""
+        """Return the column of each node's value for a field.
+
+        ``path`` must be in a plug-in's ``node_fields``, and the values must be hashable.
+        """
         if path not in self._fields:
             if path not in self._node_fields:
                 raise KeyError(f"{path} is not among the node_fields {list(self._node_fields)}")
@@ -237,7 +243,7 @@ class Columns:
         self._count(pod, index)
 
     def refresh_pod(self, pod: PodInfo) -> None:
-        """Update an added pod whose ``footprint`` has not changed."""
+        """Replace a cached pod with a newer version whose scheduling-relevant fields (``footprint``) are unchanged."""
         self.node(self.pod_counts.refresh(pod)).pods[pod.uid] = pod
 
     def remove_pod(self, uid: str) -> None:
@@ -281,19 +287,19 @@ class Columns:
 
     # ---------------------------------------------------------------------------------------------------------- columns
     def column(self, table: dict[str, Numbers], resource: str) -> Numbers:
-        """The column of ``resource`` in ``table``, made of zeros on first use."""
+        """Return the per-node array for ``resource`` in ``table``, creating it with zeros on first use."""
         if resource not in table:
             table[resource] = np.zeros(self.capacity)
         return table[resource]
 
     def where(self, holds: Iterable[int]) -> Mask:
-        """A mask that is true at the given slots."""
+        """Return a node mask that is true at the given slot indexes."""
         mask = np.zeros(self.capacity, dtype=np.bool_)
         mask[list(holds)] = True
         return mask
 
     def indexed_slots(self) -> Iterable[tuple[int, NodeSlot]]:
-        """Every live slot with its index."""
+        """Yield (slot index, node) for every node in the table."""
         return ((index, slot) for index, slot in enumerate(self.slots) if slot is not None)
 
     def _value_columns(self) -> Iterable[ValueColumn[Any]]:

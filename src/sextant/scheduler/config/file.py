@@ -165,7 +165,7 @@ def parse_configuration(document: JSONMapping) -> KubeSchedulerConfiguration:
 
 
 def read_configuration(path: Path | None) -> KubeSchedulerConfiguration:
-    """The file's configuration; without a file the default one."""
+    """Read a KubeSchedulerConfiguration file. If ``path`` is None, return the default configuration."""
     if path is None:
         return KubeSchedulerConfiguration()
     document = read_mapping(path)

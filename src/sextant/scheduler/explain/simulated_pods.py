@@ -90,7 +90,11 @@ class PodSimulator:
         }
 
     async def _admitted(self, resource: ResourceType, document: JSONObject) -> JSONObject:
-        """Dry-run an object under another name, since it may exist; use the default namespace if its own is missing."""
+        """Create an object as a dry run and return the admitted result.
+
+        A generated name is used, since the object may already exist. If its namespace does not exist, the default
+        namespace is used.
+        """
         meta = self._located(resource, document)["metadata"]
         trial = {
             "generateName": f"{meta['name'][:40].rstrip('.')}-",
@@ -132,7 +136,10 @@ class PodSimulator:
         return pods
 
     async def _model(self, template: JSONObject, owner: JSONObject, claims: Sequence[JSONObject]) -> JSONObject:
-        """Return one admitted pod, allowing for an account or priority class that exists only in the manifests."""
+        """Dry-run a pod from a template and return the admitted result.
+
+        Its ServiceAccount or PriorityClass may exist only in the manifests.
+        """
         spec = {
             key: value for key, value in (template.get("spec") or {}).items() if not key.startswith("serviceAccount")
         }
@@ -149,7 +156,10 @@ class PodSimulator:
         return model
 
     def _instances(self, kind: str, spec: JSONObject, model: PodInfo) -> list[tuple[str, str]]:
-        """Return each pod's name suffix, and its node if that is predetermined."""
+        """List the pods that a workload would create, as (name suffix, node) pairs.
+
+        The node is "" unless it is predetermined.
+        """
         columns = self._snapshot.columns
         if kind == "Pod":
             return [("", model.node_name)]
@@ -188,7 +198,7 @@ class PodSimulator:
 
 
 def _settled(document: JSONObject) -> JSONObject:
-    """A new volume or claim as the volume controller would leave it."""
+    """Give a simulated PersistentVolume or claim the state that the volume controller would set."""
     if document["kind"] == PERSISTENTVOLUMES.kind:
         document["status"] = {"phase": "Available"}
     elif document["kind"] == PERSISTENTVOLUMECLAIMS.kind and document["spec"].get("volumeName"):

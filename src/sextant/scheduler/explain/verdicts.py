@@ -39,7 +39,10 @@ class Explanation:
 def judge(
     pod: PodInfo, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin], nominated: Nominated = NOBODY
 ) -> list[NodeVerdict]:
-    """Return a verdict for each node, the best first; refused nodes come last."""
+    """Run all filters and scores for a pod and return the per-node results.
+
+    The best node comes first and rejected nodes last.
+    """
     begin(pod, columns, (*filters, *scores))
     verdicts = {index: NodeVerdict(slot.name) for index, slot in columns.indexed_slots()}
     found = run_filters(pod, columns, filters, nominated)

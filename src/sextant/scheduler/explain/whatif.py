@@ -31,7 +31,7 @@ class Move:
 
 
 async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
-    """Cordon the nodes and place their pods again; those of daemon sets and static pods stay."""
+    """Simulate a drain: cordon the nodes and reschedule their pods, except DaemonSet and static pods."""
     snapshot = cluster.snapshot
     leaving: list[PodInfo] = []
     for name in dict.fromkeys(names):
@@ -49,7 +49,7 @@ async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
 
 
 async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> list[Move]:
-    """Add copies of a node, each with the pods of its daemon sets, and place the waiting pods."""
+    """Simulate adding ``count`` copies of a node, with its DaemonSet pods, and schedule the pending pods."""
     columns = cluster.snapshot.columns
     model = _node(cluster, like or min(columns.slot_of, default=""))
     slot = columns.node(columns.slot_of[key_of(model)])
@@ -73,12 +73,15 @@ async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> lis
 async def apply(
     cluster: ClusterSnapshot, client: RestClient, documents: Sequence[JSONObject], namespace: str
 ) -> list[Move]:
-    """Place the pods of manifests. They replace the pods that a workload of the same name has now."""
+    """Simulate applying manifests and schedule their pods.
+
+    They replace the existing pods of a workload with the same name.
+    """
     return await place_all(cluster, await PodSimulator(cluster.snapshot, client, namespace).pods_of(documents))
 
 
 async def place_all(cluster: ClusterSnapshot, pods: Iterable[PodInfo]) -> list[Move]:
-    """Place pods as the scheduler would: the most important first, gangs together, with preemption."""
+    """Simulate scheduling the pods: highest priority first, pod groups together, and with preemption."""
     moves: list[Move] = []
     units: dict[str, list[PodInfo]] = {}
     for pod in sorted(pods, key=lambda one: -one.priority):

@@ -34,7 +34,7 @@ class SchedulingCondition(NamedTuple):
 
 
 class ApiWriter:
-    """Writes with bounded concurrency, so that the store can commit many bindings at once."""
+    """Performs the scheduler's API writes with bounded concurrency, so that many bindings can commit at once."""
 
     def __init__(
         self, client: RestClient, host: Host, tasks: TaskSet, profiles: Iterable[str], concurrent_binds: int
@@ -113,7 +113,10 @@ class ApiWriter:
             del self._reports[uid]
 
     def _news(self, resource: ResourceType, document: JSONObject, report: SchedulingCondition) -> JSONObject:
-        """Return the status changes for a report. A scheduled object never reverts to unscheduled."""
+        """Return the status fields to patch for a scheduling condition.
+
+        A scheduled object never reverts to unscheduled.
+        """
         kind, status = "PodScheduled" if resource is PODS else GROUP_SCHEDULED, document.get("status") or {}
         old: JSONObject = next(
             (condition for condition in status.get("conditions") or () if condition["type"] == kind), {}

@@ -1,7 +1,7 @@
-"""The scheduler's loop: take a pod from the queue, place it, then bind it or make room for it.
+"""The main scheduling loop: takes a pod from the queue, selects a node, then binds the pod or preempts others.
 
-Attempts are serial; bindings run concurrently. A pod is counted against its node (assumed) before its binding is
-written; a failed binding takes that back and wakes the others.
+Scheduling attempts are serial; bindings run concurrently. A pod is assumed on its node before its binding is written. A
+failed binding undoes that and requeues waiting pods.
 """
 
 import asyncio
@@ -326,7 +326,7 @@ class Dispatcher:
         metrics.scheduled(queued.attempts, self._now() - queued.added)
 
     async def _prepare(self, pod: PodInfo, node: str) -> None:
-        """Bind volumes and run ``pre_bind``; ``settled`` ends the wait for a pod that is gone."""
+        """Bind the pod's volumes and run the PreBind plug-ins. If the pod is deleted, ``settled`` ends the wait."""
         profile, clock = self._profiles[pod.scheduler], self._host.clock
         volumes, promises = profile.plugins.get(VolumeBinding.name), self._snapshot.storage.promises.get(pod.uid)
         try:

@@ -61,7 +61,7 @@ class Extender:
         return not managed or any(resource.name in pod.requests for resource in managed)
 
     async def filter(self, pod: JSONObject, nodes: Mapping[str, JSONObject]) -> dict[str, Refusal]:
-        """Return the nodes that it refuses."""
+        """Call the extender's filter verb and return the rejected nodes, with the reason for each."""
 
         def read(answer: Any) -> dict[str, Refusal]:
             result = _result(answer)
@@ -78,7 +78,7 @@ class Extender:
         return await self._post(self.config.filter_verb, self._arguments(pod, nodes), read)
 
     async def prioritize(self, pod: JSONObject, nodes: Mapping[str, JSONObject]) -> dict[str, int]:
-        """Return weighted scores on the plug-ins' scale."""
+        """Call the extender's prioritize verb and return weighted node scores, scaled to the plug-ins' range."""
         factor = self.config.weight * MAX_NODE_SCORE // MAX_EXTENDER_PRIORITY
         return await self._post(
             self.config.prioritize_verb,
@@ -89,7 +89,7 @@ class Extender:
     async def preempt(
         self, pod: JSONObject, candidates: Sequence[Victims], document: Callable[[PodInfo], JSONObject]
     ) -> dict[str, list[str]]:
-        """Return the nodes that it accepts, with the UIDs of their victims."""
+        """Call the extender's preempt verb and return the nodes it accepts, each with the UIDs of its victims."""
         is_brief = self.config.node_cache_capable
         victims = {
             candidate.node: {
@@ -172,7 +172,10 @@ class ExtenderResult(Plugin):
 
 
 async def ask(extenders: Sequence[Extender], pod: JSONObject, nodes: Mapping[str, JSONObject]) -> list[ExtenderResult]:
-    """Filter with each extender in turn, then score what is left. As upstream, a failure to score is only logged."""
+    """Call each extender's filter in turn, then have the extenders score the remaining nodes.
+
+    As upstream, a scoring failure is only logged.
+    """
     answers = {extender: ExtenderResult(extender.name, nodes) for extender in extenders}
     for extender, answer in answers.items():
         if nodes and extender.config.filter_verb:

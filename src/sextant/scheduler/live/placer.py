@@ -82,7 +82,7 @@ class Placer:
             raise
 
     def unreserve(self, pod: PodInfo, node: str) -> None:
-        """Undo ``place``."""
+        """Undo ``place``: forget the assumed pod and run the Unreserve plug-ins in reverse order."""
         self.snapshot.retract(pod)
         for plugin in reversed(self.profiles[pod.scheduler].reservers):
             try:
@@ -91,7 +91,7 @@ class Placer:
                 _log.exception("pod %s", pod.key)
 
     async def place_gang(self, pods: Sequence[PodInfo], group: PodGroup) -> list[Placement]:
-        """Place enough of the pods to reach the group's minimum, or none."""
+        """Assume enough pods of a gang on nodes to reach the PodGroup's minimum count, or assume none."""
         placed = placed_count(pods[0].group, self._columns)
         refusal = f'no node has a suitable label "{group.topology_key}"'
         plugins = {NodeAffinity.name}
@@ -119,7 +119,7 @@ class Placer:
         ]
 
     async def consult(self, pod: PodInfo) -> list[ExtenderResult]:
-        """Ask the extenders, in order, about the nodes that the filters and the earlier extenders leave."""
+        """Call the extenders in order, each with the nodes that passed the filters and the earlier extenders."""
         extenders = [
             extender
             for extender in self.extenders

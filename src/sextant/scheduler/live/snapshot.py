@@ -1,4 +1,4 @@
-"""The scheduler cache: columns kept current by informers, plus pods' volume and spreading data."""
+"""The scheduler cache: the node table, kept current by informers, and pods' volume and spreading data."""
 
 import math
 from collections.abc import Callable, Iterator, Sequence
@@ -112,7 +112,7 @@ class Snapshot:
 
     # ------------------------------------------------------------------------------------------------ pods to be placed
     def document(self, pod: PodInfo) -> JSONObject:
-        """The pod as it is cached; only its identity if it is gone."""
+        """Return the cached Pod object, or a stub with only its name, namespace and UID if it is gone."""
         found = self.pods.get(pod.key)
         if found and found["metadata"]["uid"] == pod.uid:
             return found

@@ -24,7 +24,10 @@ class BalancedAllocation(Plugin):
         return Scope.LOCAL if any(map(pod.requests.get, self._resources)) else Scope.NONE
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """75 for a pod that changes nothing, more where it evens out; a best-effort pod scores 0 everywhere."""
+        """Score nodes by how the pod changes their resource balance: 75 for no change, more for an improvement.
+
+        A best-effort pod scores 0 on every node.
+        """
         if self.score_scope(pod, columns) is Scope.NONE:
             return np.zeros(columns.capacity)
         return self.score_at(pod, columns, ALL_SLOTS)
@@ -55,7 +58,10 @@ class BalancedAllocation(Plugin):
 
 
 def _evenness(fractions: Sequence[Numbers], offered: Sequence[Mask]) -> Numbers:
-    """100 less the standard deviation, in percent, of the used fractions of the resources that a node has."""
+    """Return each node's balance score: 100 minus the standard deviation of its resource utilizations.
+
+    Utilizations are in percent, and only resources that the node has are included.
+    """
     if len(fractions) == 2:
         deviation = abs(fractions[0] - fractions[1]) * 0.5 * (offered[0] & offered[1])
     else:

@@ -1,4 +1,4 @@
-"""DynamicResources: devices are not allocated, so a pod that claims some waits instead of starting without them."""
+"""DynamicResources: keeps pods with resource claims pending, because device allocation is not implemented."""
 
 from sextant.scheduler.columns import Columns
 from sextant.scheduler.framework import Plugin, Scope

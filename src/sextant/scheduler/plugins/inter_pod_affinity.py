@@ -66,7 +66,10 @@ class InterPodAffinity(Plugin):
         return scores
 
     def _wishes(self, pod: PodInfo, columns: Columns) -> Iterator[tuple[int, str, Numbers]]:
-        """Yield weight, topology key and pods per node: of the pod's own terms, then of other pods' terms about it."""
+        """Yield (weight, topology key, matching pods per node) for each affinity term that is scored.
+
+        The pod's own terms come first, then the terms of existing pods that match it.
+        """
         if self._args.ignore_preferred_terms_of_existing_pods and not (pod.rather_near or pod.rather_away):
             return
         for sign, terms in ((1, pod.rather_near), (-1, pod.rather_away)):
@@ -80,7 +83,7 @@ class InterPodAffinity(Plugin):
 
 
 def _bans(pod: PodInfo, columns: Columns) -> Iterator[tuple[str, Numbers]]:
-    """Yield topology key and pods per node of other pods' required anti-affinity to this one."""
+    """Yield (topology key, pods per node) for existing pods' required anti-affinity terms that match ``pod``."""
     for kind, term, owners in columns.pod_counts.terms_about(pod, columns.namespaces.labels_of(pod.namespace)):
         if kind.is_required and not kind.is_near:
             yield term.topology_key, owners
@@ -92,9 +95,9 @@ def _means(terms: Sequence[AffinityTerm], pod: PodInfo, columns: Columns) -> boo
 
 
 def _far_from_friends(pod: PodInfo, columns: Columns) -> Mask:
-    """Return the nodes that break the pod's required affinity.
+    """Return the mask of nodes that violate the pod's required pod affinity.
 
-    The first pod of a group that wants to be near itself may go to any node that has the labels.
+    If no existing pod matches and the pod matches its own terms, any node with the topology labels is allowed.
     """
     friends = _matching(pod.near, columns)
     lacking = np.zeros(columns.capacity, dtype=np.bool_)
@@ -117,7 +120,7 @@ def _matching(terms: Sequence[AffinityTerm], columns: Columns) -> Numbers:
 
 
 def _spread_out(counts: Numbers, key: str, columns: Columns) -> Numbers:
-    """Return for each node how many pods its whole domain has; 0 without the label."""
+    """Return, for each node, the sum of ``counts`` over its topology domain; 0 if it lacks the label ``key``."""
     label = columns.label(key)
     domains = label.sums(counts)
     domains[MISSING] = 0

@@ -1,4 +1,7 @@
-"""NodeAffinity: node selector and required terms filter, preferred terms score. A profile may add terms of its own."""
+"""NodeAffinity: filters by node selector and required terms, and scores by preferred terms.
+
+A profile may add terms through ``addedAffinity``.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""NodeDeclaredFeatures: a pod that needs a recent feature of the kubelet goes to a node that declares it."""
+"""NodeDeclaredFeatures: rejects nodes that do not declare the kubelet features that a pod needs."""
 
 from collections.abc import Sequence
 

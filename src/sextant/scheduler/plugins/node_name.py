@@ -1,4 +1,4 @@
-"""NodeName: a pod that names its node fits no other."""
+"""NodeName: if a pod sets ``spec.nodeName``, rejects all other nodes."""
 
 from collections.abc import Sequence
 

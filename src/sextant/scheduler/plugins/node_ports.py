@@ -1,4 +1,4 @@
-"""NodePorts: two pods cannot hold the same host port."""
+"""NodePorts: rejects nodes on which a host port that the pod requests is already in use."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""NodeResourcesFit: requests must fit; nodes score by how full the pod would leave them."""
+"""NodeResourcesFit: rejects nodes with insufficient resources, and scores by utilization with the pod added."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ from sextant.scheduler.plugins.scoring import DEFAULT_RESOURCES, is_scored, shap
 from sextant.scheduler.podinfo import PodInfo
 
 SCORED = ("cpu", "memory")
-"""The resources that are scored by their non-zero requests."""
+"""The resources for which scoring substitutes a default when a request is unset (upstream's non-zero requests)."""
 
 
 class NodeResourcesFit(Plugin):
@@ -84,7 +84,7 @@ class NodeResourcesFit(Plugin):
         return self.score_at(pod, columns, ALL_SLOTS)
 
     def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
-        """The weighted mean over the resources that a node has."""
+        """Score nodes by the weighted mean of their per-resource scores, skipping resources that a node lacks."""
         total = weights = columns.live[at] * 0.0
         for resource, weight in self._weights.items():
             if is_scored(resource, pod):

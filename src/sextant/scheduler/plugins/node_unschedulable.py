@@ -1,4 +1,4 @@
-"""NodeUnschedulable: cordoned nodes take only pods that tolerate it."""
+"""NodeUnschedulable: rejects cordoned nodes, unless the pod tolerates the unschedulable taint."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""NodeVolumeLimits: a CSI driver attaches no more volumes to a node than its CSINode allows."""
+"""NodeVolumeLimits: rejects nodes where the pod would exceed a CSI driver's volume limit in the CSINode."""
 
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -1,4 +1,7 @@
-"""Arithmetic that several scores share. ``floor(a * 100 / b)`` in doubles equals Go's integer division below 2^43."""
+"""Arithmetic shared by the Score plug-ins.
+
+``floor(a * 100 / b)`` in floating point equals Go's integer division for values below 2^43.
+"""
 
 import itertools
 from collections.abc import Sequence
@@ -15,7 +18,7 @@ _ALWAYS_SCORED = frozenset({"cpu", "memory", "ephemeral-storage"})
 
 
 def is_scored(resource: str, pod: PodInfo) -> bool:
-    """Extended resources count only for pods that ask for them."""
+    """Whether a resource is included in a pod's score. Extended resources are only if the pod requests them."""
     return resource in _ALWAYS_SCORED or bool(pod.requests.get(resource))
 
 
@@ -36,6 +39,6 @@ def shape_table(shape: Sequence[ShapePoint]) -> Numbers:
 
 
 def normalized(raw: Numbers, feasible: Mask) -> Numbers:
-    """Scale counts so that the highest among the feasible nodes is 100."""
+    """Normalize raw scores so that the highest among the feasible nodes is 100."""
     highest: float = (raw * feasible).max()
     return np.floor(MAX_NODE_SCORE * raw / highest) if highest else np.zeros_like(raw)

@@ -32,12 +32,12 @@ class TaintToleration(Plugin):
         return _scope(columns, SOFT_EFFECTS)
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """100 for no intolerable soft taint, 0 for the most, in whole steps between."""
+        """Score nodes by untolerated PreferNoSchedule taints: 100 for none, 0 for the node with the most."""
         return MAX_NODE_SCORE - normalized(_untolerated(pod, columns, SOFT_EFFECTS), feasible)
 
 
 def tolerated(pod: PodInfo, columns: Columns) -> Mask:
-    """Return the nodes without a hard taint that the pod does not tolerate."""
+    """Return the mask of nodes whose NoSchedule and NoExecute taints the pod all tolerates."""
     return _untolerated(pod, columns, HARD_EFFECTS) < 1
 
 

@@ -99,7 +99,10 @@ class TopologySpread(Plugin):
 
 
 def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelled: Mask, scored: Mask) -> Numbers:
-    """Return how crowded each node's domain is, weighted so that few large domains count as much as many small ones."""
+    """Return one spread constraint's raw score: the weighted count of matching pods in each node's domain.
+
+    The weight normalizes for the number of topology domains.
+    """
     label, counts = columns.label(constraint.topology_key), _matching(constraint.selector, pod, columns)
     if constraint.topology_key == HOSTNAME:
         return np.where(label.ids > 0, counts * math.log(np.count_nonzero(scored) + 2) + (constraint.max_skew - 1), 0.0)
@@ -110,7 +113,7 @@ def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelle
 
 
 def _labelled(constraints: Sequence[SpreadConstraint], columns: Columns) -> Mask:
-    """Return the nodes that have the labels of all constraints."""
+    """Return the mask of nodes that have the topology keys of all spread constraints."""
     mask = columns.live.copy()
     for constraint in constraints:
         mask &= columns.label(constraint.topology_key).ids > 0
@@ -118,7 +121,7 @@ def _labelled(constraints: Sequence[SpreadConstraint], columns: Columns) -> Mask
 
 
 def _included(constraint: SpreadConstraint, pod: PodInfo, columns: Columns) -> Mask:
-    """Return the nodes whose pods count for a constraint."""
+    """Return the mask of nodes that a spread constraint includes, by its node affinity and taints policies."""
     mask = columns.live
     if constraint.honors_affinity:
         mask = mask & eligible(pod, columns)

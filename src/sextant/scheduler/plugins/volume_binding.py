@@ -49,7 +49,10 @@ class VolumeBinding(Plugin):
         )
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """By how much of the chosen volumes the claims use; on a node without any, how much of the pools."""
+        """Score nodes by how fully the pod's unbound claims would use the matched PersistentVolumes.
+
+        On a node with no matched volume, the utilization of the storage capacity for provisioning is scored instead.
+        """
         if not pod.volumes.unbound:
             return np.zeros(columns.capacity)
         matched = _match(pod, columns)
@@ -72,7 +75,7 @@ class VolumeBinding(Plugin):
 
 
 def volumes_on(node: str, pod: PodInfo, columns: Columns) -> dict[str, str]:
-    """For each unbound claim the volume that it gets on ``node``; ``""`` where one is to be provisioned."""
+    """Map each unbound claim to the PersistentVolume it gets on ``node``, or to "" if one must be provisioned."""
     slot = columns.slot_of[node]
     return {
         claim.name: "" if chosen[slot] == NO_OFFER else claim.volumes[chosen[slot]].name
@@ -88,7 +91,10 @@ def _match(pod: PodInfo, columns: Columns) -> list[tuple[UnboundClaim, NDArray[n
 
 
 def _first_offer(offers: Sequence[VolumeCandidate], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
-    """Return the index of the first offer accessible from each node. ``taken`` tracks where an offer is used up."""
+    """Return, for each node, the index of the first candidate volume that is accessible from it.
+
+    ``taken`` tracks the nodes on which a volume is already matched to another claim.
+    """
     chosen = np.full(columns.capacity, NO_OFFER, dtype=np.intp)
     unserved = columns.live.copy()
     for number, offer in enumerate(offers):
@@ -103,5 +109,5 @@ def _first_offer(offers: Sequence[VolumeCandidate], columns: Columns, taken: dic
 
 
 def _sizes(offers: Sequence[VolumeCandidate]) -> Numbers:
-    """Return the offers' sizes by index, with a final 0 for ``NO_OFFER``."""
+    """Return the sizes of the candidate volumes by index, with a final 0 for ``NO_OFFER`` (no match)."""
     return np.array([*(offer.size for offer in offers), 0], dtype=np.float64)

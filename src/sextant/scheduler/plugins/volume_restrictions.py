@@ -1,4 +1,4 @@
-"""VolumeRestrictions: a ReadWriteOncePod claim has one user, and an inline disk one writer per node."""
+"""VolumeRestrictions: allows one pod per ReadWriteOncePod claim, and one writer of an inline disk per node."""
 
 from collections.abc import Sequence
 

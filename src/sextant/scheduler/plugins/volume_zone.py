@@ -1,4 +1,4 @@
-"""VolumeZone: a pod stays in the zones and regions that the labels of its volumes name."""
+"""VolumeZone: rejects nodes outside the zones and regions in the labels of the pod's PersistentVolumes."""
 
 from collections.abc import Sequence
 
