@@ -22,7 +22,7 @@ _AGGREGATED = (
 
 
 class UnknownResourceError(SextantError):
-    """The server has no resource of this name; the text is kubectl's."""
+    """The API server has no resource of this name. The error message matches kubectl's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class RESTMapper:
         return iter(self.resources)
 
     def preferred(self) -> list[APIResource]:
-        """Each resource once, in the first version that has it."""
+        """Return each API resource once, in the most preferred version that serves it."""
         seen: dict[tuple[str, str], APIResource] = {}
         for resource in self.resources:
             seen.setdefault((resource.type.group, resource.type.plural), resource)
@@ -89,7 +89,7 @@ class RESTMapper:
 
 
 class Discovery:
-    """The server's resources, read once and again after ``invalidate``."""
+    """A cached discovery client. It fetches the server's API resources once, and again after ``invalidate``."""
 
     def __init__(self, client: RestClient) -> None:
         self._client = client
@@ -132,7 +132,7 @@ class Discovery:
         return mapper
 
     async def _read_legacy(self, root: str, document: JSONObject, mapper: RESTMapper) -> None:
-        """Read the unaggregated form: one request for each group and version."""
+        """Read legacy (unaggregated) discovery, with one request per group version."""
         if root == "/api":
             versions = [("", version) for version in document.get("versions", ())]
         else:
@@ -197,7 +197,10 @@ def _legacy_resources(group: str, version: str, entries: Iterable[JSONObject]) -
 
 
 def _fits_suffix(resource: ResourceType, suffix: str) -> bool:
-    """Whether ``suffix`` is nothing, the group, a beginning of the group, or version and group."""
+    """Whether the qualifier after a resource name, as in ``deployments.v1.apps``, matches a resource.
+
+    It may be empty, a prefix of the group, or the version followed by such a prefix.
+    """
     if not suffix:
         return True
     first, _, rest = suffix.partition(".")

@@ -1,4 +1,7 @@
-"""The egress policy of a cluster: the administrator's allow-list and the recorded exemptions, read from the API."""
+"""Loads the egress policy, which limits the addresses that API objects can make Sextant connect to.
+
+It consists of the administrator's allow-list and per-object exemptions, both read from the API.
+"""
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
@@ -29,7 +32,7 @@ from sextant.wire.http.messages import TransportError
 
 WARNING_REASON: Final = "EgressExempted"
 ConfigMapReader = Callable[[str, str], Awaitable[dict[str, str]]]
-"""Returns the data of the ConfigMap with a namespace and a name; empty if there is none."""
+"""A function that returns a ConfigMap's data by namespace and name, or an empty dict if it is missing."""
 
 logger = logging.getLogger("sextant.client.egress")
 
@@ -37,7 +40,7 @@ logger = logging.getLogger("sextant.client.egress")
 def egress_policy(
     client: RestClient, metadata: JSONMapping, record_event: Callable[[str, str], None] | None = None
 ) -> EgressPolicy:
-    """Return the policy for the object with this ``metadata``.
+    """Return the egress policy for outbound connections made on behalf of the object with this ``metadata``.
 
     The use of an exemption is logged, and passed to ``record_event`` as the reason and message of a Warning.
     """
@@ -53,18 +56,21 @@ def egress_policy(
 def stored_egress_policy(
     read: ConfigMapReader, objects: Sequence[JSONMapping], warn: Callable[[str], None]
 ) -> EgressPolicy:
-    """Return the policy that the ConfigMaps hold, with the exemptions of ``objects``, given by their metadata."""
+    """Return the egress policy stored in ConfigMaps, with the exemptions of ``objects`` (their metadata)."""
     return EgressPolicy(partial(_read_allow_list, read), partial(_read_exemptions, read, objects), warn)
 
 
 def shared_egress_policy(client: RestClient, objects: Sequence[JSONMapping]) -> EgressPolicy:
-    """Return the policy for one request that serves several objects, given by their metadata."""
+    """Return the egress policy for an outbound request made on behalf of several objects (their metadata)."""
     exemptions = partial(_read_exemptions, partial(_read, client), objects)
     return replace(egress_policy(client, objects[0]), exemptions=exemptions)
 
 
 async def read_allow_list(client: RestClient) -> AllowList:
-    """Return the administrator's entries and the cluster's own registry. What cannot be read allows nothing."""
+    """Read the egress allow-list: the administrator's entries plus the cluster's own registry.
+
+    A source that cannot be read allows nothing.
+    """
     return await _read_allow_list(partial(_read, client))
 
 
@@ -87,7 +93,10 @@ def _registry_entry(hosting: str) -> str:
 
 
 async def _read_exemptions(read: ConfigMapReader, objects: Sequence[JSONMapping]) -> AllowList:
-    """The API server sets uid and generation, so neither a new nor an edited object matches a record."""
+    """Read the egress exemptions recorded for these objects.
+
+    A record must match the UID and generation. The API server sets both, so a recreated or edited object is not exempt.
+    """
     records = await _read_records(read)
     return AllowList.of(
         entry

@@ -20,7 +20,10 @@ from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS, TLSSource
 
 _LIMITS = ClientLimits(idle_connections=128)
-"""Keep many idle connections: group commit completes writes in bursts, and the next burst would need new handshakes."""
+"""Client limits with a large idle connection pool.
+
+Group commit completes writes in bursts, and the next burst would otherwise need new handshakes.
+"""
 
 
 class ApiEndpoint(Protocol):
@@ -78,7 +81,7 @@ def _tls(config: ClientConfig) -> ClientTLS:
 
 
 def _following(config: ClientConfig) -> ClientTLS:
-    """Return TLS settings that take over renewed certificates from the kubeconfig, as client-go does with files."""
+    """Return TLS settings that reload renewed client certificates from the kubeconfig file."""
     tls = _tls(config)
     if config.source is None or config.cert_data is None:
         return tls

@@ -57,7 +57,10 @@ class EventCorrelator:
         self._similar: OrderedDict[str, _Similar] = OrderedDict()
 
     def admit(self, source: str, now: float) -> bool:
-        """Whether an event of ``source`` (component and object) may be sent: 25 at once, then one in five minutes."""
+        """Apply the event spam filter: whether ``source`` (component and object) may send another event.
+
+        The limit is a burst of 25, then one every five minutes.
+        """
         bucket = _remembered(self._buckets, source, _Bucket)
         bucket.tokens = min(SPAM_BURST, bucket.tokens + (now - bucket.filled) * SPAM_PER_SECOND)
         bucket.filled = now
@@ -67,7 +70,10 @@ class EventCorrelator:
         return True
 
     def message(self, group: str, message: str, now: float) -> str:
-        """Return the text to send: its own, or one shared by all events of ``group`` when there are too many."""
+        """Aggregate similar events.
+
+        Returns ``message``, or a combined message once ``group`` has too many distinct ones.
+        """
         similar = _remembered(self._similar, group, _Similar)
         if now - similar.last > SIMILAR_SECONDS:
             similar.messages.clear()
@@ -90,7 +96,7 @@ def _remembered(memory: OrderedDict[str, Any], key: str, make: Any) -> Any:
 
 
 class EventRecorder:
-    """Takes events at once and writes them in the background while ``run`` runs."""
+    """Records Kubernetes Events without blocking. ``run`` writes them to the API server in the background."""
 
     def __init__(self, client: RestClient, component: str, *, host: str = "", rng: random.Random | None = None) -> None:
         self._client = client

@@ -27,7 +27,7 @@ _FILE_KEYS = ("certificate-authority", "client-certificate", "client-key", "toke
 
 
 class KubeconfigError(SextantError):
-    """The configuration names something that does not exist or cannot be used."""
+    """A kubeconfig refers to something that is missing or unusable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class ClientConfig:
     impersonate_extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
     proxy_url: str = ""
     source: tuple[Path, str, str] | None = field(default=None, compare=False, repr=False, kw_only=True)
-    """The file, cluster and user that this was read from: renewed certificates are looked for there."""
+    """The kubeconfig file, cluster name and user name this came from, for reloading renewed certificates."""
 
     def current_token(self) -> str:
         """Return the bearer token. A token file is reread on each call, because it is rotated in place.
@@ -95,11 +95,11 @@ class Kubeconfig:
     preferences: JSONObject = field(default_factory=dict)
     extensions: list[JSONObject] = field(default_factory=list)
     file: Path | None = field(default=None, compare=False, repr=False, kw_only=True)
-    """Where it was read, if from one file."""
+    """The path of the kubeconfig file, if it was loaded from a single file."""
 
     @classmethod
     def from_document(cls, document: Mapping[str, Any], base: Path | None = None) -> "Kubeconfig":
-        """Read one document; relative file names in it are taken from the folder ``base``."""
+        """Parse one kubeconfig document. Relative paths in it are resolved against the directory ``base``."""
         config = cls(
             current_context=document.get("current-context") or "",
             preferences=dict(document.get("preferences") or {}),
@@ -123,7 +123,7 @@ class Kubeconfig:
         self.extensions += [extension for extension in other.extensions if extension.get("name") not in known]
 
     def document(self) -> JSONObject:
-        """Return the form that is written to files."""
+        """Serialize to a kubeconfig document, as it is written to a file."""
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -213,7 +213,7 @@ def load_file(path: Path) -> Kubeconfig:
 
 
 def in_cluster(environ: Mapping[str, str] | None = None, folder: Path = SERVICE_ACCOUNT_DIR) -> ClientConfig:
-    """Return the configuration of a pod: its service account and the server's address in the environment.
+    """Return the in-cluster client configuration, from the pod's service account and environment.
 
     Raises:
         KubeconfigError: this process does not run in a pod.
@@ -243,15 +243,15 @@ def load_client_config(paths: Iterable[Path] | None = None, context: str = "") -
 
 
 def write(path: Path, config: Kubeconfig) -> None:
-    """Write atomically, readable by the owner only."""
+    """Write a kubeconfig file atomically, readable only by its owner."""
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomic(path, yamlio.dump(config.document()).encode(), mode=0o600)
 
 
 def merge_into(path: Path, config: Kubeconfig, *, switch: bool = True) -> None:
-    """Add ``config`` to a file: its entries replace those of the same names, others stay.
+    """Merge ``config`` into a kubeconfig file. Entries with the same names are replaced, and others are kept.
 
-    With ``switch`` its current context becomes the file's.
+    With ``switch``, the file's current context is set to that of ``config``.
     """
     existing = load_file(path) if path.is_file() else Kubeconfig()
     current = config.current_context if switch else existing.current_context

@@ -81,7 +81,7 @@ class LeaseObserver:
         return now >= self._seen_at + float(seconds)
 
     def next_spec(self, unix_now: float) -> JSONObject:
-        """Return the spec to write in order to hold the lease."""
+        """Return the Lease spec to write in order to acquire or renew the Lease."""
         old = self._spec or {}
         stamp = rfc3339_micro(unix_now)
         is_ours = self.holder == self._settings.identity
@@ -146,7 +146,7 @@ class LeaderElector:
             self.is_leader = False
 
     async def acquire(self) -> None:
-        """Return when this process holds the lease."""
+        """Block until this process has acquired the Lease."""
         while not await self._try():
             await self._clock.sleep(self._settings.retry_seconds * (1 + 1.2 * self._rng.random()))
         self.is_leader = True
@@ -183,7 +183,10 @@ class LeaderElector:
         return self._renewed_at + self._settings.renew_deadline_seconds - self._clock.monotonic()
 
     async def _try(self) -> bool:
-        """Take or renew the lease by compare-and-swap; False if it is another's or the server does not answer."""
+        """Try once to acquire or renew the Lease by compare-and-swap.
+
+        Returns False if another candidate holds it or the server does not respond.
+        """
         try:
             lease = await self._read()
             if not self._observer.may_take(self._clock.monotonic()):

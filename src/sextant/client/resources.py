@@ -20,7 +20,7 @@ class ResourceType:
 
     @property
     def group_resource(self) -> str:
-        """The name error texts use: ``pods`` or ``deployments.apps``."""
+        """The group-qualified resource name, as used in error messages: ``pods`` or ``deployments.apps``."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:

@@ -149,7 +149,7 @@ class RestClient:
     async def list_pages(
         self, resource: ResourceType, namespace: str = "", *, selection: Selection = EVERYTHING, limit: int = 500
     ) -> AsyncIterator[JSONObject]:
-        """Every page of a consistent list."""
+        """Yield every page of a paginated list. All pages come from one consistent snapshot."""
         token = ""
         while True:
             page = await self.list(resource, namespace, selection=selection, limit=limit, continue_token=token)

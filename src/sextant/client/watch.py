@@ -11,7 +11,7 @@ from sextant.wire.http.messages import ClientStream, TransportError
 
 
 class WatchEvent(NamedTuple):
-    """One event. ``type`` is ADDED, MODIFIED, DELETED, BOOKMARK or ERROR; of ERROR the object is a Status."""
+    """A watch event of type ADDED, MODIFIED, DELETED, BOOKMARK or ERROR. For ERROR, the object is a Status."""
 
     type: str
     object: dict[str, Any]
@@ -41,7 +41,7 @@ class Watch:
         return self._pending.popleft()
 
     async def batches(self) -> AsyncIterator[list[WatchEvent]]:
-        """Yield the events in the groups in which they arrived: one wake-up, one group."""
+        """Yield watch events in batches, each holding the events that arrived together."""
         while self._pending or await self._read():
             batch = list(self._pending)
             self._pending.clear()

@@ -51,7 +51,7 @@ class QueueState(Generic[K]):
         return len(self._processing)
 
     def add(self, key: K, priority: int = NORMAL_PRIORITY) -> None:
-        """Note ``key`` as dirty; a higher priority than before moves it forward."""
+        """Enqueue ``key`` unless it is already queued. A higher priority than before moves it forward."""
         known = self._dirty.get(key)
         if known is not None and known[0] >= priority:
             return
@@ -71,7 +71,7 @@ class QueueState(Generic[K]):
         return key
 
     def done(self, key: K) -> None:
-        """End the work on ``key``; it becomes ready again if it was added meanwhile."""
+        """Mark ``key`` as processed. It is requeued if it was added again during processing."""
         self._processing.discard(key)
         if key in self._dirty:
             self._enter(key, self._dirty[key][0])
@@ -149,7 +149,7 @@ class DelayedKeys(Generic[K]):
         return self._heap[0][0] if self._heap else None
 
     def take_due(self, now: float) -> list[tuple[K, int]]:
-        """Take the keys due at ``now`` with their priorities, earliest first; they are forgotten here."""
+        """Remove and return the keys whose delay has expired at ``now``, with their priorities, earliest first."""
         taken: list[tuple[K, int]] = []
         while (due := self.next_due()) is not None and due <= now:
             key = heapq.heappop(self._heap)[2]
@@ -258,7 +258,7 @@ class WorkQueue(Generic[K]):
         self._changed()
 
     async def run(self) -> None:
-        """Move delayed keys into the queue when their time comes, for ever."""
+        """Move delayed keys into the queue as they become due. Runs until cancelled."""
         while True:
             for key, priority in self._delayed.take_due(self._clock.monotonic()):
                 self.add(key, priority)
@@ -266,12 +266,12 @@ class WorkQueue(Generic[K]):
             await self._until(self._delayed.next_due())
 
     def shut_down(self) -> None:
-        """Accept nothing more. Keys already in the queue are still given out."""
+        """Stop accepting new keys. Keys that are already queued are still handed to workers."""
         self._is_shut_down = True
         self._wake_all()
 
     async def shut_down_with_drain(self) -> None:
-        """Accept nothing more and return when everything accepted has been worked on."""
+        """Stop accepting new keys, and wait until all queued and in-progress keys are processed."""
         self.shut_down()
         await self._idle.wait()
 

@@ -15,7 +15,7 @@ PATCH_KIND: Final = "xds_patch"
 
 
 def load_patch(name: str) -> Patch:
-    """Return the patch that another package has registered, or that of ``FILE.py:CLASS``."""
+    """Load a Python patch for Envoy configuration, by entry point name or from ``FILE.py:CLASS``."""
     file, _, attribute = name.rpartition(":")
     if file:
         patch = runpy.run_path(file).get(attribute, object)()
@@ -30,7 +30,7 @@ def load_patch(name: str) -> Patch:
 
 
 def create(config: MeshConfig, _deps: Deps) -> Pilot:
-    """The service mesh's control plane: xDS, certificates, injection and validation."""
+    """Create the mesh control plane, which serves xDS, certificates, sidecar injection and validation."""
     patches = [load_patch(name) for name in config.patch]
     if config.config_dir and not config.kubeconfig:
         return Pilot(config, None, patches)

@@ -29,7 +29,7 @@ _STAGES: Mapping[str, Point] = {
     BINDER: "bind",
     GANGS: "permit",
 }
-"""Upstream plug-ins that are built-in stages here, each with the extension point that enables it."""
+"""The upstream plug-ins that are implemented in the scheduler's core, each with its extension point."""
 _HOOKS: Mapping[Point, tuple[str, ...]] = {
     "filter": ("filter", "refuse"),
     "score": ("score",),
@@ -129,7 +129,7 @@ class _Builder:
             raise self._error(f'pluginConfig: "{name}" does not exist (valid values: {valid})')
 
     def _enabled(self, point: Point) -> dict[str, int | None]:
-        """Names in order, with the weights that the file gives them."""
+        """Return the plug-ins enabled at an extension point, in order, each with its configured weight or None."""
         enabled: dict[str, int | None] = dict.fromkeys((*_BY_NAME, *_STAGES))
         for layer in (self._config.plugins.get("multiPoint"), self._config.plugins.get(point)):
             if layer is not None:

@@ -53,9 +53,9 @@ class QueuedPod:
         return self.failed_at + min(policy.initial * 2.0**doublings, policy.maximum)
 
     def is_helped_by(self, event: str, events: EventsByPlugin = HELPFUL_EVENTS, hint: Hint | None = None) -> bool:
-        """Whether an event may help this pod, according to the plug-ins that rejected it.
+        """Whether a cluster event may make this pod schedulable, according to the plug-ins that rejected it.
 
-        Unknown plug-ins always agree.
+        A plug-in that is not in ``events`` is assumed to be interested in every event.
         """
         if not self.rejected_by or event in ALWAYS:
             return True
@@ -71,7 +71,7 @@ class QueuedPod:
 
 
 class _Heap:
-    """Pods in the order of their keys; entries of discarded pods are skipped when they come up."""
+    """A priority heap of queued pods with lazy deletion: removed entries are skipped when they reach the top."""
 
     def __init__(self) -> None:
         self._order = itertools.count()
@@ -118,7 +118,7 @@ class SchedulingQueue:
         self._known: dict[str, QueuedPod] = {}
         self._groups: dict[str, dict[str, QueuedPod]] = {}
         self.refusals: Counter[tuple[str, str]] = Counter()
-        """Unschedulable pods by plug-in and profile."""
+        """The number of unschedulable pods, by rejecting plug-in and profile."""
 
     def __len__(self) -> int:
         return len(self._known)
@@ -138,7 +138,7 @@ class SchedulingQueue:
         return self._groups.get(group, {}).values()
 
     def group_of(self, uid: str) -> str:
-        """The PodGroup among whose ``members`` the pod is, if any."""
+        """Return the key of the PodGroup in which the pod is still unplaced, or ""."""
         queued = self._known.get(uid)
         return queued.pod.group if queued and uid in self._groups.get(queued.pod.group, ()) else ""
 
@@ -168,7 +168,7 @@ class SchedulingQueue:
         return queued
 
     def take(self, queued: QueuedPod) -> None:
-        """Start an attempt for a pod, wherever it waits."""
+        """Move a pod from whichever sub-queue holds it to the in-flight state, and count a scheduling attempt."""
         if queued.pod.uid not in self._in_flight:
             self._leave(queued)
             queued.attempts += 1
@@ -198,7 +198,7 @@ class SchedulingQueue:
             self._back_off(queued, "ScheduleAttemptFailure")
 
     def wake(self, uid: str, cause: str) -> None:
-        """Try one pod again after its back-off."""
+        """Move one unschedulable pod to the backoff queue. An in-flight pod is retried if its attempt fails."""
         if queued := self._unschedulable.get(uid):
             self._back_off(queued, cause)
         elif queued := self._in_flight.get(uid):
@@ -221,14 +221,14 @@ class SchedulingQueue:
         self.flush(now)
 
     def flush(self, now: float) -> None:
-        """Move pods whose backoff has ended, and those that have been unschedulable for five minutes."""
+        """Requeue pods whose backoff has expired, and those that have been unschedulable for five minutes."""
         while (queued := self._backoff.first()) and queued.backoff_end(self._policy) <= now:
             self._activate(queued, "BackoffComplete")
         while (queued := self._oldest_refused()) and queued.failed_at + LEFTOVER_SECONDS <= now:
             self._activate(queued, "UnschedulableTimeout")
 
     def next_due(self) -> float | None:
-        """When ``pop`` may have something again without a new event."""
+        """Return the earliest time at which ``pop`` may return a pod without a new event, or None if never."""
         times = [0.0] if self._active else []
         if queued := self._backoff.first():
             times.append(queued.backoff_end(self._policy))

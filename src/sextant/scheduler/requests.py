@@ -18,16 +18,17 @@ Amounts = dict[str, int]
 
 @lru_cache(maxsize=4096)
 def amount(resource: str, text: str | float) -> int:
-    """A quantity as the scheduler counts it: CPU in thousandths, all else rounded up to whole units."""
+    """Parse a resource quantity to an integer: millicores for CPU, otherwise whole units, rounded up."""
     quantity = Quantity.parse(text)
     return quantity.milli_value() if resource == "cpu" else quantity.value()
 
 
 def pod_requests(spec: JSONMapping, *, nonzero: bool, status: JSONMapping | None = None) -> Amounts:
-    """max(sum of containers and sidecars, each init container with the sidecars started before it) + overhead.
+    """Compute a pod's effective resource requests, including init containers, sidecars and overhead.
 
-    ``nonzero`` counts 100m CPU and 200 MiB for a container that asks for none. With ``status``, a pod that is being
-    resized counts with the most of what it wants, was granted and has.
+    The formula is max(containers + sidecars, each init container + the sidecars started before it) + overhead. With
+    ``nonzero``, unset requests count as 100m CPU and 200 MiB. With ``status``, a pod that is being resized counts with
+    the maximum of its desired, allocated and actual resources.
     """
     defaults = _DEFAULTS if nonzero else {}
     total, pod_level = _aggregate(spec, _stated, defaults), _amounts(_stated(spec))

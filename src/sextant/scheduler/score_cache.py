@@ -77,7 +77,7 @@ class ScoreCache:
 
 
 class _Ranking:
-    """The cached results for one pod template, grouped by plug-in scope."""
+    """The cached filter and score results for one pod template, grouped by what the plug-ins depend on."""
 
     def __init__(self, pod: PodInfo, columns: Columns, filters: Sequence[Plugin], scores: Sequence[Plugin]) -> None:
         self.version = columns.version

@@ -19,9 +19,9 @@ Taint = tuple[str, str, str]
 
 # ---------------------------------------------------------------------------------------------------------------- nodes
 class NodeTerm(NamedTuple):
-    """A node selector term: all requirements must hold, and ``fields`` match the node's name.
+    """A parsed node selector term, whose requirements must all hold.
 
-    An empty one never matches.
+    ``fields`` are matched against the node's name. An empty term matches no node.
     """
 
     labels: tuple[Requirement, ...]
@@ -47,7 +47,7 @@ def node_terms(selector: JSONMapping | None) -> tuple[NodeTerm, ...] | None:
 
 
 def matches_term(term: JSONMapping, labels: Mapping[str, str], node_name: str) -> bool:
-    """All requirements of a term hold; an empty term matches nothing."""
+    """Whether a node satisfies all requirements of a node selector term. An empty term matches no node."""
     return node_term(term).matches(labels, node_name)
 
 
@@ -117,7 +117,7 @@ def _affinity_term(term: JSONMapping, namespace: str) -> AffinityTerm:
 
 
 def label_selector(document: JSONMapping | None) -> Selector:
-    """Return a selector of a stored object; one that cannot be read matches nothing."""
+    """Parse a stored object's LabelSelector. An invalid selector matches nothing."""
     try:
         return selector_from_label_selector(None if document is None else dict(document))
     except SelectorError:
@@ -137,7 +137,10 @@ class SpreadConstraint(NamedTuple):
 
 
 def spread_constraint(document: JSONMapping, labels: Mapping[str, str]) -> SpreadConstraint:
-    """Read a constraint of a pod with ``labels``; ``matchLabelKeys`` narrow it to pods with the same values."""
+    """Parse a topology spread constraint of a pod with ``labels``.
+
+    ``matchLabelKeys`` narrows the selector to pods with the same values for those keys.
+    """
     selector = label_selector(document.get("labelSelector"))
     same = [Requirement(key, "=", (labels[key],)) for key in document.get("matchLabelKeys") or () if key in labels]
     if same and not selector.nothing:

@@ -1,4 +1,4 @@
-"""The scheduler as a component, alone or as one of several that elect a leader."""
+"""The scheduler component, with optional leader election."""
 
 import asyncio
 
@@ -46,7 +46,7 @@ class Scheduler:
             await self._mounted.start(host)
 
     async def stop(self) -> None:
-        """Give the lease back. Bindings in flight are cancelled, and retried by the next scheduler."""
+        """Stop and release the leader lease. In-flight bindings are cancelled; the next scheduler retries them."""
         if self._mounted:
             await self._mounted.stop()
         if self._candidacy:

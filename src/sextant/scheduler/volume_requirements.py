@@ -11,7 +11,7 @@ Place = tuple[NodeTerm, ...] | None
 
 
 class VolumeCandidate(NamedTuple):
-    """An existing volume that suits a claim, or a storage pool with room for a new one."""
+    """A candidate for an unbound claim: a matching PersistentVolume, or storage capacity to provision one."""
 
     name: str
     size: int
@@ -19,7 +19,7 @@ class VolumeCandidate(NamedTuple):
 
 
 class UnboundClaim(NamedTuple):
-    """A claim that waits for its first consumer."""
+    """An unbound PersistentVolumeClaim whose storage class has the binding mode WaitForFirstConsumer."""
 
     name: str
     storage_class: str
@@ -55,7 +55,7 @@ NO_VOLUMES: Final = VolumeNeeds()
 
 
 class Disk(NamedTuple):
-    """An inline disk that two pods of a node can share only if both merely read it."""
+    """An inline disk volume. Two pods on one node can share it only if both mount it read-only."""
 
     identity: tuple[str, ...]
     read_only: bool

@@ -17,7 +17,7 @@ _Key = tuple[ResourceType, str, Selection]
 
 
 class CacheSyncTimeoutError(SextantError):
-    """Some informer caches did not sync in time."""
+    """Some informer caches did not sync within the timeout."""
 
 
 class InformerFactory:
@@ -64,7 +64,7 @@ class InformerFactory:
         return None
 
     async def run(self) -> None:
-        """Run every informer until cancelled; one that fails is started again, its store stays as it was."""
+        """Run all informers until cancelled. A failed informer is restarted and keeps its store."""
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._tasks = TaskSet(finished.set_exception)
         for informer in self._informers.values():

@@ -13,7 +13,7 @@ NAMESPACE_INDEX = "namespace"
 
 
 def split_key(key: str) -> tuple[str, str]:
-    """Return (namespace, name)."""
+    """Split an object key ``namespace/name`` into its parts. The namespace is "" if it is cluster-scoped."""
     namespace, _, name = key.rpartition("/")
     return namespace, name
 
@@ -23,7 +23,7 @@ def by_namespace(obj: JSONObject) -> Iterable[str]:
 
 
 class Indexer:
-    """Objects by key. Every change updates all indexes and drops their empty entries."""
+    """An in-memory object store by key, with secondary indexes that are updated on every change."""
 
     def __init__(self, index_functions: Mapping[str, IndexFunction] | None = None) -> None:
         self._objects: dict[str, JSONObject] = {}
@@ -87,7 +87,7 @@ class Indexer:
         return old
 
     def remove(self, key: str) -> JSONObject | None:
-        """Forget the object of ``key`` and return it."""
+        """Remove the object stored under ``key`` and return it, or None if there is none."""
         old = self._objects.pop(key, None)
         if old is not None:
             for name, function in self._functions.items():

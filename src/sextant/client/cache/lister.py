@@ -27,7 +27,7 @@ class Lister:
         return self._indexer.get(f"{namespace}/{name}" if namespace else name)
 
     def list(self, namespace: str = "", selector: Selector | None = None) -> Objects:
-        """All objects, those of one namespace if given, that match the selector if given."""
+        """List cached objects, optionally filtered by namespace and label selector."""
         if selector is None or selector.empty:
             return self._indexer.by_index(NAMESPACE_INDEX, namespace) if namespace else self._indexer.list()
         objects = self._with_rarest_label(namespace, selector) if namespace else self._indexer.list()
@@ -37,7 +37,10 @@ class Lister:
         return self._indexer.by_index(index, value)
 
     def _with_rarest_label(self, namespace: str, selector: Selector) -> Objects:
-        """Return candidates from the selector's rarest label. The label index is built on first use."""
+        """Narrow a label query to the objects that have the selector's least common required label.
+
+        The label index is built on first use.
+        """
         choices = [
             [f"{namespace} {requirement.key}={value}" for value in requirement.values]
             for requirement in selector.requirements

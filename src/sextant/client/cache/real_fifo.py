@@ -25,7 +25,7 @@ class DeltaType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Delta:
-    """One notification. ``REPLACED_ALL`` carries a whole list, ``BOOKMARK`` only a resourceVersion."""
+    """One change queued in the FIFO. ``REPLACED_ALL`` carries a whole list, ``BOOKMARK`` only a resourceVersion."""
 
     type: DeltaType
     object: JSONObject | None = None
@@ -70,7 +70,7 @@ class RealFIFO:
         self._push(Delta(DeltaType.BOOKMARK, resource_version=resource_version))
 
     def resync(self, known: Iterable[JSONObject]) -> None:
-        """Queue a ``SYNC`` for each known object that has no notification waiting: a waiting one is newer."""
+        """Queue a ``SYNC`` delta for each known object, except those that already have a newer delta queued."""
         if any(item.type is DeltaType.REPLACED_ALL for item in self._items):
             return
         waiting = {key_of(item.object) for item in self._items if item.object is not None}

@@ -40,7 +40,7 @@ class WatchStalledError(SextantError):
 
 
 class _InitialEventsUnavailableError(SextantError):
-    """The server does not stream lists."""
+    """The server does not support streaming lists (``sendInitialEvents``)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +207,7 @@ class Reflector:
         self._is_version_lost = False
 
     async def _watch_once(self, watch: Watch | None) -> bool:
-        """Follow one watch to its end. True if a list is needed before the next."""
+        """Consume one watch until it ends. Returns True if a relist is needed before the next watch."""
         started = self._clock.monotonic()
         version = self.resource_version
         try:

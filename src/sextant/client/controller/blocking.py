@@ -8,7 +8,7 @@ from typing import Any
 
 
 async def call(function: Callable[[Any, Any], Any], obj: Any, context: Any) -> Any:
-    """Call a reconcile or cleanup function of either form and return its result."""
+    """Call a reconcile or cleanup function and return its result. A non-async function runs in a thread."""
     if inspect.iscoroutinefunction(function):
         return await function(obj, context)
     result = await asyncio.to_thread(
@@ -18,7 +18,10 @@ async def call(function: Callable[[Any, Any], Any], obj: Any, context: Any) -> A
 
 
 class _Blocking:
-    """A proxy of the context, or of its client, whose methods run on the event loop and block the calling thread."""
+    """A synchronous proxy for the reconcile context or its client, for use in a worker thread.
+
+    Each method call runs on the event loop and blocks the calling thread.
+    """
 
     def __init__(self, target: Any, loop: asyncio.AbstractEventLoop, loop_thread: int) -> None:
         vars(self).update(_target=target, _loop=loop, _loop_thread=loop_thread)

@@ -118,7 +118,10 @@ class Definition:
 
 
 def cel(rule: str, message: str = "") -> JSONObject:
-    """Return a validation rule in CEL for ``@crd(rules=…)``; ``self`` is the spec, ``oldSelf`` the one before."""
+    """Build a CEL validation rule for ``@crd(rules=…)``.
+
+    In the rule, ``self`` is the spec and ``oldSelf`` the previous spec.
+    """
     return {"rule": rule, **({"message": message} if message else {})}
 
 
@@ -162,7 +165,7 @@ def crd(
 
 
 def foreign(resource: ResourceType) -> Definition:
-    """Return the definition of a kind that has no class."""
+    """Return the Definition for a kind without a ``@crd`` class: a built-in kind or another controller's."""
     return Definition(resource, None, type(None), is_foreign=True)
 
 
@@ -191,7 +194,7 @@ def _parameters(cls: type[Any]) -> tuple[Any, Any]:
 
 
 def printer_columns(paths: Mapping[str, str], properties: JSONObject) -> list[JSONObject]:
-    """Return a column for each heading and JSON path, and the age."""
+    """Build a CRD's ``additionalPrinterColumns`` from headings and JSON paths, and append the Age column."""
     age = {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
     return [*(_column(name, path, properties) for name, path in paths.items()), age]
 

@@ -11,7 +11,7 @@ _READ = ("get", "list", "watch")
 
 
 def rbac_rules(reconcilers: Iterable[Reconciler]) -> list[JSONObject]:
-    """Return the rules for the kinds that the reconcilers declare, and for events."""
+    """Return the RBAC rules that the operator needs for its reconcilers' kinds and for recording events."""
     verbs: dict[tuple[str, str], set[str]] = {("", "events"): {"create", "patch"}}
 
     def allow(resource: ResourceType, subresource: str, *allowed: str) -> None:
@@ -35,7 +35,10 @@ def rbac_rules(reconcilers: Iterable[Reconciler]) -> list[JSONObject]:
 def deployment_manifests(
     name: str, namespace: str, image: str, rules: Sequence[JSONObject], watched_namespace: str = ""
 ) -> list[JSONObject]:
-    """Return the objects that run ``image``, whose entry point calls ``Operator.main``, with leader election."""
+    """Return the manifests that deploy an operator with leader election.
+
+    The entry point of ``image`` must call ``Operator.main``.
+    """
     labels = {"app.kubernetes.io/name": name}
     metadata = {"name": name, "namespace": namespace, "labels": labels}
     account = {"kind": "ServiceAccount", "name": name, "namespace": namespace}

@@ -75,7 +75,11 @@ class Operator:
         rules: Sequence[JSONObject] = (),
         leader_elect: bool = False,
     ) -> None:
-        """``namespace`` limits what is watched. ``rules`` are RBAC rules for what the reconcilers do not declare."""
+        """Create an operator.
+
+        ``namespace`` limits its watches to one namespace. ``rules`` are extra RBAC rules for resources that the
+        reconcilers do not declare.
+        """
         self.name = name
         self._leader_elect = leader_elect
         self._candidacy: Candidacy | None = None
@@ -127,7 +131,10 @@ class Operator:
         return register
 
     def timer(self, kind: type[CustomResource[Any, Any]] | ResourceType, *, every: float) -> Callable[[F], F]:
-        """Register a function to call for each object when it appears, then ``every`` seconds, not on changes."""
+        """Register a periodic function for a kind.
+
+        It is called when an object appears and then every ``every`` seconds, but not on changes.
+        """
         if every <= 0:
             raise ValueError(f"every must be a positive number of seconds: got {every}")
         return self.reconciler(kind, when=lambda old, _new: old is None, every=every)
@@ -158,7 +165,7 @@ class Operator:
             await self._candidacy.stop()
 
     def main(self, arguments: Sequence[str] | None = None) -> None:
-        """Be the operator's command line: ``run`` (the default), ``crds``, ``manifests`` and ``--help``."""
+        """Run the operator's command line: ``run`` (the default), ``crds``, ``manifests`` or ``--help``."""
         options = command_line.parse(self.name, sys.argv[1:] if arguments is None else arguments)
         if options.command != "run":
             documents = self.manifests()
@@ -200,14 +207,14 @@ class Operator:
             await self._run_installed(client)
 
     async def install(self, client: RestClient) -> None:
-        """Apply the definitions and wait until the server serves them."""
+        """Apply the operator's CRDs and wait until they are established."""
         await install_definitions(client, self.manifests(), self.name)
 
     async def _run_installed(self, client: RestClient) -> None:
         await self.run_reconcilers(InformerFactory(client), client.clock)
 
     async def run_reconcilers(self, informers: InformerFactory, delays: Clock) -> None:
-        """Run the informers and reconcile until cancelled. ``delays`` times requeueing and back-off."""
+        """Run the informers and reconcilers until cancelled. ``delays`` is the clock for requeues and backoff."""
         client = informers.client
         recorder = EventRecorder(client, self.name)
         dependencies = OperatorDependencies(self.name, client, informers, Discovery(client), recorder)

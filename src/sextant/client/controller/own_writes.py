@@ -29,7 +29,10 @@ class OwnWrites:
         return self._unseen.get(key, [""])[-1]
 
     async def track(self, before: JSONObject, write: Awaitable[JSONObject | None]) -> JSONObject:
-        """Await a write to the object ``before`` and return the object as it is then. None means nothing was sent."""
+        """Await a write to the object ``before``, record it as the operator's own, and return the updated object.
+
+        If ``write`` returns None, nothing was sent and ``before`` is returned.
+        """
         key, version = key_of(before), ""
         self._held[key] = []
         try:

@@ -25,7 +25,10 @@ logger = logging.getLogger("sextant.operator")
 
 @dataclass(frozen=True, slots=True)
 class Reconciler:
-    """The arguments of ``Operator.reconciler``. ``kind`` is None for a kind whose objects are passed as dicts."""
+    """A registered reconcile function with its options from ``Operator.reconciler``.
+
+    ``kind`` is None if the objects are passed as plain dicts.
+    """
 
     kind: type[Any] | None
     definition: Definition

@@ -162,7 +162,10 @@ class Context(Generic[C]):
         )
 
     async def _write_foreign_conditions(self) -> JSONObject | None:
-        """Patch only the conditions, and only on the version that was read: the status has other writers."""
+        """Patch only the status conditions of an object whose status other controllers also write.
+
+        The resourceVersion that was read is a precondition.
+        """
         if self.conditions.items == (self._old_status.get("conditions") or []):
             return None
         resource, metadata = self._definition.resource, self._raw["metadata"]
@@ -227,7 +230,10 @@ def _missing_fields(kind: Any, status: Mapping[str, Any]) -> bool:
 
 
 class _PartialStatus:
-    """Stands in for a status that lacks required fields. Those can be assigned, but not read before that."""
+    """A placeholder for a typed status that lacks required fields.
+
+    Such a field can be read only after it is assigned.
+    """
 
     def __init__(self, kind: Any, status: Mapping[str, Any]) -> None:
         vars(self)["_declared"] = {info.name: info for info in _struct_fields(kind)}

@@ -69,7 +69,7 @@ def controller_key(kind: str) -> Mapper:
 
 
 class Runner:
-    """A named controller: ``watch`` what it depends on, then ``run`` it until cancelled."""
+    """A controller's work queue and workers. Register event sources with ``watch``, then ``run`` it until cancelled."""
 
     def __init__(self, name: str, reconcile: Reconcile, clock: Clock, *, concurrency: int = 1) -> None:
         self.name = name
@@ -106,7 +106,7 @@ class Runner:
         return self.add_handler(informer, EventHandler(on_add, on_update, on_delete))
 
     def add_handler(self, informer: SharedInformer, handler: EventHandler) -> Registration:
-        """Register a handler of the controller's own; ``run`` waits until it has seen the initial objects."""
+        """Register a custom informer event handler. ``run`` waits until it has seen the initial objects."""
         registration = informer.add_handler(handler)
         self._registrations.append(registration)
         return registration
@@ -119,7 +119,7 @@ class Runner:
             self.queue.add(key, priority)
 
     def pace(self, key: str, objects: int) -> None:
-        """Report how many objects reconciling ``key`` reads, so that changes to a large key are batched.
+        """Throttle a key by the number of objects its reconcile reads, so that changes to a large key are batched.
 
         The delay grows with the count, which bounds a key's work per second regardless of its size and rate of change.
         """

@@ -53,7 +53,7 @@ def schema_of(kind: Any) -> JSONObject:
 
 
 def status_schema(kind: Any) -> JSONObject:
-    """Return the schema of a status: its own fields, and those every status has."""
+    """Return the OpenAPI schema of a status type, with ``conditions`` and ``observedGeneration`` added."""
     schema: JSONObject = {"type": "object"} if kind is type(None) else schema_of(kind)
     properties = schema.setdefault("properties", {})
     properties.setdefault("conditions", CONDITION_LIST)

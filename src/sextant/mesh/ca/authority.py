@@ -23,7 +23,7 @@ PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
 
 class AuthorityError(SextantError):
-    """The authority's files, or a certificate request, cannot be used."""
+    """The CA's files or a certificate signing request are invalid."""
 
 
 class KeyPair(NamedTuple):
@@ -88,7 +88,7 @@ class Authority:
             raise AuthorityError(f"ca-cert.pem has expired at {end:%Y-%m-%dT%H:%M:%SZ}")
 
     def issue(self, names: Sequence[str], now: float, seconds: float = DAY) -> KeyPair:
-        """Make a key and a certificate for SPIFFE IDs, host names or addresses."""
+        """Generate a private key and issue a certificate for SPIFFE IDs, host names or IP addresses."""
         key = ec.generate_private_key(ec.SECP256R1())
         return KeyPair("".join(self._chain(key.public_key(), names, now, seconds)), _private(key))
 
@@ -134,7 +134,7 @@ class Authority:
 def _path_to_root(
     signer: x509.Certificate, chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate]
 ) -> list[x509.Certificate]:
-    """Return the certificates that a peer needs between a leaf and one of the roots."""
+    """Build the certificate chain from the signing CA up to one of the trusted roots."""
     path = [signer]
     while path[-1] not in roots:
         issuer = next(

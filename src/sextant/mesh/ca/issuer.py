@@ -61,7 +61,10 @@ class Issuer:
             del self._issued[name]
 
     async def create_certificate(self, message: bytes, call: UnaryCall) -> bytes:
-        """Sign a request for the caller's own identity, once."""
+        """Handle Istio's CreateCertificate RPC: authenticate the caller and sign its CSR for its own identity.
+
+        A CSR that was already signed is rejected.
+        """
         identity = await self.authenticator.identify(call.peer, call.metadata, self._world.settings.trust_domains)
         if identity is None:
             raise GrpcError(Status.UNAUTHENTICATED, "request authenticate failure")

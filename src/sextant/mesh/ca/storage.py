@@ -23,7 +23,10 @@ _OF_TLS_SECRET: Final = {
 async def load_authority(
     fresh: Authority, directory: Path | None, client: RestClient | None, namespace: str
 ) -> Authority:
-    """Return the plugged-in CA, else the previously stored one, else ``fresh``, which is then stored if possible."""
+    """Load the mesh CA: a user-provided (plugged-in) CA if there is one, else the one stored earlier.
+
+    Otherwise the newly generated CA ``fresh`` is used, and stored if possible.
+    """
     secret = await find(client, SECRETS, PLUGGED_IN, namespace) if client else None
     if secret is None and fresh.is_plugged_in:
         # a Secret that is replaced is gone for a moment; its key is not to be copied, nor another root to take over
@@ -48,9 +51,9 @@ async def load_authority(
 
 
 def _keep_if_none(fresh: Authority, directory: Path) -> None:
-    """Store ``fresh`` unless a CA exists.
+    """Write the newly generated CA ``fresh`` to the directory, unless it already holds a CA.
 
-    A lone key is the user's, unless the pending file shows an interrupted write.
+    A key without a certificate is treated as the user's and kept, unless a marker file shows an interrupted write.
     """
     certificate, pending = directory / "ca-cert.pem", directory / ".ca-cert.pending"
     if certificate.exists() or ((directory / "ca-key.pem").exists() and not pending.exists()):

@@ -49,7 +49,11 @@ class Step:
 
 @dataclass(slots=True)
 class Explanation:
-    """The route of a request. ``clusters`` has each destination's percentage, ``status`` a proxy's local reply or 0."""
+    """The explanation of how the mesh routes one request.
+
+    ``clusters`` maps each destination cluster to its traffic percentage. ``status`` is the HTTP status if a proxy
+    replies itself, otherwise 0.
+    """
 
     steps: list[Step] = field(default_factory=list)
     clusters: dict[str, float] = field(default_factory=dict)
@@ -79,7 +83,7 @@ def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]
 
 
 def explain(world: World, served: Callable[[Workload], Snapshot], question: RequestToExplain) -> Explanation:
-    """Follow a request through the client's proxy and the server's. A bearer token is taken to be valid.
+    """Trace a request through the client's and the server's proxy. A bearer token is assumed to be valid.
 
     Raises:
         ExplainError: the URL or the source is not usable.

@@ -17,7 +17,10 @@ class ExplainError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A request as one proxy sees it. ``headers`` have lower-case names and include ``:path`` and its like."""
+    """A simulated request, as one proxy sees it.
+
+    ``headers`` has lower-case names and includes pseudo-headers such as ``:path``.
+    """
 
     headers: Mapping[str, str]
     port: int
@@ -149,7 +152,7 @@ def _fit(key: str, wanted: Any, probe: Probe) -> int:
 
 
 def holds(term: JSONMapping, probe: Probe) -> bool:
-    """Evaluate a principal or a permission of RBAC.
+    """Evaluate an Envoy RBAC principal or permission against a simulated request.
 
     Raises:
         ExplainError: a patch has added a matcher that is not known here.

@@ -76,7 +76,7 @@ def _change(old: Resource | None, new: Resource | None, proxies: list[str]) -> C
 
 
 def origins_of_change(old: Resource | None, new: Resource) -> set[str]:
-    """Return the objects behind the parts of a resource that its earlier version did not have."""
+    """Return the configuration objects that produced the new or changed parts of an xDS resource."""
     before = list(_attributed(old)) if old else []
     return {origin_of(part)[0] for part in _attributed(new) if part not in before}
 

@@ -1,1 +1,1 @@
-"""The Gateway API: which listeners are valid, which routes attach to them, and the status that says so."""
+"""Gateway API support: listener validation, route attachment and the resulting status."""

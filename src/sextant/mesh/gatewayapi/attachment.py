@@ -1,4 +1,4 @@
-"""Which routes attach to which listeners and services."""
+"""Attachment of Gateway API routes to their parents: gateway listeners and Services."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

@@ -1,4 +1,4 @@
-"""Our gateways and their listeners, those of ListenerSets included."""
+"""The Gateway API gateways that this controller manages, and their listeners, including those of ListenerSets."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -31,7 +31,10 @@ _KINDS: Final = {
 
 @dataclass(slots=True)
 class Listener:
-    """A listener of ``owner``, a Gateway or a ListenerSet. ``problems`` are by the type of their condition."""
+    """A Gateway API listener, declared by ``owner``: a Gateway or a ListenerSet.
+
+    ``problems`` holds its errors by status condition type.
+    """
 
     owner: Config
     name: str
@@ -59,7 +62,7 @@ class Listener:
 
     @property
     def admits_untrusted(self) -> bool:
-        """Whether a client gets in with a certificate that fails validation."""
+        """Whether the listener accepts a client whose certificate fails validation."""
         return bool(self.client_authorities) and not self.requires_client and self.tls_mode == "SIMPLE"
 
 
@@ -70,7 +73,7 @@ def is_ours(world: World, gateway: Config) -> bool:
 
 
 def refusal(gateway: Config) -> Problem | None:
-    """Return why a gateway is not accepted at all."""
+    """Return the reason for setting a Gateway's Accepted condition to False, or None if it is accepted."""
     if "parametersRef" in gateway.spec.get("infrastructure", {}):
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
     if any(
@@ -88,7 +91,7 @@ def deployment_name(gateway: Config) -> str:
 
 
 def manual_hosts(gateway: Config) -> list[str]:
-    """Return the services of a gateway that the user deploys: its addresses of the type Hostname."""
+    """Return a Gateway's addresses of type Hostname, which name the Services of a manually deployed gateway."""
     return [
         address["value"]
         for address in gateway.spec.get("addresses", ())
@@ -127,7 +130,7 @@ def admits(world: World, allowed: JSONMapping, home: str, namespace: str, defaul
 
 
 def gateway_above(world: World, owner: Config) -> Config | None:
-    """Return a Gateway itself, or the parent of a ListenerSet, if it is ours."""
+    """Return the Gateway that a Gateway or ListenerSet belongs to, or None if this controller does not manage it."""
     ref = owner.spec.get("parentRef")
     found = world.get(KUBERNETES_GATEWAY, ref.get("namespace", owner.namespace), ref["name"]) if ref else owner
     return found if found and is_ours(world, found) else None
@@ -135,7 +138,7 @@ def gateway_above(world: World, owner: Config) -> Config | None:
 
 @derived
 def listeners_of(world: World, gateway: Config) -> Sequence[Listener]:
-    """Return a gateway's listeners in the order of precedence: of two that conflict the later is not served."""
+    """Return a Gateway's listeners in order of precedence. If two conflict, the later one is not served."""
     sets = [
         listener_set
         for listener_set in world.all("ListenerSet")

@@ -33,7 +33,10 @@ def _denial(world: World, source: Config, kind: str, ref: JSONMapping) -> Proble
 
 
 def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
-    """Resolve a Service, or Istio's ``Hostname`` of a ServiceEntry. A route for sidecars alone needs no grant."""
+    """Resolve a route's ``backendRef`` to a service: a Service, or a ServiceEntry host (kind ``Hostname``).
+
+    A route that applies only to sidecars needs no ReferenceGrant.
+    """
     kind = ref.get("group", ""), ref.get("kind", "Service")
     if kind not in (("", "Service"), (NETWORKING, "Hostname")):
         return Problem("InvalidKind", f"backend {ref['name']} is a {kind[1]}, not a Service or a Hostname")
@@ -63,7 +66,10 @@ def unresolved(world: World, route: Config) -> Iterator[Problem]:
 
 
 def unsupported_filters(rule: JSONMapping) -> list[str]:
-    """Return the filters that cannot be applied. Requests that would pass one fail: none may be skipped."""
+    """Return the types of a route rule's unsupported filters.
+
+    Filters must not be skipped, so requests that would pass through one fail.
+    """
     headers = ("RequestHeaderModifier", "ResponseHeaderModifier")
     known = (*headers, "RequestMirror", "RequestRedirect", "URLRewrite", "CORS")
     of_backends = [
@@ -74,7 +80,7 @@ def unsupported_filters(rule: JSONMapping) -> list[str]:
 
 
 def certificate(world: World, owner: Config, ref: JSONMapping, reason: str = "InvalidCertificateRef") -> str | Problem:
-    """Return ``NAMESPACE/NAME`` of a usable Secret."""
+    """Resolve a TLS certificate reference to the ``NAMESPACE/NAME`` of a valid Secret, or to a Problem."""
     namespace = ref.get("namespace", owner.namespace)
     if (ref.get("group", ""), ref.get("kind", "Secret")) != ("", "Secret"):
         return Problem(reason, f"certificate {ref['name']} is not a Secret")
@@ -92,7 +98,7 @@ def client_certificate(world: World, gateway: Config) -> str | Problem:
 
 
 def authorities(world: World, owner: Config, refs: Iterable[JSONMapping]) -> str | Problem:
-    """Return the PEM of the CA certificates referred to."""
+    """Resolve CA certificate references to a PEM bundle, or to a Problem if one is invalid."""
     bundles = []
     for ref in refs:
         if ref["group"] or ref["kind"] not in ("ConfigMap", "Secret"):
@@ -107,7 +113,7 @@ def authorities(world: World, owner: Config, refs: Iterable[JSONMapping]) -> str
 
 
 def backend_tls_policy(world: World, service: Config, port_name: str) -> Config | None:
-    """Return the oldest policy for a service's port, else the oldest for the whole service."""
+    """Return the oldest BackendTLSPolicy for a service's port, or else the oldest for the whole service."""
     policies = world.all("BackendTLSPolicy", service.namespace)
     for section in (port_name, ""):
         for policy in policies:

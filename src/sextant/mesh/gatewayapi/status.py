@@ -1,4 +1,4 @@
-"""The status of Gateway API objects. Conditions get their times when they are written."""
+"""Computes the status of Gateway API objects. Condition timestamps are added later, when it is written."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final

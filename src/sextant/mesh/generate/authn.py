@@ -1,4 +1,7 @@
-"""RequestAuthentication: a token that is present must be valid, and its claims become metadata."""
+"""Translates RequestAuthentication to Envoy's JWT filter.
+
+A token that is present must be valid, and its claims become filter metadata.
+"""
 
 import base64
 import re
@@ -19,7 +22,10 @@ from sextant.mesh.model.world import World
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 _POINT: Final = base64.urlsafe_b64encode(sha256(b"no key set").digest()).decode().rstrip("=")
 NOBODYS_KEY: Final = f'{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{_POINT}"}}]}}'
-"""A public key derived from a hash, so that no private key exists. Tokens fail until the real JWKS is fetched."""
+"""A placeholder JWKS that accepts no token, used until the real one is fetched.
+
+Its public key is derived from a hash, so no private key exists.
+"""
 
 
 def key_set_uri(rule: JSONMapping) -> str:
@@ -34,7 +40,7 @@ def claim_path(text: str) -> list[str]:
 
 
 def claim_matcher(path: Sequence[str], wanted: StringMatcher) -> MetadataMatcher:
-    """Match a claim that is such a string, or a list with one."""
+    """Return an Envoy matcher for a JWT claim that is a matching string, or a list that contains one."""
     value: ValueMatcher = {"string_match": wanted}
     return {
         "filter": "envoy.filters.http.jwt_authn",

@@ -155,7 +155,7 @@ def _authorizer(provider: JSONMapping, *, is_http: bool) -> ExtAuthz | None:
 
 
 def policies(world: World, config: Config, *, is_http: bool) -> dict[str, Policy]:
-    """Return a policy's rules under Istio's names.
+    """Translate an AuthorizationPolicy's rules to Envoy RBAC policies, named as Istio names them.
 
     Raises:
         ValueError: a condition has an unknown key or a malformed value.
@@ -194,7 +194,10 @@ def _conditions(holder: JSONMapping) -> Iterator[_Condition]:
 
 
 def _terms(world: World, config: Config, conditions: Sequence[_Condition]) -> Iterator[tuple[str, list[str], bool]]:
-    """Yield each attribute with values of which one must match, and whether that is negated."""
+    """Flatten an AuthorizationPolicy rule's conditions to (attribute, values, is negated) tuples.
+
+    The values are alternatives: one of them must match, or none if the tuple is negated.
+    """
     for key, values, not_values in conditions:
         if key.startswith("request.auth.") and config.spec.get("action") == "CUSTOM":
             raise ValueError(f"{key} is not supported with CUSTOM, which is decided before tokens are read")

@@ -1,4 +1,4 @@
-"""Outbound clusters: one for each port and subset of each service, shaped by its DestinationRule."""
+"""Generates outbound Envoy clusters (CDS): one per service, port and subset, with its DestinationRule applied."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -69,7 +69,10 @@ def outbound_endpoints(world: World, scope: Workload) -> Sequence[Resource]:
 
 @derived
 def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, Config | None]]:
-    """Return each service with its DestinationRule and a minimal client, so that namespaces can share clusters."""
+    """Return (client workload, service, DestinationRule) for each service visible to a proxy.
+
+    The workload is reduced to what affects that service's clusters, so that namespaces can share them.
+    """
     anybody = _interned(world, Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent))
     located = _interned(world, replace(anybody, locality=scope.locality, label_items=scope.label_items))
     plain = located if world.settings.locality_lb_setting else anybody
@@ -196,9 +199,9 @@ def _security(
 def connection_pool(
     world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None, *, passes_host: bool = False
 ) -> Cluster:
-    """Return a cluster's limits, time-outs and HTTP version.
+    """Translate ``connectionPool`` settings to a cluster's circuit breakers, timeouts and HTTP version.
 
-    With ``passes_host`` a request's host is the TLS server name.
+    With ``passes_host``, the request's host is used as the TLS server name (SNI).
     """
     tcp, http = pool.get("tcp", {}), pool.get("http", {})
     limits: Thresholds = {

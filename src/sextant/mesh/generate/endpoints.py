@@ -1,4 +1,4 @@
-"""Load assignments: a cluster's endpoints by locality, in the order in which a proxy should try them."""
+"""Generates ClusterLoadAssignments (EDS): a cluster's endpoints, grouped by locality and failover priority."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -27,7 +27,10 @@ def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -
 
 
 def locality_setting(world: World, service: Service, policy: JSONMapping) -> JSONMapping | None:
-    """Return the locality load balancing setting, if any. Failover needs outlier detection, unless the Service asks."""
+    """Return the locality load balancing setting that applies, if any.
+
+    Failover requires outlier detection, unless the Service's traffic distribution prefers the same zone.
+    """
     if service.prefers_zone and "localityLbSetting" not in policy.get("loadBalancer", {}):
         return {"failoverPriority": TOPOLOGY_LABELS[:2]}
     setting: JSONMapping = policy.get("loadBalancer", {}).get("localityLbSetting", world.settings.locality_lb_setting)
@@ -95,7 +98,10 @@ def _is_in(pattern: str, locality: Locality) -> bool:
 
 
 def _shares(setting: JSONMapping, origin: Locality, weights: Mapping[Locality, int]) -> Mapping[Locality, int] | None:
-    """Return the weights that ``distribute`` gives; localities under one pattern divide its share."""
+    """Return the locality weights from the ``distribute`` rule for the client's locality, or None.
+
+    Localities that match the same pattern split its share.
+    """
     rule = next((entry for entry in setting.get("distribute", ()) if _is_in(entry.get("from", ""), origin)), None)
     if rule is None:
         return None

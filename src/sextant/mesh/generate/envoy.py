@@ -38,7 +38,7 @@ def typed(type_name: str, /, **fields: Any) -> JSONObject:
 
 
 def extension(type_name: str, /, **fields: Any) -> Extension:
-    """Return a filter, a transport socket or the like under its canonical name.
+    """Build an Envoy extension config, such as a filter or transport socket, with its canonical name.
 
     Pass the fields as ``**TcpProxy(stat_prefix=...)``, with the class from ``schema``, to have them checked.
     """
@@ -80,7 +80,7 @@ def cidr(text: str) -> CidrRange:
 
 
 def seconds(text: str) -> float:
-    """Read a duration as Go writes it: ``1m30s``."""
+    """Parse a Go duration such as ``1m30s`` to seconds."""
     return parse_duration(text).nanos / 1e9
 
 
@@ -97,7 +97,7 @@ def regex(pattern: str) -> StringMatcher:
 
 
 def glob(text: str, star: str = ".*") -> str:
-    """Return the regular expression for a text in which only ``*`` is special."""
+    """Convert a glob pattern, in which only ``*`` is special, to a regular expression."""
     return star.join(map(re.escape, text.split("*")))
 
 
@@ -107,7 +107,7 @@ def header_values(pairs: Iterable[tuple[str, str]], *, append: bool) -> list[Hea
 
 
 def provenance(config: Config, field: str) -> Metadata:
-    """Return metadata that names the object and the field behind a piece of configuration."""
+    """Return Envoy metadata that records the source object and field of a piece of generated configuration."""
     kind = KINDS[config.kind]
     dashed = re.sub(r"(?<=.)(?=[A-Z][a-z])", "-", kind.kind).lower()
     path = f"/apis/{kind.api_version}/namespaces/{config.namespace}/{dashed}/{config.name}"
@@ -115,6 +115,6 @@ def provenance(config: Config, field: str) -> Metadata:
 
 
 def origin_of(document: JSONMapping) -> tuple[str, str]:
-    """Return the object and the field that ``provenance`` has noted; empty texts for none."""
+    """Return the source object and field recorded in an Envoy document's metadata, or empty strings."""
     noted = document.get("metadata", {}).get("filter_metadata", {}).get("sextant", {})
     return noted.get("origin", ""), noted.get("field", "")

@@ -70,7 +70,10 @@ def patched(
 
 
 def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
-    """Rewrite a match by service or service port to the target port, which inbound resource names use."""
+    """Rewrite an EnvoyFilter match on a service or service port so that it matches inbound resources.
+
+    Their names use the target port.
+    """
     for host, port, target in own:
         if name == f"inbound|{target}||" and match.get("cluster", {}).get("service") == host:
             return {"cluster": match["cluster"] | {"service": ""}}
@@ -230,7 +233,10 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
 
 
 def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:
-    """Merge as protobuf does. A patched field moves to the end, where it wins over the others of its ``oneof``."""
+    """Merge a patch into a document with protobuf merge semantics.
+
+    A patched field moves to the end, so that it overrides the other members of its ``oneof``.
+    """
     for key, value in patch.items():
         if key == "transport_socket" and "transport_socket_matches" in target:
             # with automatic mutual TLS a cluster's own socket is never used

@@ -38,7 +38,10 @@ _NOT_HTTP: Final = extension(
         ]
     ),
 )
-"""A filter that clears the HTTP ALPN, which the cluster of a port without a declared protocol would announce."""
+"""A network filter that clears the HTTP ALPN for TCP traffic.
+
+The cluster of a port without a declared protocol would otherwise advertise HTTP.
+"""
 
 
 class Forwarding(NamedTuple):
@@ -60,7 +63,7 @@ def http_manager(
     *,
     is_grpc_web: bool = False,
 ) -> Extension:
-    """Return a connection manager with routes, inline or by name."""
+    """Build the HTTP connection manager filter. ``routes`` is an inline route configuration or an RDS name."""
     is_gateway, normalization = proxy.type == ROUTER, world.settings.path_normalization.get("normalization", "BASE")
     fields: HttpConnectionManager = (
         {"rds": {"route_config_name": routes, "config_source": ADS}}

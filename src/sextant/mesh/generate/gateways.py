@@ -1,4 +1,4 @@
-"""A gateway's listeners and routes, from Istio's Gateways, the Gateway API's and Ingresses alike."""
+"""Generates a gateway proxy's listeners and routes from Istio Gateways, Gateway API Gateways and Ingresses."""
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby

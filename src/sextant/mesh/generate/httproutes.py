@@ -1,4 +1,4 @@
-"""The rules of the Gateway API's routes and of Ingresses as Envoy's routes."""
+"""Translates Gateway API route rules and Ingress rules to Envoy routes."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -41,7 +41,10 @@ _ANY_PATH: Final = {"type": "PathPrefix", "value": "/"}
 
 
 def ranked_routes(context: RouteContext, configs: Iterable[Config]) -> list[Route]:
-    """Return the routes of one host, the most specific match first; among equals the older object, then its order."""
+    """Return one host's Envoy routes in Gateway API precedence order.
+
+    The most specific match is first; ties go to the older object, then to rule order.
+    """
     matches = [
         (config, index, rule, match)
         for config in configs
@@ -62,7 +65,10 @@ def ranked_routes(context: RouteContext, configs: Iterable[Config]) -> list[Rout
 
 
 def ingress_routes(context: RouteContext, ingresses: Iterable[Config]) -> dict[str, list[Route]]:
-    """Return the routes of each host: the longest path first, an exact one before a prefix, a default backend last."""
+    """Translate Ingresses to Envoy routes by host.
+
+    Longer paths come first, exact matches precede prefixes, and the default backend is last.
+    """
     ranked: dict[str, list[tuple[tuple[int, bool], Route]]] = {}
     defaults = []
     for config in ingresses:
@@ -123,7 +129,7 @@ def _ingress_route(context: RouteContext, config: Config, field: str, match: Rou
 
 
 def forwarding(world: World, route: Config, server_names: Iterable[str] = ()) -> Forwarding:
-    """Return where a TCPRoute, TLSRoute or UDPRoute leads."""
+    """Translate a TCPRoute, TLSRoute or UDPRoute to its weighted destination clusters."""
     targets = tuple(
         (target["name"], target["weight"]) for rule in route.spec["rules"] for target in _targets(world, route, rule)
     )

@@ -43,7 +43,10 @@ _PASSTHROUGH: Final = "InboundPassthroughCluster"
 
 
 class _Inlet(NamedTuple):
-    """An inbound port of the workload, where 0 is the catch-all. ``spec`` has the form of a Sidecar's ingress."""
+    """An inbound port of a sidecar's workload; port 0 is the catch-all.
+
+    ``spec`` has the form of an ingress listener in a Sidecar resource.
+    """
 
     port: int
     protocol: Protocol
@@ -136,7 +139,10 @@ def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
 
 
 def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> Listener:
-    """Return an inbound listener. Inspectors wait for the client's first bytes, so they are off where not needed."""
+    """Build a sidecar's inbound listener.
+
+    The TLS and HTTP inspectors wait for the client's first bytes, so they are disabled on ports that do not need them.
+    """
     declared = [inlet.port for inlet in inlets if inlet.protocol is not Protocol.AUTO]
     plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
     return {

@@ -39,7 +39,7 @@ class _Socket(NamedTuple):
 
 
 _Claim = tuple[_Socket, str | Forwarding]
-"""A socket and its handling: the name of an HTTP route configuration, or a TCP route."""
+"""An outbound listen address with its handler: the name of an HTTP route configuration, or a TCP route."""
 
 
 @derived

@@ -1,4 +1,4 @@
-"""Listeners and routes for gRPC's own xDS clients and servers."""
+"""Generates listeners and routes for proxyless gRPC clients and servers."""
 
 from collections.abc import Sequence
 

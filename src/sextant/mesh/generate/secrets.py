@@ -1,4 +1,4 @@
-"""SDS secrets with users' certificates, for the proxies that refer to them and are authorized."""
+"""Generates SDS secrets from user-provided TLS certificates, for authorized proxies that reference them."""
 
 from collections.abc import Iterator, Sequence
 

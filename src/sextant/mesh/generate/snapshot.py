@@ -36,7 +36,7 @@ _HOOKS: Final = {CLUSTER: "cluster", LISTENER: "listener", ROUTES: "route"}
 
 @derived
 def snapshot_for(world: World, workload: Workload, patches: tuple[Patch, ...]) -> Snapshot:
-    """Return a workload's configuration, without the certificate of its own identity."""
+    """Generate a workload's complete xDS snapshot, except for its own identity certificate."""
     snapshot = {
         type_url: _collection(world, workload, type_url, patches)
         for type_url in (CLUSTER, LISTENER, ROUTES, SECRET, EXTENSION, RUNTIME)
@@ -67,7 +67,10 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
 
 @derived
 def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[Resource], set[tuple[Config, int]]]:
-    """Return the resources of a type after the EnvoyFilters, and the patches that had an effect."""
+    """Generate a workload's xDS resources of one type and apply the EnvoyFilters.
+
+    Also returns the patches that had an effect.
+    """
     found, used = _generated(world, workload, type_url), set[tuple[Config, int]]()
     if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):
         return found, used

@@ -1,4 +1,4 @@
-"""Access logs, traces and Istio's standard metrics, as the mesh's settings and Telemetry objects ask for them."""
+"""Generates access logs, tracing and Istio's standard metrics from MeshConfig and Telemetry objects."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -58,7 +58,10 @@ _LINE: Final = (
     "{requested_server_name} {route_name}"
 ).format_map(_FIELDS)
 _Metrics = dict[str, tuple[str, str, str]]
-"""By Istio's name of each metric: its kind, its name in Envoy, and the format of its value; "" counts one."""
+"""Maps an Istio metric name to its type, its Envoy stat name and its value format.
+
+An empty format increments by one.
+"""
 _HTTP_METRICS: Final[_Metrics] = {
     "REQUEST_COUNT": ("counters", "requests_total", ""),
     "REQUEST_DURATION": ("histograms", "request_duration_milliseconds", "%DURATION%"),

@@ -157,7 +157,10 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
 
 
 def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> Extension:
-    """Return the socket for a BackendTLSPolicy. With a broken CA reference no connection succeeds."""
+    """Build the upstream TLS transport socket for a BackendTLSPolicy.
+
+    If a CA reference is invalid, every connection fails.
+    """
     validation = policy.spec["validation"]
     names = [
         subject_alt_name.get("hostname") or subject_alt_name.get("uri", "")
@@ -178,7 +181,7 @@ def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[st
 
 
 def terminating(world: World, proxy: Workload, tls: JSONMapping, *, is_http: bool) -> Extension:
-    """Return the socket for the TLS settings of a Gateway's server or a Sidecar's ingress."""
+    """Build the downstream TLS transport socket for a Gateway server or a Sidecar's ingress listener."""
     mode, names = tls["mode"], tls.get("subjectAltNames", ())
     common = mutual(world, proxy, names) if mode == "ISTIO_MUTUAL" else _certificates(tls, "serverCertificate")
     if mode in ("MUTUAL", "OPTIONAL_MUTUAL"):

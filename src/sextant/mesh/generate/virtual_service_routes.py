@@ -1,4 +1,4 @@
-"""The rules of a VirtualService as Envoy's routes."""
+"""Translates VirtualService rules to Envoy routes."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -87,7 +87,10 @@ class RouteContext:
         return self.is_source(match)
 
     def is_source(self, match: JSONMapping) -> bool:
-        """Whether the proxy has a match's source labels and namespace. HTTP matches with gateways do not ask this."""
+        """Whether the proxy satisfies a match's ``sourceLabels`` and ``sourceNamespace``.
+
+        This is not checked for HTTP matches that name gateways.
+        """
         is_source = match.get("sourceLabels", {}).items() <= self.proxy.labels.items()
         return bool(is_source and match.get("sourceNamespace", "") in ("", self.proxy.namespace))
 
@@ -110,7 +113,7 @@ def default_route(context: RouteContext, cluster: str) -> Route:
 def route_action(
     context: RouteContext, targets: Sequence[ClusterWeight], retries: JSONMapping | None = None
 ) -> RouteAction:
-    """Return an action that leads to weighted clusters, with the hashing that their DestinationRules ask for."""
+    """Build a RouteAction to weighted clusters, with the hash policy from their DestinationRules."""
     hashing = [policy for target in targets for policy in _hash_policies(context, target["name"])][:1]
     retries = context.world.settings.default_http_retry_policy if retries is None else retries
     action: RouteAction = {
@@ -213,7 +216,10 @@ def qualified(rule: JSONMapping, owner: Config) -> JSONObject:
 
 
 def delegated_matches(root: JSONMapping, rule: JSONMapping) -> list[JSONObject]:
-    """Return the matches of a delegate's rule that lie within those of the rule that delegates."""
+    """Merge a delegate VirtualService rule's matches with those of the delegating root rule.
+
+    Only matches that are a subset of a root match are returned.
+    """
     maps = ("headers", "withoutHeaders", "queryParams", "sourceLabels")
     return [
         outer | inner | {key: outer.get(key, {}) | inner.get(key, {}) for key in maps}

@@ -39,7 +39,7 @@ from sextant.mesh.xds.resources import Resource
 
 HTTP_PROXY: Final = "http_proxy"
 VirtualHost = tuple[Sequence[str], Message]
-"""The domains, and the encoded host that has them."""
+"""A virtual host's domains, and its encoded protobuf message."""
 
 
 def unknown_destination(world: World, scope: Workload) -> str:
@@ -51,7 +51,7 @@ def unknown_destination(world: World, scope: Workload) -> str:
 
 
 def service_domains(world: World, namespace: str, service: Service) -> list[str]:
-    """Return the names by which a namespace's DNS finds a service, and its addresses."""
+    """Return a service's virtual host domains: its DNS names as seen from ``namespace``, and its addresses."""
     names = [service.hostname]
     short = service.hostname.removesuffix(f".svc.{world.domain}")
     if short != service.hostname and not short.startswith("*"):
@@ -164,7 +164,10 @@ def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | EnvoyV
 
 @derived
 def sidecar_routes(world: World, scope: Workload, name: str) -> Resource:
-    """Return ``PORT``, ``http_proxy``, or ``HOST:PORT`` for the listener of a single service."""
+    """Build a sidecar's route configuration (RDS) by name.
+
+    The name is ``PORT``, ``http_proxy``, or ``HOST:PORT`` for the listener of a single service.
+    """
     hostname, _, number = name.rpartition(":")
     if hostname:
         ports = (

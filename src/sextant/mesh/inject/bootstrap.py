@@ -48,7 +48,10 @@ end"""
 
 
 def trust_bundle(roots: str) -> dict[str, str]:
-    """Return the files of ``TRUST_BUNDLE``, with two SDS files through which Envoy watches the roots and its token."""
+    """Return the trust bundle files that are mounted into proxies, by file name.
+
+    They include two SDS files through which Envoy watches the root certificates and its token.
+    """
     secrets = {
         "token": {"generic_secret": {"secret": {"filename": f"{TOKEN_DIRECTORY}/istio-token"}}},
         "roots": {"validation_context": {"trusted_ca": {"filename": f"{TRUST_DIRECTORY}/root-cert.pem"}}},
@@ -61,7 +64,10 @@ def trust_bundle(roots: str) -> dict[str, str]:
 
 
 def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str = "", **cluster: Any) -> JSONObject:
-    """Return the bootstrap of a proxy that gets everything else from ``HOST:PORT``, and is not ready before it has."""
+    """Build an Envoy bootstrap that fetches all other configuration from the xDS ``server`` (``HOST:PORT``).
+
+    The proxy is not ready until it has received that configuration.
+    """
     host, _, port = server.rpartition(":")
     service = {
         "envoy_grpc": {
@@ -91,9 +97,9 @@ def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str 
 
 
 def pod_bootstrap(node: JSONMapping, server: str, probes: Mapping[str, JSONMapping]) -> JSONObject:
-    """Return the bootstrap for a pod.
+    """Build the Envoy bootstrap for a proxy in a pod.
 
-    ``probes`` are the application's, by the path under which the proxy offers them.
+    ``probes`` are the application's original probes, keyed by the path at which the proxy serves them.
     """
     token, roots = (
         ConfigSource(path_config_source={"path": f"{TRUST_DIRECTORY}/sds-{name}.json"}) for name in ("token", "roots")

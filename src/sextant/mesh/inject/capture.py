@@ -12,7 +12,7 @@ PROXY_USER: Final = 1337
 
 
 class InjectionError(SextantError):
-    """An annotation of the pod has a value that cannot be used."""
+    """Sidecar injection failed because a pod annotation has an invalid value."""
 
 
 def _port(text: str) -> str:
@@ -26,7 +26,7 @@ def _subnet(text: str) -> str:
 
 
 def ruleset(annotations: Mapping[str, str]) -> str:
-    """Return a script for ``nft`` that may run more than once.
+    """Return the idempotent ``nft`` script that redirects a pod's traffic to its sidecar.
 
     Raises:
         InjectionError: an annotation is not a list of ports or of subnets.

@@ -38,7 +38,10 @@ def _manifests(meta: JSONMapping, selector: Mapping[str, str], service: JSONMapp
 
 
 def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONObject]:
-    """Return a gateway for Istio's own ``Gateway`` kind, with the labels, account and ports of Istio's samples."""
+    """Return the manifests that deploy a gateway proxy for Istio's own ``Gateway`` kind.
+
+    Its labels, service account and ports match Istio's samples.
+    """
     account = f"{name}-service-account"
     labels = {"app": name, "istio": name.removeprefix("istio-")}
     meta = {"name": name, "namespace": namespace, "labels": labels}
@@ -67,7 +70,10 @@ def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONOb
 
 @derived
 def managed_gateway(world: World, gateway: Config, installation: Installation) -> Sequence[JSONObject]:
-    """Return the objects that run a Gateway API gateway. Without ``infrastructure``, they inherit its metadata."""
+    """Return the manifests that deploy a Gateway API Gateway.
+
+    They inherit its labels and annotations unless it sets ``spec.infrastructure``.
+    """
     infrastructure, selector = gateway.spec.get("infrastructure", {}), {GATEWAY_NAME: gateway.name}
     meta = {
         "name": deployment_name(gateway),

@@ -90,7 +90,7 @@ class _ProxyConfig(msgspec.Struct, rename="camel"):
 
 
 def idle_annotations(pod: JSONMapping) -> list[str]:
-    """Return a warning for each annotation that Istio's injector follows and this one does not."""
+    """Return a warning for each of the pod's Istio injection annotations that is not supported here."""
     keys = filter(_IDLE_ANNOTATIONS.fullmatch, pod["metadata"]["annotations"])
     return [f"annotation {key} is not supported and has no effect" for key in keys]
 
@@ -105,12 +105,12 @@ def is_wanted(labels: Mapping[str, str], annotations: Mapping[str, str], of_name
 
 
 def injection_inputs(world: World) -> World:
-    """Return a copy of what injection reads, which another thread may use."""
+    """Return a copy of the configuration that sidecar injection reads, for use in another thread."""
     return world.copy("ProxyConfig", KUBERNETES_GATEWAY)
 
 
 def inject_manifest(world: World, installation: Installation, manifest: JSONObject, namespace: str) -> JSONObject:
-    """Return a Pod or a workload with a proxy; any other manifest as it is."""
+    """Inject the sidecar into a Pod or a workload's pod template. Other manifests are returned unchanged."""
     result = holder = copy.deepcopy(manifest)
     match result.get("spec"):
         case {"template": dict(template)} | {"jobTemplate": {"spec": {"template": dict(template)}}}:
@@ -121,7 +121,7 @@ def inject_manifest(world: World, installation: Installation, manifest: JSONObje
 
 
 def inject(world: World, installation: Installation, original: JSONObject, namespace: str) -> JSONObject:
-    """Return a pod or a pod template with a proxy, unless it has one, declines one or is in the host's network.
+    """Inject the sidecar into a pod or pod template, unless it has one, opts out or uses the host network.
 
     Raises:
         InjectionError: an annotation cannot be used.

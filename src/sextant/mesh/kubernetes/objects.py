@@ -1,4 +1,4 @@
-"""Reading and creating objects that may or may not be there."""
+"""Helpers to get an API object that may not exist, and to create one if it is missing."""
 
 from typing import Final
 

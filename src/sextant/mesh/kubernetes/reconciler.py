@@ -37,7 +37,7 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class DeploymentError(SextantError):
-    """The name of a gateway's Deployment, Service or ServiceAccount is taken by an object that it does not own."""
+    """A gateway cannot be deployed: an object it does not own has its Deployment, Service or account name."""
 
 
 class _Loop:
@@ -62,9 +62,9 @@ class _Loop:
                     await self.pending.wait()
 
     async def attempt(self, config: Config, work: Awaitable[None]) -> str:
-        """Run the work for one object and return the API's rejection, if any.
+        """Reconcile one object and return the API server's rejection message, if any.
 
-        Failures are retried and block no others.
+        A failure is retried later and does not block other objects.
         """
         try:
             await work

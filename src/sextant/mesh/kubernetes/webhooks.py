@@ -1,4 +1,4 @@
-"""The admission webhooks: injection for the pods that ask for it, and validation of Istio's kinds."""
+"""The mesh's admission webhooks: sidecar injection for pods that opt in, and validation of Istio resources."""
 
 import asyncio
 import base64
@@ -28,7 +28,10 @@ from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import not_found, text_page
 
 MAX_REVIEW_BYTES: Final = 6 << 20
-"""As in istiod: twice what the API server accepts, for an object and its former version."""
+"""The size limit of an AdmissionReview.
+
+As in istiod, it is twice the API server's limit, since a review holds the new and the old object.
+"""
 _MUTATING, _VALIDATING = (
     ResourceType("admissionregistration.k8s.io", "v1", f"{kind.lower()}s", kind, namespaced=False)
     for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")

@@ -38,12 +38,12 @@ class Config:
 
     @property
     def origin(self) -> str:
-        """How messages name the object: ``VirtualService default/reviews``."""
+        """The object's kind and name as shown in messages, such as ``VirtualService default/reviews``."""
         return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
 
     @property
     def selector(self) -> Mapping[str, str]:
-        """The labels of the workloads that an Istio object is meant for."""
+        """The workload selector labels of an Istio object; empty if it has no selector."""
         found: JSONMapping = self.spec.get("selector") or self.spec.get("workloadSelector") or {}
         return found if self.kind == "Gateway" else found.get("matchLabels") or found.get("labels") or {}
 

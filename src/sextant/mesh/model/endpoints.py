@@ -22,7 +22,7 @@ class Locality(NamedTuple):
 
 
 class Endpoint(NamedTuple):
-    """One instance of a service. ``ports`` are by the name of the service's port."""
+    """One backend instance of a service. ``ports`` maps service port names to this endpoint's ports."""
 
     address: str
     ports: Mapping[str, int]
@@ -42,9 +42,9 @@ def pod_locality(world: World, pod: Config) -> Locality:
 
 @derived
 def endpoints_of(world: World, service: Service) -> Sequence[Endpoint]:
-    """Return the endpoints that are ready for requests.
+    """Return a service's ready endpoints.
 
-    Static ServiceEntries of one namespace for one host pool theirs.
+    STATIC ServiceEntries for the same host in the same namespace combine their endpoints.
     """
     found = _own_endpoints(world, service)
     is_pooled = service.source.kind == "ServiceEntry" and service.resolution == "STATIC"

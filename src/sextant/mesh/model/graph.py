@@ -1,8 +1,8 @@
-"""Incremental computation: a derived value records its dependencies, and is recomputed only if they change.
+"""Incremental computation: a memoized value records its dependencies and is recomputed only if they change.
 
-A change marks everything downstream as suspect. When a suspect value is requested, its dependencies are refreshed in
-the order in which it read them. If the new result equals the old one, the old object is kept and the change propagates
-no further.
+A change marks all dependent values as suspect (possibly stale). When a suspect value is requested, its dependencies are
+refreshed in the order in which it read them. If the new result equals the old one, the old object is kept and the
+change propagates no further.
 """
 
 from collections.abc import Callable, Hashable
@@ -48,7 +48,7 @@ class Graph:
         self._reading[node] = None
 
     def touch(self, *key: Hashable) -> None:
-        """Note that an input has changed."""
+        """Record that an input changed, and mark all values that depend on it as possibly stale."""
         self.revision += 1
         if (node := self._nodes.get(key)) is None:
             return
@@ -61,7 +61,10 @@ class Graph:
                 pending += reader.readers
 
     def value(self, key: Key) -> Any:
-        """Return the memoized ``key[0](self, *key[1:])``. A ``SextantError`` is cached like a result."""
+        """Return the memoized result for ``key``, which is a function followed by its arguments.
+
+        The function is called as ``key[0](self, *key[1:])``. A ``SextantError`` is cached like a result.
+        """
         node = self._nodes.get(key)
         if node is None:
             node = self._nodes[key] = _Node(key, is_suspect=True)

@@ -1,4 +1,4 @@
-"""Host names with a leading wildcard."""
+"""Matching and ordering of host names that may have a leading wildcard, such as ``*.example.com``."""
 
 from collections.abc import Iterator
 
@@ -22,11 +22,14 @@ def generalizations(host: str) -> Iterator[str]:
 
 
 def specificity(host: str) -> tuple[bool, int]:
-    """A sort key that grows from ``*`` to exact names."""
+    """Sort key for host patterns, from the least specific (``*``) to the most specific (exact names)."""
     return not host.startswith("*"), len(host)
 
 
 def split_scoped(text: str, own_namespace: str) -> tuple[str, str]:
-    """Read ``[NAMESPACE/]HOST``; the namespace is ``*`` for any."""
+    """Split an Istio ``[NAMESPACE/]HOST`` into namespace and host.
+
+    An omitted namespace becomes ``*``, and ``.`` becomes ``own_namespace``.
+    """
     namespace, _, host = text.rpartition("/")
     return own_namespace if namespace == "." else namespace or "*", host.lower()

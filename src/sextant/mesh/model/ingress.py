@@ -16,7 +16,7 @@ from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.model.world import World
 
 LOCALHOST_NAMES_LABEL: Final = "sextant.dev/localhost-names"
-"""On a gateway's pods: each Ingress is also served under the host ``NAME.localhost``."""
+"""A label for gateway pods that makes them also serve each Ingress under the host ``NAME.localhost``."""
 _CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 _DEFAULT_CLASS_ANNOTATION: Final = "ingressclass.kubernetes.io/is-default-class"
 
@@ -47,7 +47,7 @@ def topology(world: World, gateway: Workload) -> Topology:
 
 
 def entrances(service: Service) -> list[JSONObject]:
-    """Return the ``ip`` or ``hostname`` of each load balancer; until there is one, the cluster IP."""
+    """Return a gateway Service's load balancer addresses (``ip`` or ``hostname``), or else its cluster IP."""
     found = service.source.spec.get("ingress") or [{"ip": address} for address in service.addresses]
     return [{key: entry[key] for key in ("ip", "hostname") if entry.get(key)} for entry in found]
 
@@ -65,7 +65,10 @@ def _is_ours(world: World, ingress: Config) -> bool:
 
 
 def ingresses_of(world: World, proxy: Workload) -> Sequence[Config]:
-    """Return the Ingresses that a proxy serves: all of our class, if it is the root namespace's ingress gateway."""
+    """Return the Ingresses that a proxy serves.
+
+    The root namespace's ingress gateway serves all Ingresses of the mesh's class; other proxies serve none.
+    """
     if (proxy.type, proxy.namespace, proxy.labels.get("istio")) != (
         ROUTER,
         world.settings.root_namespace,
@@ -76,14 +79,17 @@ def ingresses_of(world: World, proxy: Workload) -> Sequence[Config]:
 
 
 def ingress_certificates(world: World, proxy: Workload) -> list[JSONMapping]:
-    """Return the ``tls`` entries. As in Istio their Secrets are in the gateway's namespace."""
+    """Return the ``tls`` entries of the Ingresses that a proxy serves.
+
+    As in Istio, their Secrets are in the gateway's namespace.
+    """
     return [
         tls for ingress in ingresses_of(world, proxy) for tls in ingress.spec.get("tls") or () if tls.get("secretName")
     ]
 
 
 def ingress_status(world: World, ingress: Config) -> JSONObject:
-    """Return our part of an Ingress's status."""
+    """Return an Ingress's ``status.loadBalancer``, with the addresses of the ingress gateway."""
     home = world.settings.root_namespace
     services = services_named(world, world.hostname("istio-ingressgateway", home), home)
     found = [address for service in services for address in entrances(service)]

@@ -1,4 +1,4 @@
-"""The kinds that the mesh reads, and the definitions of those that Kubernetes does not have."""
+"""The resource kinds that the mesh reads, and the CRDs of those that are not built into Kubernetes."""
 
 import zlib
 from functools import cache

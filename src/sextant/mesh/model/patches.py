@@ -14,15 +14,15 @@ class Patch:
     """
 
     def cluster(self, proxy: Workload, cluster: JSONObject) -> None:
-        """Change a cluster."""
+        """Hook to modify a generated Envoy cluster in place."""
 
     def listener(self, proxy: Workload, listener: JSONObject) -> None:
-        """Change a listener."""
+        """Hook to modify a generated Envoy listener in place."""
 
     def route(self, proxy: Workload, route: JSONObject) -> None:
-        """Change one route of a route configuration."""
+        """Hook to modify one route of a generated Envoy route configuration in place."""
 
     def resources(self, proxy: Workload) -> Iterable[JSONMapping]:
-        """Return further resources, each with its ``@type``. One with the name of a generated resource replaces it."""
+        """Hook to add xDS resources, each with its ``@type``. One with a generated resource's name replaces it."""
         del proxy
         return ()

@@ -13,7 +13,7 @@ from sextant.mesh.model.world import World
 
 @derived
 def applying_to(world: World, kind: str, workload: Workload) -> Sequence[Config]:
-    """Return the objects of the root namespace and of the workload's own that select it."""
+    """Return the policies of ``kind`` that select a workload, from the root namespace and its own."""
     namespaces = dict.fromkeys((world.settings.root_namespace, workload.namespace))
     return [
         policy for namespace in namespaces for policy in world.all(kind, namespace) if _applies(world, policy, workload)
@@ -35,7 +35,10 @@ def _applies(world: World, config: Config, workload: Workload) -> bool:
 
 @derived
 def hierarchy(world: World, kind: str, workload: Workload) -> Sequence[Config]:
-    """Return the oldest object for the mesh, for the namespace and for the workload, in that order."""
+    """Return the mesh-wide, namespace-wide and workload-specific policy of ``kind``, in that order.
+
+    At each level the oldest policy wins.
+    """
     levels: dict[tuple[bool, bool], Config] = {}
     for config in applying_to(world, kind, workload):
         is_local, is_specific = config.namespace == workload.namespace, bool(config.selector or config.targets)
@@ -55,7 +58,7 @@ def mtls_mode(world: World, workload: Workload, port: int) -> str:
 
 
 def own_ports(world: World, workload: Workload) -> list[tuple[Service, Port, int]]:
-    """Return the ports of the services that select a workload, each with the port where the workload listens."""
+    """Return (service, port, target port) for each port of the services that select a workload."""
     named = dict(workload.named_ports)
     return [
         (service, port, target)

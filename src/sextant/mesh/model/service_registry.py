@@ -52,7 +52,10 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
 
 @derived
 def services_in(world: World, index: str) -> Sequence[Service]:
-    """Return the services under an index of ``World.all``, those of Kubernetes first."""
+    """Return the services declared by Services, then by ServiceEntries, that match ``index``.
+
+    ``index`` is as for ``World.all``, for example a namespace or ``host:NAME``.
+    """
     configs = (*world.all("Service", index), *world.all("ServiceEntry", index))
     return [service for config in configs for service in declared_by(world, config)]
 
@@ -65,7 +68,10 @@ def services_named(world: World, hostname: str, namespace: str) -> Sequence[Serv
 
 
 def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
-    """Return all services of a name that a namespace sees: those of Kubernetes first, then its own, then by age."""
+    """Return all services with this host name that are visible to a namespace, in order of precedence.
+
+    Kubernetes Services come first, then the namespace's own, then the oldest.
+    """
     found = (
         service
         for service in services_in(world, f"host:{hostname}")
@@ -75,7 +81,10 @@ def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
 
 
 def canonical_host(world: World, hostname: str, namespace: str) -> str:
-    """Follow ExternalName Services to a service of the mesh. A name that leads elsewhere, or in a circle, stays."""
+    """Resolve a chain of ExternalName Services to the host name of a mesh service.
+
+    If the chain leaves the mesh or forms a cycle, the name is returned unchanged.
+    """
     host, seen = hostname, set[str]()
     while host not in seen and (found := services_named(world, host, namespace)):
         if not found[0].source.external_name:
@@ -86,7 +95,7 @@ def canonical_host(world: World, hostname: str, namespace: str) -> str:
 
 
 def aliases_of(world: World, service: Service, namespace: str) -> list[Service]:
-    """Return the ExternalName Services whose canonical host a service is."""
+    """Return the ExternalName Services that resolve to ``service``, directly or indirectly."""
     found, pending = [], [service] if not service.source.external_name else []
     while pending:
         for config in world.all("Service", f"alias:{pending.pop().hostname}"):

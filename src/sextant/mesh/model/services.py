@@ -10,7 +10,7 @@ from sextant.mesh.model.config import Config, is_exported
 
 EXPORT_TO: Final = "networking.istio.io/exportTo"
 SERVER_FIRST_PORTS: Final = frozenset({25, 53, 3306, 27017})
-"""Well-known ports on which waiting for the client's first bytes would hang."""
+"""Well-known ports of server-first protocols, on which protocol sniffing would hang."""
 
 
 class Protocol(StrEnum):
@@ -53,7 +53,10 @@ class Port(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Service:
-    """A service in the registry. There is one instance per version of ``source``."""
+    """A service in the mesh's service registry.
+
+    A new instance is built whenever ``source``, the declaring object, changes.
+    """
 
     hostname: str
     source: Config
@@ -89,7 +92,7 @@ def cluster_name(hostname: str, port: int, subset: str = "") -> str:
 
 
 def istio_port(port: JSONMapping) -> Port:
-    """Read a port as Istio's kinds write it."""
+    """Convert a ServiceEntry, Gateway or Sidecar port to a Port. An unknown protocol becomes AUTO."""
     declared, number = port.get("protocol", "").lower(), port["number"]
     protocol = PROTOCOLS.get(declared, Protocol.AUTO)
     return Port(number, port.get("name", ""), protocol, port.get("targetPort") or number, declared == "grpc-web")

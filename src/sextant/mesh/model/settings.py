@@ -65,7 +65,7 @@ class _Remote(msgspec.Struct):
 
 
 class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
-    """The supported fields, with Istio's defaults."""
+    """The supported fields of Istio's MeshConfig, with Istio's defaults."""
 
     trust_domain: str = "cluster.local"
     trust_domain_aliases: tuple[str, ...] = ()
@@ -99,7 +99,7 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
         return (self.default_config.get("tracing") or {}).get("sampling") or 1
 
     def provider(self, name: str) -> JSONMapping:
-        """Return an extension provider; nothing if there is none of this name."""
+        """Look up a configured or built-in extension provider by name. Returns an empty mapping if there is none."""
         return next(
             (
                 provider
@@ -141,7 +141,7 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
 
 
 def log_labels(text: str) -> JSONObject:
-    """Read ``accessLogFormat`` for the encoding JSON, or raise ``SettingsError``."""
+    """Parse ``accessLogFormat`` as a JSON object, for JSON access logs. Raises ``SettingsError`` if invalid."""
     try:
         return msgspec.json.decode(text or "{}", type=dict[str, Any])
     except msgspec.DecodeError as error:

@@ -37,7 +37,7 @@ def allows_any(world: World, workload: Workload) -> bool:
 
 @derived
 def _outbound_label_keys(world: World, namespace: str) -> frozenset[str]:
-    """The labels by which the clusters and routes of a namespace's workloads may differ."""
+    """Return the workload label keys that can affect outbound clusters and routes in a namespace."""
     selecting = (
         policy for kind in ("Sidecar", "DestinationRule", "Telemetry") for policy in world.all(kind, namespace)
     )
@@ -82,7 +82,10 @@ def imports(
     port: int = 0,
     meets: Callable[[str, str], object] = covers,
 ) -> bool:
-    """Whether the workload's Sidecar, if any, lets it see a host of a namespace; on a port, if one is given."""
+    """Whether the egress hosts of the workload's Sidecar resource import a namespace's host.
+
+    If ``port`` is given, only the egress listeners that apply to it count. Without a Sidecar, every host is imported.
+    """
     egress = sidecar_spec(world, scope).get("egress")
     if not egress:
         return True
@@ -121,7 +124,10 @@ def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Servi
 
 @derived
 def visible_services(world: World, scope: Workload) -> Sequence[Service]:
-    """Return the services that a proxy gets clusters for: those it imports, and those that imported routes lead to."""
+    """Return the services that a proxy gets clusters for.
+
+    These are the ones its Sidecar resource imports, plus the destinations of imported VirtualServices.
+    """
     if not sidecar_spec(world, scope).get("egress"):
         return _exported_services(world, scope.namespace)
     roots = virtual_services(world, scope, MESH_GATEWAY)
@@ -199,7 +205,7 @@ def virtual_services_for(world: World, scope: Workload, hostname: str, section: 
 
 @derived
 def expanded_bytes(_world: World, config: Config) -> int:
-    """Return the size of a virtual service with each HTTP rule written out for each of its matches and hosts."""
+    """Estimate a VirtualService's size in bytes once each HTTP rule is repeated for every match and host."""
     sizes = (
         len(orjson.dumps(rule)) + len(orjson.dumps({**rule, "match": []})) * len(rule.get("match", ())[1:])
         for rule in config.spec.get("http", ())
@@ -225,7 +231,7 @@ def _delegate_key(config: Config, rule: JSONMapping) -> tuple[str, str]:
 
 @derived
 def _copies(_world: World, config: Config) -> Mapping[tuple[str, str], int]:
-    """Count how many times each delegate's rules are expanded."""
+    """Count, per delegate VirtualService, how many times its rules are repeated in the generated routes."""
     copies = Counter[tuple[str, str]]()
     for rule in config.spec["http"]:
         if "delegate" in rule:
@@ -235,10 +241,11 @@ def _copies(_world: World, config: Config) -> Mapping[tuple[str, str], int]:
 
 @derived
 def destination_rule(world: World, scope: Workload, service: Service) -> Config | None:
-    """Return the rule of the client's namespace, else of the service's, else of the root's.
+    """Select a service's DestinationRule: from the client's namespace, else the service's, else the root namespace.
 
-    To a client in the root namespace only its private rules come first; the others are defaults for everybody.
-    Rules of one namespace for one host are merged: all their subsets, and the first traffic policy.
+    For a client in the root namespace, only the unexported rules there take precedence; the others are mesh-wide
+    defaults. Rules for the same host in one namespace are merged: all subsets are kept, and the first traffic policy
+    wins.
     """
     by_host = [
         found for host in generalizations(service.hostname) if (found := world.all("DestinationRule", f"host:{host}"))
@@ -268,12 +275,15 @@ def destination_rule(world: World, scope: Workload, service: Service) -> Config 
 
 
 def subsets_of(rule: Config | None) -> Mapping[str, JSONMapping]:
-    """Return the subsets of a result of ``destination_rule`` by name, and under "" the whole service."""
+    """Return a merged DestinationRule's subsets by name. The key "" stands for the whole service."""
     return rule.spec["subsets"] if rule else {"": {}}
 
 
 def traffic_policy(rule: Config | None, port: int, subset: str) -> JSONObject:
-    """Return the subset's settings over the rule's. Settings for a port replace all that are more general."""
+    """Return the effective traffic policy of a DestinationRule for a port and subset.
+
+    The subset's settings override the rule's, and port-level settings replace all more general ones.
+    """
     merged: JSONObject = {}
     for holder in (rule.spec, subsets_of(rule).get(subset, {})) if rule else ():
         policy = holder.get("trafficPolicy", {})

@@ -30,7 +30,7 @@ class NodeError(SextantError):
 
 @dataclass(frozen=True)
 class Workload:
-    """The properties of a proxy that generation depends on.
+    """The properties of a proxy that its generated xDS configuration depends on.
 
     ``type`` is ``sidecar``, ``router`` (gateway) or ``grpc``.
     """
@@ -45,7 +45,7 @@ class Workload:
     """Whether connections are redirected to the proxy; otherwise it listens on explicit ports."""
     http_proxy_port: int = 0
     bind: str = ANY_ADDRESS
-    """Where listeners for other machines bind."""
+    """The bind address of listeners that accept connections from other machines."""
     has_agent: bool = False
     """Whether Istio's agent runs beside the proxy and gives it its certificate."""
     reports_metrics: bool = False
@@ -54,10 +54,10 @@ class Workload:
     may_read_secrets: bool = False
     """Whether the service account may list the Secrets of its namespace."""
     proxy_config: str = ""
-    """Of a gateway, the annotation ``PROXY_CONFIG``."""
+    """The value of a gateway pod's proxy configuration annotation (``PROXY_CONFIG``)."""
 
     def __hash__(self) -> int:
-        """Cheap, as a workload is part of the key of most derived values."""
+        """Hash only the namespace and labels, for speed: a workload is part of most memoization keys."""
         return hash(self.namespace) ^ hash(self.label_items)
 
     @cached_property
@@ -71,7 +71,7 @@ class Workload:
 
 
 def proxy_name(node: Node) -> str:
-    """Return ``POD.NAMESPACE`` of an ID like ``sidecar~10.0.0.7~reviews-1.default~default.svc.cluster.local``.
+    """Extract ``POD.NAMESPACE`` from a node ID like ``sidecar~10.0.0.7~reviews-1.default~DOMAIN``.
 
     As in Istio the namespace is that of the metadata, else that of the domain.
 
@@ -90,7 +90,7 @@ def proxy_name(node: Node) -> str:
 
 
 def workload_of(world: World, node: Node) -> Workload:
-    """Return a node's workload. If its pod is known, the pod overrides the node's metadata.
+    """Build the Workload for an xDS client's node. If its pod is known, the pod overrides the node metadata.
 
     Raises:
         NodeError: the node is malformed.
@@ -133,6 +133,6 @@ def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
 
 
 def pod_workload(world: World, pod: Config) -> Workload:
-    """Return the workload that a pod's proxy has, or would have."""
+    """Build the Workload for a pod's proxy, whether or not the pod has one yet."""
     is_gateway = GATEWAY_NAME in pod.labels or "gateway" in pod.annotations.get(TEMPLATES, "").split(",")
     return with_pod(world, Workload(ROUTER if is_gateway else SIDECAR), pod)

@@ -1,4 +1,4 @@
-"""The store of all configuration objects, which are the inputs of every derived value."""
+"""The mesh's configuration store: the input objects from which all proxy configuration is computed."""
 
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
@@ -95,7 +95,7 @@ class World(Graph):
         return (host if "." in host or host == "*" else f"{host}.{namespace}.svc.{self.domain}").lower()
 
     def export_to(self, config: Config) -> Sequence[str]:
-        """Return the namespaces that see a virtual service or a destination rule."""
+        """Return the effective ``exportTo`` of a VirtualService or DestinationRule, with mesh defaults applied."""
         settings, is_rule = self.settings, config.kind == "DestinationRule"
         default = settings.default_destination_rule_export_to if is_rule else settings.default_virtual_service_export_to
         return (".",) if config.selector else config.spec.get("exportTo") or default or ("*",)

@@ -67,7 +67,7 @@ class PushController:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every proxy has responded to all changes."""
+        """Whether no push is pending and every proxy has ACKed or NACKed its latest configuration."""
         return not (self._pending.is_set() or self._is_busy) and self.discovery.is_settled
 
     async def start(self, host: Host) -> None:
@@ -133,7 +133,10 @@ class PushController:
         return self._group(self._current(workload, caller.node))
 
     def _current(self, workload: Workload, node: Node) -> Workload:
-        """Update a workload from its pod's labels. Its identity is kept, as a new pod of that name may have another."""
+        """Refresh a workload from its pod's current labels.
+
+        The authenticated identity is kept, since a new pod of the same name may use another service account.
+        """
         pod = self.world.peek("Pod", workload.namespace, proxy_name(node).rpartition(".")[0])
         if pod is None or (workload.is_authenticated and pod.spec["serviceAccountName"] != workload.service_account):
             return workload
@@ -218,7 +221,7 @@ class PushController:
                 logger.warning("proxies keep their rights: %s", error)
 
     async def _keep_up(self) -> None:
-        """Renew certificates, and forget what no proxy needs any more."""
+        """Periodic maintenance: rotate workload certificates and drop cached state that no proxy uses."""
         while True:
             await self._clock.sleep(min(MAINTENANCE_SECONDS, self.issuer.lifetime / 10))
             self.issuer.expire(self._clock.now())

@@ -22,7 +22,7 @@ _MESSAGES: Final = "envoy.service.load_stats.v3.LoadStats"
 
 
 class _Report(NamedTuple):
-    """One load report, summed by called host. Only the first report of a stream has its node."""
+    """One Envoy load report (LRS), summed by destination host. Only a stream's first report includes the node."""
 
     node: Node
     requests: Counter[str]
@@ -30,7 +30,10 @@ class _Report(NamedTuple):
 
 
 class Traffic:
-    """Requests (for TCP, connections) and errors since the start, by calling workload and called service."""
+    """Cumulative request and error counts by source workload and destination service.
+
+    For TCP, connections are counted.
+    """
 
     def __init__(self, control: PushController) -> None:
         self.requests = Counter[tuple[str, str]]()

@@ -1,4 +1,8 @@
-"""The HTTP port: readiness and metrics for everybody; the page, ``/debug`` and the proxy's image for this machine."""
+"""The mesh's HTTP monitoring port.
+
+Readiness and metrics are open to all clients. The web page, ``/debug`` and the proxy image are served only to clients
+on this machine.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -38,9 +42,9 @@ from sextant.wire.http.messages import Handler, Reply, Request, Response
 from sextant.wire.http.pages import StatusPages, not_found, text_page
 
 MAX_BODY_BYTES: Final = 16 << 20
-"""For the views that take manifests, which work in a thread."""
+"""The request body limit for debug endpoints that accept manifests, which are processed in a thread."""
 MAX_QUESTION_BYTES: Final = 256 << 10
-"""For the other views, which read the live configuration on the event loop."""
+"""The request body limit for debug endpoints that read the live configuration on the event loop."""
 _TOO_DEEP: Final = f"the request is nested deeper than {DEEPEST} levels\n"
 _POLICY: Final = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'"
 

@@ -60,9 +60,9 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class Pilot:
-    """The control plane, like istiod's Pilot.
+    """The mesh control plane component, like istiod's Pilot.
 
-    ``client``, which it closes on exit, is None if objects come from files.
+    ``client`` is the Kubernetes client, which is closed on exit. It is None if configuration comes from files.
     """
 
     control: PushController

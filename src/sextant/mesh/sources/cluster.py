@@ -1,4 +1,4 @@
-"""Objects from a cluster's API, kept current by watches."""
+"""The Kubernetes configuration source: loads objects from the API server and watches them for changes."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -35,7 +35,7 @@ class StoredObject(NamedTuple):
 
 
 def follow_settings(world: World) -> None:
-    """Take the mesh's settings from the ConfigMap ``istio`` of the root namespace. Invalid ones change nothing."""
+    """Load MeshConfig from the ``istio`` ConfigMap in the root namespace. An invalid one is ignored."""
     found = world.peek("ConfigMap", world.base_settings.root_namespace, SETTINGS_NAME)
     try:
         settings, idle = read_settings(found.spec.get("mesh", "") if found else "", world.base_settings)

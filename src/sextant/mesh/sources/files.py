@@ -1,4 +1,4 @@
-"""Objects from manifests, and from a directory of them that is followed as it changes."""
+"""The file configuration source: loads objects from manifests, and watches a directory of them."""
 
 import copy
 import logging
@@ -24,11 +24,11 @@ logger = logging.getLogger("sextant.mesh")
 
 
 class ManifestError(SextantError):
-    """A manifest is not an object of its kind."""
+    """A manifest is malformed, or is not a valid object of its kind."""
 
 
 def configs_of(documents: Iterable[Any], namespace: str = "default") -> Iterator[Config]:
-    """Yield the objects that the mesh reads, with the defaults that an API server would give them.
+    """Parse manifests and yield the objects that the mesh uses, with the API server's defaults applied.
 
     Raises:
         ManifestError: one is malformed.

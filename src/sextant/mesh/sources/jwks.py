@@ -1,4 +1,4 @@
-"""The public keys of token issuers, fetched once for all proxies."""
+"""Fetches the public keys (JWKS) of JWT issuers in the control plane, once for all proxies."""
 
 from collections.abc import Callable
 from typing import Final
@@ -91,14 +91,17 @@ class KeySets:
         return response.body
 
     def _resolve(self, name: str) -> str:
-        """Return the address of the Service that ``name`` means, for use outside the cluster; else ``name``."""
+        """Resolve a Service's DNS name to its address, for use outside the cluster. Other names are unchanged."""
         hosts = (name, f"{name}.{self._world.domain}", f"{name}.svc.{self._world.domain}")
         configs = (config for host in hosts for config in self._world.all("Service", f"host:{host}"))
         services = (service for config in configs for service in declared_by(self._world, config))
         return next((address for service in services for address in service.addresses), name)
 
     def _egress(self, uri: str) -> EgressPolicy:
-        """Return the policy of the objects that name ``uri``. A file is the administrator's, and may name loopback."""
+        """Return the egress policy for fetching a JWKS, based on the objects that reference ``uri``.
+
+        Objects from files are the administrator's, so they may use loopback addresses.
+        """
         configs = self._wanted[uri]
         if self._client is None or not all(config.uid for config in configs):
             return EgressPolicy().trusting("127.0.0.0/8", "::1")

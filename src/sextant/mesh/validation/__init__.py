@@ -1,1 +1,1 @@
-"""Checks of single objects, and analysis of how they fit together. Upstream counterpart: Galley."""
+"""Validation of single configuration objects, and analysis across objects. Upstream counterpart: Galley."""

@@ -249,7 +249,7 @@ def _destination_rule(world: World, config: Config) -> Iterator[Finding]:
 
 
 def _older(world: World, config: Config, index: str) -> list[Config]:
-    """Return the older objects that are meant for the same workloads."""
+    """Return the older objects of the same kind with the same namespace, selector and target references."""
     aim = config.namespace, config.selector, config.targets
     return [
         other
@@ -259,7 +259,7 @@ def _older(world: World, config: Config, index: str) -> list[Config]:
 
 
 def _overlapping(world: World, config: Config) -> list[Config]:
-    """Return the older objects that select one of the same pods by other labels."""
+    """Return the older objects of the same kind whose selector matches a pod that this object also selects."""
     older = [
         other
         for other in world.all(config.kind, config.namespace)

@@ -69,7 +69,7 @@ def _malformations(config: Config) -> list[str]:
 
 
 def problems(config: Config) -> list[str]:
-    """Return why an object cannot be put in force, each as ``PATH: REASON``."""
+    """Validate an object and return its errors, each as ``PATH: REASON``."""
     if config.kind not in CUSTOM_KINDS:
         return []
     if found := _malformations(config):
@@ -82,7 +82,10 @@ def problems(config: Config) -> list[str]:
 
 
 def file_problems(config: Config) -> list[str]:
-    """Like ``problems``, but also with the checks that an API server would have made."""
+    """Validate an object from a file.
+
+    Besides ``problems``, this runs the checks of an API server: unknown fields and CEL rules.
+    """
     return unknown_fields(config) or problems(config) or list(broken_rules(config))
 
 

@@ -13,7 +13,10 @@ IsValid = Callable[[JSONMapping], bool]
 
 
 def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
-    """Return a restrictive spec for the selected workloads, or for the whole namespace if the selector is invalid."""
+    """Return the fail-closed spec that replaces an invalid security policy, or None if none is needed.
+
+    It applies to the selected workloads, or to the whole namespace if the selector is invalid.
+    """
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
     scope = {key: spec[key] for key in _SCOPE if key in spec}

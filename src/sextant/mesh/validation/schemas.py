@@ -14,12 +14,12 @@ from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS, definitions
 
 _BUDGET: Final = 10_000_000
 Field = tuple[str, str, Any]
-"""A path, its last name, and the value there."""
+"""A field of an object, as (path, field name, value)."""
 
 
 @cache
 def _openapi(kind: str) -> JSONObject:
-    """Return the schema of a custom kind, with what the mesh takes from the Gateway API's experimental channel."""
+    """Return a custom kind's OpenAPI schema, plus the experimental Gateway API fields that the mesh supports."""
     schema: JSONObject = definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     if kind == "HTTPRoute":
         schema, number = copy.deepcopy(schema), {"type": "integer", "minimum": 0}
@@ -72,7 +72,7 @@ def _program(rule: str) -> Program:
 
 
 def broken_rules(config: Config) -> Iterator[str]:
-    """Yield the ``x-kubernetes-validations`` that a well-formed object of Istio's breaks."""
+    """Evaluate the CEL rules (``x-kubernetes-validations``) of a schema-valid Istio object; yield violations."""
     budget = Budget(_BUDGET)
     for (path, _, value), schema in _places(config) if config.kind in ISTIO_KINDS else ():
         for rule in schema.get("x-kubernetes-validations", ()):

@@ -64,10 +64,13 @@ STALL_SECONDS: Final = 30.0
 MAX_EARLY_REQUESTS: Final = 16
 """How many requests a client may send before it is admitted."""
 LARGE_REQUEST_BYTES: Final = 32 << 10
-"""A longer request is decoded in a thread: 4 MiB of short fields take seconds, and need no credentials."""
+"""Requests larger than this are decoded in a thread.
+
+Decoding 4 MiB of short fields takes seconds, and an unauthenticated client can send that.
+"""
 MAX_BACKLOG_REQUESTS: Final = 1024
 MAX_BACKLOG_BYTES: Final = 16 << 20
-"""How much a client may send while an earlier request of its own is being decoded."""
+"""The maximum bytes buffered for a client while one of its earlier requests is being decoded."""
 MAX_AGE_SECONDS: Final = 1800.0
 CLIENTS_A_TURN: Final = 200
 """Responses sent between yields to the event loop, so that ACKs and pings are still handled during a push."""
@@ -128,7 +131,7 @@ class Discovery:
 
     @property
     def clients(self) -> "list[Client]":
-        """Every stream that has been admitted."""
+        """The xDS streams of all admitted clients."""
         return [client for group in self.members.values() for client in group]
 
     @property
@@ -137,20 +140,20 @@ class Discovery:
         return not self._pushing and all(client.exchange.is_settled for client in self.clients)
 
     def set(self, resources: Iterable[Resource | ProtobufMessage | Mapping[str, Any]], group: str = "") -> None:
-        """Serve exactly these resources to a group from now on. Clients get the difference to what they have.
+        """Replace the xDS resources served to a client group, and push the differences to its clients.
 
-        A resource is a document with its ``@type``, or a message of any generated code.
+        A resource is a JSON document with its ``@type``, or a generated protobuf message.
 
         Raises:
-            ResourceError: one has no name, or the name of another.
-            DocumentError: a document is no configuration of Envoy's.
+            ResourceError: a resource has no name, or a duplicate name.
+            DocumentError: a document is not valid Envoy configuration.
 
         """
         before = self.groups[group].served if group in self.groups else None
         self.serve(snapshot_of(map(_resource, resources), before), group)
 
     def serve(self, snapshot: Snapshot, group: str = "") -> None:
-        """Serve a ready snapshot, which may be that of other groups too."""
+        """Serve a prebuilt snapshot to a client group. Several groups may share one snapshot."""
         self.groups.setdefault(group, Quarantine()).want(snapshot)
         self._schedule_push(group)
 
@@ -160,7 +163,7 @@ class Discovery:
             self._host.spawn(self._push(group, self.groups[group], self._host.clock), name="push")
 
     async def _push(self, group: str, state: Quarantine, clock: Clock) -> None:
-        """Bring every client of a group up to date, also to what changes while this runs."""
+        """Push a group's snapshot to all its clients, and repeat if it changes meanwhile."""
         pushed: Snapshot | None = None
         try:
             while pushed is not state.served:
@@ -173,7 +176,7 @@ class Discovery:
             self._pushing.discard(group)
 
     def services(self, services: Services | None = None) -> Services:
-        """Add the discovery services to ``services``, or to new ones."""
+        """Register the xDS gRPC services in ``services``, or in a new collection, and return it."""
         served = services or Services()
         for path, type_url in SERVICES.items():
             for kind in ("Stream", "Delta"):
@@ -191,7 +194,7 @@ class Discovery:
     async def listening(
         self, address: str = "127.0.0.1", port: int = 0, tls: ServerTLS | None = None, limits: Limits | None = None
     ) -> AsyncIterator[tuple[str, int]]:
-        """Serve on a port of this machine inside the block, which gets the address."""
+        """Async context manager that runs a gRPC server for xDS and yields its bound (host, port)."""
         server = GrpcServer(self.services(), [TCPListener(address, port, tls=tls)], limits or server_limits())
         async with running({"discovery": self, "server": server}, {"server": ("discovery",)}):
             bound = server.addresses[0]
@@ -225,7 +228,7 @@ class Discovery:
             client.end(GrpcError(Status.INTERNAL, "admission failed; see the server's log"))
 
     def decode_backlog(self, client: "Client") -> None:
-        """Have a client's backlog decoded off the event loop. All clients take turns at one thread."""
+        """Decode a client's queued requests off the event loop. All clients share one decoding thread."""
         if self._host is None:
             client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
         else:
@@ -286,7 +289,7 @@ class Client:
                 self._discovery.decode_backlog(self)
 
     async def work_off_backlog(self, turn: asyncio.Lock) -> None:
-        """Handle a large request, and in their order those that have come since."""
+        """Decode and handle a client's queued requests in order: a large one, and those that arrived after it."""
         try:
             while self._backlog:  # the end of the call empties it
                 async with turn:

@@ -24,11 +24,11 @@ Converter = Callable[[Any], Any]
 
 
 class DocumentError(SextantError, ValueError):
-    """A document has a field or a value that Envoy's configuration does not have."""
+    """A JSON document has a field or value that is not valid in Envoy's configuration."""
 
 
 def message(kind: str, document: JSONMapping) -> Any:
-    """Return a document as a message of ``kind``. A field may be None (absent) or a message made earlier.
+    """Convert a JSON document to a protobuf message of ``kind``. A field may be None (unset) or a message.
 
     Raises:
         DocumentError: Envoy has no such field or value.
@@ -41,7 +41,7 @@ def message(kind: str, document: JSONMapping) -> Any:
 
 
 def resource(kind: str, document: JSONMapping) -> Resource:
-    """Return a document as a resource; ``kind`` is ``Cluster``, ``Listener``, …"""
+    """Convert a JSON document to an xDS resource of ``kind``, such as ``Cluster`` or ``Listener``."""
     return resource_of(message(kind, document))
 
 
@@ -61,7 +61,7 @@ def resource_from(document: JSONMapping, *, ttl_seconds: int = 0) -> Resource:
 
 
 def document_of(source: Resource | Message) -> JSONObject:
-    """Return a resource or a message as a new document."""
+    """Convert an xDS resource or a protobuf message to a new JSON document."""
     if isinstance(source, Resource):
         return document_of(message_class(source.type_url.removeprefix(PREFIX)).FromString(source.body))
     # by way of JSON, as protobuf makes an OrderedDict of each Any

@@ -57,13 +57,13 @@ class Subscription:
         self.waiting: Plan | None = None
         """The response that is awaiting an ACK or NACK."""
         self.last = 0
-        """The number of the latest response; 0 before the first."""
+        """The sequence number of the latest response, or 0 if none was sent."""
         self.held: Sequence[Resource] = ()
         """On a state-of-the-world stream, all resources that the client has."""
         self.suspects: tuple[Sequence[Resource], ...] = ()
         """Subsets of a NACKed response, to be retried one at a time."""
         self.synced: Collection | None = None
-        """The collection that the client is fully in sync with."""
+        """The version of this type's resource set that the client is fully in sync with, if any."""
 
 
 class Exchange:
@@ -106,10 +106,10 @@ class Exchange:
         return self._respond(now)
 
     def received(self, request: Request, now: float) -> list[bytes]:
-        """Take in a request and return the responses that can be sent.
+        """Process a discovery request and return the responses that can be sent.
 
         Raises:
-            SubscriptionError: it asks for too much.
+            SubscriptionError: the client subscribes to too many types or names.
 
         """
         subscription = self.subscriptions.get(request.type_url)

@@ -123,7 +123,10 @@ def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], r
 
 
 def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
-    """Return the requested names. Locators count as their names, as no resource here has dynamic parameters."""
+    """Return the requested resource names.
+
+    Resource locators are reduced to their names, since dynamic parameters are not used here.
+    """
     located = [entry.get("name", "") for entry in found.get(f"resource_locators{suffix}", ())]
     return [canonical_name(name) for name in (*found.get(f"resource_names{suffix}", ()), *located)]
 

@@ -66,7 +66,7 @@ class Plan:
 
     @cached_property
     def framed(self) -> bytes:
-        """The response as gRPC sends it."""
+        """The encoded response, with gRPC message framing."""
         return frame(
             encode_delta_response(
                 self.type_url, self.nonce, (resource.delta_field for resource in self.resources), self.removed
@@ -106,9 +106,9 @@ class Planner:
         *,
         may_remove: bool,
     ) -> Plan | None:
-        """Return the delta response that changes ``known`` into ``wanted``, or None if they are equal.
+        """Plan the delta xDS response from the client's ``known`` versions to ``wanted``; None if they are equal.
 
-        ``again`` are names to be sent in any case.
+        The resources named in ``again`` are resent even if unchanged.
         """
         key = (type_url, interest, id(known), id(wanted), again, may_remove)
         if key not in self._plans:

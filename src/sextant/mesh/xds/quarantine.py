@@ -1,4 +1,4 @@
-"""Quarantine of NACKed resources: a group is served its snapshot with each replaced by its previous version."""
+"""Quarantine of NACKed xDS resources: the client group is served their previous versions instead."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -7,7 +7,7 @@ from typing import Final
 from sextant.mesh.xds.resources import EMPTY, Collection, Resource, Snapshot
 
 HISTORY: Final = 4
-"""How many earlier states of a type are searched for the version before a refused one."""
+"""How many earlier snapshots of a type are searched for the last version before a NACKed one."""
 
 
 class Quarantine:

@@ -28,14 +28,14 @@ class ResourceError(SextantError, ValueError):
 
 
 class Dependency(NamedTuple):
-    """A dependency: another resource that a client requests before it uses this one."""
+    """A reference to another xDS resource that a client fetches before it can use this one."""
 
     type_url: str
     name: str
 
 
 class ProtobufMessage(Protocol):
-    """A message of any generated code, such as that of the package xds-protos."""
+    """The interface of a generated protobuf message, such as one from the xds-protos package."""
 
     DESCRIPTOR: Any
 
@@ -80,7 +80,10 @@ class Resource:
         return self.entry(self.any_field)
 
     def entry(self, content: bytes = b"") -> bytes:
-        """Return an entry of a delta response; without content it is a heartbeat, or denies a virtual host."""
+        """Encode this resource as an entry of a delta response.
+
+        Without ``content``, the entry is a TTL heartbeat, or says that an on-demand virtual host does not exist.
+        """
         name = self.name.encode()
         alias = _field(4, name) if self.type_url == VIRTUAL_HOST else b""
         ttl = _field(6, b"\x08" + encode_varint(self.ttl_seconds)) if self.ttl_seconds else b""
@@ -103,7 +106,7 @@ def _field(number: int, value: bytes) -> bytes:
 
 
 def resource_of(message: ProtobufMessage, *, ttl_seconds: int = 0) -> Resource:
-    """Return a cluster, listener, route configuration, … of generated code as a resource.
+    """Wrap a protobuf message, such as a Cluster or a Listener, as an xDS resource.
 
     Raises:
         ResourceError: it has no name.
@@ -163,10 +166,12 @@ Snapshot = Mapping[str, Collection]
 
 
 def snapshot_of(resources: Iterable[Resource], before: Snapshot | None = None) -> Snapshot:
-    """Return ``resources`` by type and name. Collections equal to those of ``before`` are the same objects.
+    """Build an xDS snapshot by grouping resources by type and name.
+
+    Unchanged types reuse the collection objects of ``before``.
 
     Raises:
-        ResourceError: a name stands twice in one type.
+        ResourceError: two resources of one type have the same name.
 
     """
     found: dict[str, dict[str, Resource]] = {}

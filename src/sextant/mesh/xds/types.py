@@ -25,11 +25,14 @@ KINDS: Final = {
     "VirtualHost": "envoy.config.route.v3.VirtualHost",
 }
 _LOADING: Final = threading.RLock()
-"""``cache`` lets two threads compute a value at once, and messages of two pools cannot hold one another."""
+"""Serializes loading of the descriptor pool.
+
+``cache`` alone would let two threads build separate pools, whose messages cannot be mixed.
+"""
 
 
 def pool() -> DescriptorPool:
-    """Return the types; the first call loads them."""
+    """Return the protobuf descriptor pool with Envoy's message types, loading it on first use."""
     with _LOADING:
         return _load_pool()
 
@@ -45,7 +48,7 @@ def _load_pool() -> DescriptorPool:
 
 @cache
 def message_class(kind: str) -> Any:
-    """Return the class of ``Cluster``, ``Listener``, …, or of any message by its full name.
+    """Return a protobuf message class by its full name, or by a short name such as ``Cluster``.
 
     Raises:
         ValueError: there is no such message.

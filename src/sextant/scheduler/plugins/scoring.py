@@ -18,7 +18,7 @@ _ALWAYS_SCORED = frozenset({"cpu", "memory", "ephemeral-storage"})
 
 
 def is_scored(resource: str, pod: PodInfo) -> bool:
-    """Whether a resource is included in a pod's score. Extended resources are only if the pod requests them."""
+    """Whether a resource counts in a pod's score. An extended resource counts only if the pod requests it."""
     return resource in _ALWAYS_SCORED or bool(pod.requests.get(resource))
 
 

@@ -37,7 +37,7 @@ class TaintToleration(Plugin):
 
 
 def tolerated(pod: PodInfo, columns: Columns) -> Mask:
-    """Return the mask of nodes whose NoSchedule and NoExecute taints the pod all tolerates."""
+    """Return the mask of nodes that have no NoSchedule or NoExecute taint that the pod does not tolerate."""
     return _untolerated(pod, columns, HARD_EFFECTS) < 1
 
 

@@ -33,7 +33,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def kube_scheduler(arguments: Sequence[str], serve: Serve) -> int:
-    """The scheduler, with kube-scheduler's flags and configuration file."""
+    """Run the scheduler with kube-scheduler's flags and configuration file, and return the exit code."""
     parser = _parser()
     try:
         flags = parser.parse_args(arguments)

@@ -23,7 +23,7 @@ class StandaloneConfig:
     scheduler: SchedulerConfig
     listening: SecureServingOptions | None
     reviewer: ClientConfig
-    """The cluster that authenticates and authorizes the port's callers."""
+    """The API server connection used for delegated authentication and authorization on the secure port."""
 
 
 class Standalone:

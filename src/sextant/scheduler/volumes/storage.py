@@ -173,7 +173,7 @@ def is_bound(claim: JSONObject) -> bool:
 
 
 def claim_of(volume: JSONObject) -> str:
-    """The key of the claim that a volume is bound to or set aside for."""
+    """Return the ``namespace/name`` of a PersistentVolume's ``claimRef``, or "" if it has none."""
     reference = volume["spec"].get("claimRef")
     return f"{reference.get('namespace')}/{reference.get('name')}" if reference else ""
 

@@ -52,7 +52,10 @@ class SchedulerGuest(Guest):
         super().__init__(module, limits)
 
     def ask(self, point: str, *expected: Code) -> tuple[Code, int]:
-        """Call an extension point; return its status and packed value. One that the module lacks succeeds."""
+        """Call the guest's extension point; return the status code and the integer result packed with it.
+
+        An extension point that the module does not export counts as a success.
+        """
         self.reason = ""
         number, code = divmod(self.call(point) if point in self.module.functions else 0, 1 << 32)
         if point == "permit":

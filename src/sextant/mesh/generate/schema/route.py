@@ -19,7 +19,7 @@ from sextant.mesh.generate.schema.matcher import MetadataMatcher, RegexMatchAndS
 
 
 class HeaderChanges(TypedDict, total=False):
-    """Fields that routes and weighted clusters share."""
+    """The header modification fields shared by Envoy's Route and WeightedCluster.ClusterWeight."""
 
     request_headers_to_add: Sequence[HeaderValueOption]
     request_headers_to_remove: Sequence[str] | None
@@ -28,7 +28,7 @@ class HeaderChanges(TypedDict, total=False):
 
 
 class HostRewrite(TypedDict, total=False):
-    """The field that route actions and weighted clusters share."""
+    """The host rewrite field shared by Envoy's RouteAction and WeightedCluster.ClusterWeight."""
 
     host_rewrite_literal: str | None
 

@@ -18,7 +18,7 @@ from sextant.mesh.generate.schema.route import HeaderMatcher, RouteMatch
 
 
 class RequestMatch(TypedDict, total=False):
-    """Fields that permissions and principals share."""
+    """The request matching fields shared by Envoy's RBAC Permission and Principal."""
 
     header: HeaderMatcher
     url_path: PathMatcher
