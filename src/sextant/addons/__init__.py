@@ -1,1 +1,1 @@
-"""Features built on the six systems: model serving, pipelines, admission policies and image policies."""
+"""Add-ons built on the core components: model serving, pipelines, admission policies and image policies."""

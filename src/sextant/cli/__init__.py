@@ -1,1 +1,1 @@
-"""The sextant command: kubectl's verbs at the root, daemons under run."""
+"""The ``sextant`` command line: kubectl-style commands at the top level, and servers under ``sextant run``."""

@@ -1,4 +1,4 @@
-"""Durations as Go programs read them: ``90s``, ``1m30s``, ``1.5h``; a bare number is seconds."""
+"""Parsing of Go-style durations such as ``90s``, ``1m30s`` and ``1.5h``. A bare number is seconds."""
 
 from typing import TYPE_CHECKING
 
@@ -23,7 +23,7 @@ else:  # older versions of click have no type argument
 
 
 class Duration(_ParamType):
-    """A click option's value in seconds."""
+    """A click parameter type that parses a Go-style duration into seconds."""
 
     name = "duration"
 

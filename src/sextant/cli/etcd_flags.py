@@ -160,10 +160,10 @@ def _refuse_what_would_be_missed(flags: Values) -> None:
 
 
 def server_config(flags: Values) -> StoreServerConfig:
-    """Return the server that ``flags`` ask for.
+    """Convert etcd's flags to the store server's configuration.
 
     Raises:
-        ConfigError: a value is wrong; the text names the flag.
+        ConfigError: a value is invalid; the message names the flag.
 
     """
     name = flags.get("name") or "default"

@@ -13,7 +13,10 @@ Sections = Mapping[str, Mapping[str, tuple[str, str]]]
 
 
 class LazyGroup(click.Group):
-    """A group whose commands are named in ``sections``; help and completion need no more than that."""
+    """A click group that imports a subcommand only when it runs.
+
+    Help and completion use the names and summaries in ``sections``.
+    """
 
     package: ClassVar[str]
     sections: ClassVar[Sections]
@@ -38,7 +41,7 @@ class LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """As click does, but an unknown command is answered with those that look like it."""
+        """Resolve a subcommand as click does, but suggest similar names for an unknown one."""
         if args and args[0] not in self._entries and not args[0].startswith("-"):
             near = difflib.get_close_matches(args[0], self._entries, n=3, cutoff=0.5)
             hint = "\n\nDid you mean this?\n" + "\n".join(f"\t{name}" for name in near) if near else ""

@@ -124,7 +124,8 @@ def cli(**_options: Any) -> None:
 def main(arguments: list[str] | None = None) -> None:
     """Run the command line and exit with a code from ``exit_codes``.
 
-    When called through a symbolic link named after an original, it runs that program: ``etcd`` is ``sextant run etcd``.
+    When called through a symbolic link named after an upstream program, it runs that drop-in replacement: ``etcd`` is
+    ``sextant run etcd``.
     """
     if arguments is None:
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
@@ -154,7 +155,7 @@ def main(arguments: list[str] | None = None) -> None:
 
 
 def _program(name: str) -> list[str]:
-    """Return the arguments that run the program of this name; empty if there is none."""
+    """Return ``["run", name]`` if the executable's name is that of a drop-in program such as ``etcd``, else ``[]``."""
     if name in OWN_NAMES:
         return []
     from sextant.cluster.installed import is_program

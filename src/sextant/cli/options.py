@@ -1,4 +1,4 @@
-"""Options that every resource command shares, before or after the verb, as kubectl's users type them."""
+"""The global kubectl-style options of resource commands. They are accepted before or after the subcommand."""
 
 import functools
 from collections.abc import Callable
@@ -68,14 +68,17 @@ NAMES = ("kubeconfig", "context", "namespace", "server", "user", "groups", "requ
 
 
 def global_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Put the options on the root command; resource commands take them from there."""
+    """Add the connection options, such as ``--kubeconfig``, to the root command, from which subcommands read them."""
     for declare in reversed(_declarations(hidden=False)):
         command = declare(command)
     return command
 
 
 def connection_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Accept the options after the verb as well and hand them over as ``connection``; the later one wins."""
+    """Add the connection options to a subcommand and pass them as ``connection``.
+
+    They override those given before the subcommand.
+    """
 
     @functools.wraps(command)
     def wrapped(*args: Any, **kwargs: Any) -> Any:

@@ -25,13 +25,13 @@ _SCALARS = frozenset({str, int, float, bool, Path})
 
 
 def names() -> list[str]:
-    """Everything that ``command`` finds, in alphabetical order."""
+    """Return the sorted names of the registered programs and components that ``sextant run`` can start."""
     registry = installed()
     return sorted({*registry.types("program"), *registry.types("system")} - PARTS)
 
 
 def command(name: str) -> click.Command | None:
-    """Return the command that runs the program or else the system of this name."""
+    """Return the ``sextant run`` subcommand for a registered drop-in program or component, or None."""
     registry = installed()
     if name in registry.types("program"):
         return ProgramCommand(name, registry.get("program", name))
@@ -59,7 +59,10 @@ class ProgramCommand(click.Command):
 
 
 def system_command(factory: Factory[Any, Any]) -> click.Command:
-    """Return the command of a system: a configuration file, and an option for each field that fits into one."""
+    """Build the ``sextant run`` subcommand of a component.
+
+    It takes a configuration file, and an option for each scalar or list field.
+    """
     default = factory.default_config()
     paths = [path for path, _ in config.fields_of(type(default))] if config.is_configuration(type(default)) else []
 
@@ -88,9 +91,9 @@ def system_command(factory: Factory[Any, Any]) -> click.Command:
 
 
 def read_configuration(factory: Factory[Any, Any], default: Any, file: Path | None, flags: Mapping[str, Any]) -> Any:
-    """Layer file, environment (``SEXTANT_NAME_FIELD``) and flags over the default.
+    """Load a component's configuration: defaults, then the file, ``SEXTANT_NAME_FIELD`` variables and flags.
 
-    A configuration that is a mapping is what the file says, each of its keys in place of the default's.
+    If the configuration is a plain mapping, each top-level key of the file replaces the default's.
     """
     if config.is_configuration(type(default)):
         prefix = f"sextant_{factory.type}".replace("-", "_")

@@ -13,7 +13,7 @@ class Columns:
         self._widths: list[int] = []
 
     def format(self, rows: Sequence[Sequence[str]]) -> str:
-        """The rows as lines; the last cell of a row is not padded."""
+        """Format rows as aligned lines. The last cell of a row is not padded."""
         for row in rows:
             self._widths += [0] * (len(row) - len(self._widths))
             for index, cell in enumerate(row):
@@ -25,5 +25,5 @@ class Columns:
 
 
 def format_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """The table as text; ``header`` may be empty for none."""
+    """Format a table as aligned text. An empty ``header`` omits the header line."""
     return Columns().format([header, *rows] if header else rows)

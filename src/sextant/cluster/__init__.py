@@ -1,1 +1,1 @@
-"""A cluster on this machine: its data directory, supervisor, rootless node and the wiring of its systems."""
+"""Runs a cluster on this machine: the data directory, the process supervisor, rootless mode and component wiring."""

@@ -1,4 +1,4 @@
-"""The images of this machine's node, through its runtime's socket, and the cluster's build cache."""
+"""Access to the local node's images through the CRI socket, and to the cluster's build cache."""
 
 import asyncio
 import tempfile
@@ -21,11 +21,11 @@ from sextant.wire.http.messages import TransportError
 
 
 class NoNodeError(SextantError):
-    """The local node does not run, or does not answer."""
+    """The local node is not running, or its container runtime does not respond."""
 
 
 class NodeImageStore:
-    """The image store of the node below one data directory."""
+    """A CRI client for the images of the local node."""
 
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
@@ -39,7 +39,10 @@ class NodeImageStore:
             )
 
     async def call(self, method: str, body: JSONObject, service: str = IMAGES) -> JSONObject:
-        """Make one CRI call. The node is blamed only if it gave no answer, not for a registry that it cannot reach."""
+        """Make one CRI call.
+
+        ``NoNodeError`` is raised only if the runtime does not respond, not if a registry is unreachable.
+        """
         self.require_node()
         transport = HttpClient(f"unix://{self._layout.cri_socket}")
         try:
@@ -75,6 +78,9 @@ class NodeImageStore:
 
 
 def open_build_cache(layout: Layout, access: Access, progress: Progress) -> BuildCache:
-    """Return the cluster's build cache, which takes base images from its node and through its mirrors."""
+    """Open the cluster's image build cache.
+
+    It gets base images from the local node and through the cluster's registry mirrors.
+    """
     access = replace(access, hosts_directories=[layout.root / "certs.d", *access.hosts_directories])
     return BuildCache(layout.build_cache, layout.runtime, access, progress)

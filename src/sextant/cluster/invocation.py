@@ -11,7 +11,10 @@ _NAME = "sextant"
 
 
 def to_type(*words: str, layout: Layout | None = None) -> str:
-    """Return the line that runs ``sextant WORDS``, for the data directory of ``layout`` unless it is the default."""
+    """Format a ``sextant`` command line for the user to paste.
+
+    ``--data-dir`` is added unless ``layout`` is the default data directory.
+    """
     data = ["--data-dir", str(layout.root)] if layout and layout.root.resolve() != default_data_dir().resolve() else []
     return shlex.join([*_own_name(), *words, *data])
 

@@ -11,7 +11,10 @@ SYSTEM_DATA_DIR = Path("/var/lib/sextant")
 
 
 def default_data_dir() -> Path:
-    """``SEXTANT_DATA_DIR``, else /var/lib/sextant for root, else the user's state directory."""
+    """Return the default data directory.
+
+    It is ``SEXTANT_DATA_DIR`` if set, else /var/lib/sextant for root, else in the user's state directory.
+    """
     if chosen := os.environ.get("SEXTANT_DATA_DIR"):
         return Path(chosen)
     if os.geteuid() == 0:
@@ -22,7 +25,7 @@ def default_data_dir() -> Path:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The paths below one data directory."""
+    """The paths of the files and subdirectories in a cluster's data directory."""
 
     root: Path
 
@@ -48,7 +51,7 @@ class Layout:
 
     @property
     def run(self) -> Path:
-        """Pid, lock and socket files, and the settings of the last ``up``."""
+        """The directory for pid, lock and socket files, and for the settings of the last ``sextant up``."""
         return self.root / "run"
 
     @property
@@ -92,7 +95,7 @@ class Layout:
         return self.run / "cri.sock"
 
     def create(self) -> "Layout":
-        """Make the directories, closed to other users."""
+        """Create the data directory and its subdirectories, accessible only to their owner."""
         for path in (self.root, self.store, self.runtime, self.node, self.run, self.logs):
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
         return self

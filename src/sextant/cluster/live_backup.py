@@ -1,4 +1,4 @@
-"""Backup of a running cluster: the store's snapshot, and files that change as they are read."""
+"""Online backup of a running cluster: snapshots the store, and archives files that may change while being read."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ logger = logging.getLogger("sextant.backup")
 
 @contextlib.contextmanager
 def _socket_address(layout: Layout) -> Iterator[str]:
-    """Go through a descriptor of the directory, since a socket's path may have only 107 bytes."""
+    """Yield a short ``/proc/self/fd`` path to the snapshot socket, since Unix socket paths are limited to 107 bytes."""
     directory = os.open(layout.run, os.O_PATH | os.O_DIRECTORY)
     try:
         yield f"/proc/self/fd/{directory}/{SOCKET_NAME}"
@@ -34,7 +34,10 @@ def _socket_address(layout: Layout) -> Iterator[str]:
 
 
 async def serve_snapshots(layout: Layout, components: Mapping[str, Any]) -> None:
-    """In the control plane: send a snapshot of the embedded store to whoever connects, which only its owner can."""
+    """Serve snapshots of the embedded store on a Unix socket, for online backups.
+
+    Runs in the control plane process; only the owner can connect.
+    """
     if not isinstance(engine := components.get("store"), EmbeddedEngine):
         return
     loop = asyncio.get_running_loop()
@@ -56,7 +59,7 @@ async def serve_snapshots(layout: Layout, components: Mapping[str, Any]) -> None
 
 
 def fetch_store(layout: Layout, directory: Path) -> Path:
-    """Make a copy of the running store, as of one revision, below ``directory``; return its path.
+    """Copy the running store, as of one revision, into ``directory`` and return the copy's path.
 
     Raises:
         SextantError: the control plane does not answer, or its snapshot is incomplete.
@@ -77,7 +80,7 @@ def fetch_store(layout: Layout, directory: Path) -> Path:
 
 
 class _Padded:
-    """Reads zeros past the end of a file that has shrunk: its size is in the archive already."""
+    """A file reader that pads with zeros if the file shrinks, since its size is already in the tar header."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -89,9 +92,10 @@ class _Padded:
 def add_changing(
     tar: tarfile.TarFile, path: Path, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None
 ) -> None:
-    """Add a tree whose owner goes on writing, perhaps a pod: no link is followed, whenever it appears.
+    """Add a directory tree to a tar archive while another process, such as a pod, may be writing to it.
 
-    Names go in reverse order, which in a registry puts tags before manifests, and those before blobs.
+    Symlinks are never followed, even if they appear during the walk. Entries are added in reverse name order, so that a
+    registry's tags come before its manifests, and those before its blobs.
     """
     parent = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
     try:
@@ -121,7 +125,7 @@ def _add_entry(
 
 
 def written_since(volumes: Path, moment_ns: int) -> list[str]:
-    """Return the names of the volumes in which something has changed since a time of the file system's clock."""
+    """Return the names of the volumes that contain a file with a ctime at or after ``moment_ns``."""
 
     def has_changed(path: Path) -> bool:
         try:

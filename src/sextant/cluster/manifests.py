@@ -23,7 +23,7 @@ class ManifestError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A manifest's object and its source."""
+    """A Kubernetes object read from a manifest, with the name of its source."""
 
     source: str
     obj: JSONObject
@@ -34,10 +34,12 @@ class Manifest:
 
 
 def read_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
-    """Every object of the files, folders and ``-``; a List counts as its items, empty documents as nothing.
+    """Read all objects from the named files, directories and standard input (``-``).
+
+    Lists are expanded into their items, and empty documents are skipped.
 
     Raises:
-        ManifestError: a file is missing or holds something that is no object.
+        ManifestError: a file is missing or contains something other than objects.
 
     """
     return _some([manifest for name in names for manifest in _read(name, recursive=recursive)], names)

@@ -1,4 +1,7 @@
-"""Each system's RBAC rules, as in ``sextant.api.bootstrap.rules``: verbs | groups | resources | names."""
+"""The RBAC rules of each component's ClusterRole.
+
+The syntax is that of ``sextant.api.bootstrap.rules``: verbs | groups | resources | names.
+"""
 
 from pathlib import Path
 from typing import Final
@@ -82,5 +85,5 @@ PIPELINES: Final = (
 
 
 def credentials_directory(layout: Layout, system: str) -> Path:
-    """Return where the keys with a system's rights are."""
+    """Return the directory with a component's own API credentials."""
     return layout.run / "credentials" / system

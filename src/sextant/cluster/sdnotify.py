@@ -14,7 +14,10 @@ logger = logging.getLogger("sextant.run")
 
 
 class Notifier:
-    """Does nothing where no service manager listens. ``watchdog_seconds`` is 0 where none expects keep-alive pings."""
+    """An sd_notify client.
+
+    It does nothing if there is no service manager, and ``watchdog_seconds`` is 0 if no watchdog pings are expected.
+    """
 
     def __init__(self, address: str, watchdog_seconds: float = 0.0) -> None:
         self._address = "\0" + address[1:] if address.startswith("@") else address
@@ -23,13 +26,16 @@ class Notifier:
 
     @classmethod
     def from_environment(cls) -> "Notifier":
-        """Take the variables out of the environment: children, runc above all, would take them for their own."""
+        """Create a notifier from ``NOTIFY_SOCKET`` and ``WATCHDOG_*``, and unset those variables.
+
+        Otherwise child processes, especially runc, would use them.
+        """
         address, period, pid = (os.environ.pop(name, "") for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"))
         is_watched = period.isdecimal() and pid in ("", str(os.getpid()))
         return cls(address, int(period) / 1e6 if is_watched else 0.0)
 
     def send(self, state: str) -> None:
-        """Never blocks: a manager that has stopped reading must not stop this process."""
+        """Send an sd_notify message. It never blocks, even if the service manager has stopped reading."""
         if not self._address:
             return
         try:
@@ -41,7 +47,7 @@ class Notifier:
             self._has_warned = True
 
     async def ping_watchdog(self, clock: Clock) -> None:
-        """Show for ever that the event loop turns."""
+        """Send ``WATCHDOG=1`` periodically, to show the service manager that the event loop is responsive."""
         while self.watchdog_seconds:
             self.send("WATCHDOG=1")
             await clock.sleep(self.watchdog_seconds / 6)

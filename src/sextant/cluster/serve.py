@@ -29,14 +29,14 @@ logger = logging.getLogger("sextant.run")
 
 Stage = Callable[[], Mapping[str, Any]]
 Chore = Callable[[Mapping[str, Any]], Coroutine[Any, Any, None]]
-"""Background work that runs for as long as the systems serve, and is given them by name."""
+"""A background task that runs for as long as the components are serving. It receives the components by name."""
 
 SWITCH_SECONDS = 0.0005
 """The GIL switch interval. It is short because the store's writer needs the GIL several times per commit."""
 
 
 def run_loop(work: Coroutine[Any, Any, int]) -> int:
-    """Run on uvloop when present, else on asyncio's own loop."""
+    """Run a coroutine to completion, on uvloop if it is installed and otherwise on asyncio's default loop."""
     try:
         import uvloop
     except ImportError:
@@ -61,10 +61,10 @@ def serve(
     level: str = "info",
     chores: Sequence[Chore] = (),
 ) -> int:
-    """Run systems until SIGTERM or SIGINT and return the exit code.
+    """Run components until SIGTERM or SIGINT and return the exit code.
 
-    Each stage returns system names with their configurations. It is evaluated and imported only after the earlier
-    stages are serving, and may depend on their systems.
+    They start in stages. Each stage is a function that returns configurations by component name. It is called, and its
+    components are imported, only once the earlier stages are serving, so it may depend on them.
     """
     logs.configure(format="json" if log_format == "json" else "text", level=level)
     sys.setswitchinterval(SWITCH_SECONDS)

@@ -33,17 +33,17 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     node_name: str = ""
     node_address: str = LOOPBACK
     host: str = LOOPBACK
-    """Where the API server listens besides loopback."""
+    """The address on which the API server listens in addition to loopback."""
     server_names: tuple[str, ...] = ()
     """Additional SANs of the API server's certificate."""
     node_ip: str = ""
     """The node's IP. "" means its pod bridge address, which pods and this host can reach."""
     without: tuple[str, ...] = ()
-    """The systems that the user disabled. ``node`` also requires that this host can run one."""
+    """The components that the user disabled. The ``node`` field also requires that this host can run a node."""
     displaced: tuple[str, ...] = ()
-    """The systems skipped in this run because other programs hold their ports."""
+    """The components that were not started this time because their ports are in use."""
     added: tuple[str, ...] = ()
-    """The optional systems that the user has asked for."""
+    """The optional components that the user enabled with ``--with``."""
     advertise_address: str = ""
     """The address at which other nodes reach this machine; "" in a single-machine cluster."""
     joined: str = ""
@@ -86,21 +86,21 @@ def save_settings(layout: Layout, settings: ClusterSettings) -> None:
 
 
 def load_settings(layout: Layout) -> ClusterSettings | None:
-    """The settings of the last ``up``, or None if there was none."""
+    """Load the settings saved by the last ``sextant up``, or return None if there are none."""
     if not layout.cluster_file.exists():
         return None
     return msgspec.json.decode(layout.cluster_file.read_bytes(), type=ClusterSettings)
 
 
 def require_restore_finished(layout: Layout) -> None:
-    """Refuse to start from an incomplete restore, which would look like a whole or a new cluster."""
+    """Raise if a restore was interrupted. Its partial data could be mistaken for a complete or a new cluster."""
     if layout.restore_journal.exists():
         again, forget = to_type("restore", "ARCHIVE", layout=layout), to_type("forget", layout=layout)
         raise SextantError(f"a restore into {layout.root} has not finished: run '{again}' again, or '{forget}'")
 
 
 def supervisor_pid(layout: Layout) -> int | None:
-    """The process that supervises the cluster, or None if nobody does."""
+    """Return the pid of the cluster's supervisor, or None if it is not running."""
     return lock_holder(layout.supervisor_lock)
 
 

@@ -1,4 +1,4 @@
-"""Checks that a cluster does not start on a store that lacks its current objects."""
+"""Startup checks that prevent using the wrong store before or after a migration from the embedded store to etcd."""
 
 import shlex
 from pathlib import Path
@@ -18,7 +18,10 @@ def require_current_store(layout: Layout, store: str) -> None:
 
 
 def require_usable_store(layout: Layout, store: str) -> None:
-    """For ``up``: also raise if etcd would be used before the objects were migrated, or its TLS files are missing."""
+    """Check the store selected for ``sextant up``, including the check of ``require_current_store``.
+
+    Raise if etcd is selected before the embedded store was migrated, or if its TLS files are missing.
+    """
     require_current_store(layout, store)
     if not store:
         return

@@ -1,4 +1,7 @@
-"""The table of a cluster's systems, used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs."""
+"""The table of a cluster's components ("systems"), each of which runs as one process.
+
+Used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -14,35 +17,39 @@ from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
 CONTROL_PLANE = "control-plane"
 NODE = "node"
 CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
-"""Tells a child of the supervisor which system's confinement to enter."""
+"""The environment variable that tells a supervised process which component's sandbox to enter."""
 
 
 @dataclass(frozen=True, slots=True)
 class Confinement:
-    """What a system may use under a root ``up``, besides the installation and the files that its configuration names.
+    """Declares what a component may access from its sandbox when ``sextant up`` runs as root.
 
-    Paths start at the data directory.
+    Installed software and the files named in its configuration are always accessible. Paths are relative to the data
+    directory.
     """
 
     directories: tuple[str, ...] = ()
-    """The directories that it writes to."""
+    """The directories that the component may write to."""
     configuration: str = ""
-    """Its configuration file, if that is not ``NAME.yaml``."""
+    """The name of the component's configuration file, if it is not ``NAME.yaml``."""
     paths_start_at_file: bool = False
-    """Whether relative paths in the configuration start at that file, rather than at the working directory."""
+    """Whether relative paths in the configuration are resolved against its file rather than the working directory."""
     reads_if_enabled: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Further paths that it reads while a boolean setting is enabled."""
+    """Extra readable paths, keyed by the boolean setting that must be enabled for them."""
     pulls_artifacts: bool = False
-    """Whether it uses the machine's registry logins and mirrors."""
+    """Whether the component needs the host's registry credentials and mirror configuration."""
     uses_registry_hosts: bool = False
-    """Whether it uses the mirrors alone, with logins from elsewhere."""
+    """Whether the component needs the host's registry mirror configuration, but not its credentials."""
     named_by_objects: Literal["", "models", "modules"] = ""
-    """The kind of host files, referenced by API objects, that it reads."""
+    """Which host files referenced by API objects the component reads: inference models or policy modules."""
 
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """One process of a cluster. Its log is ``logs/NAME.log``, and ``sextant run NAME`` runs it alone."""
+    """A cluster component that runs as one supervised process.
+
+    Its log is ``logs/NAME.log``, and ``sextant run NAME`` runs it alone.
+    """
 
     name: str
     summary: str
@@ -55,32 +62,35 @@ class System:
     after: tuple[str, ...] = ()
     """The systems that must start before it."""
     factory: tuple[str, str] = ("", "")
-    """The factory that must be registered for it to be available; empty if it always is."""
+    """The kind and type of the factory that must be registered for this component to be available.
+
+    Empty if it is always available.
+    """
     arguments: Callable[[Layout], list[str]] | None = None
     """Builds its command line, if that is not ``run NAME --data-dir DIRECTORY``."""
     is_optional: bool = False
     """Whether it starts only where ``up`` was given ``--with NAME``."""
     extra: str = ""
-    """The package extra that it requires."""
+    """The Python package extra that must be installed for this component."""
     confinement: Confinement | None = None
-    """None for a system that keeps the privileges of whoever starts it."""
+    """The component's sandbox declaration. None means that it runs with the privileges of its parent process."""
     api_rules: tuple[str, ...] = ()
-    """The rules of its ClusterRole; with any, it gets a kubeconfig of its own."""
+    """The RBAC rules of the component's ClusterRole. If there are any, it gets its own kubeconfig."""
 
     @property
     def user(self) -> str:
-        """Its user name in the API, and the name of its ClusterRole and ClusterRoleBinding."""
+        """The component's Kubernetes user name, which also names its ClusterRole and ClusterRoleBinding."""
         return f"system:sextant:{self.name}"
 
     def credentials(self, layout: Layout) -> Path:
-        """Return the directory with its ``kubeconfig``, ``ca.crt``, ``client.crt`` and ``client.key``."""
+        """Return the directory with the component's ``kubeconfig``, ``ca.crt``, ``client.crt`` and ``client.key``."""
         return roles.credentials_directory(layout, self.name)
 
     def kubeconfig(self, layout: Layout) -> Path:
         return _kubeconfig(self.name, layout)
 
     def scratch(self, layout: Layout) -> Path:
-        """Return the directory of its temporary files and caches while it is confined."""
+        """Return the directory for the component's temporary files and caches when it is sandboxed."""
         return layout.run / "scratch" / self.name
 
     def log_file(self, layout: Layout) -> Path:
@@ -156,7 +166,7 @@ def _elected(name: str, layout: Layout) -> list[str]:
 
 
 def _election(layout: Layout) -> list[str]:
-    """On a shared store, other machines may run the same system."""
+    """Return ``--leader-elect`` if the cluster uses external etcd, as other machines may run the same component."""
     settings = load_settings(layout)
     return ["--leader-elect"] if settings and settings.store else []
 
@@ -268,7 +278,7 @@ _PROVIDED = frozenset(
         "bundled-objects",
     }
 )
-"""Registered systems that run inside one of the processes above."""
+"""Registered components that run inside another component's process instead of their own."""
 
 
 def systems() -> list[System]:
@@ -293,7 +303,7 @@ def _registered(name: str) -> Callable[[Layout], list[str]]:
 
 
 def chosen(settings: ClusterSettings) -> list[System]:
-    """Return the systems of a cluster with these settings."""
+    """Return the components that are enabled by these cluster settings, in start order."""
     left_out = {*settings.without, *settings.displaced, *([] if settings.node else [NODE])}
     left_out |= {system.name for system in SYSTEMS if system.is_optional} - set(settings.added)
     return [

@@ -1,4 +1,4 @@
-"""Building a source folder's image, and knowing which of its files can be replaced without a rebuild."""
+"""Builds a source folder's container image, and works out which files can be synced without a rebuild."""
 
 import asyncio
 import json
@@ -36,12 +36,12 @@ _BUILD_FILES = (*FILE_NAMES, ".dockerignore", "Dockerfile.dockerignore", "image.
 _PYTHON_BUILD_FILES = ("pyproject.toml", "requirements.txt", "uv.lock", "poetry.lock", "Procfile")
 
 Destinations = Callable[[str], list[str] | None]
-"""Maps a file of the folder to its paths in the image; to None if changing it needs a rebuild."""
+"""Maps a source file to its paths in the image, or to None if changing it requires a rebuild."""
 
 
 @dataclass(frozen=True, slots=True)
 class BuildOptions:
-    """The flags that apply to Dockerfiles."""
+    """The ``sextant dev`` flags that apply to Dockerfile builds."""
 
     build_args: Mapping[str, str] = field(default_factory=dict)
     target: str = ""
@@ -49,7 +49,10 @@ class BuildOptions:
 
 @dataclass(frozen=True, slots=True)
 class Artifact:
-    """A built image. ``process`` has its ``Entrypoint``, ``Cmd``, ``Env`` and ``ExposedPorts``."""
+    """An image built from a source folder.
+
+    ``process`` is its OCI image config: ``Entrypoint``, ``Cmd``, ``Env`` and ``ExposedPorts``.
+    """
 
     source: Source
     image: LocalImage

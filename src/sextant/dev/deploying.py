@@ -1,4 +1,4 @@
-"""Applying a project's objects so that a failed deployment can be undone, and deleting those that it no longer has."""
+"""Applies a project's Kubernetes objects with support for rollback, and prunes those that were removed from it."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ _POLL_SECONDS, _POLLS = 0.1, 600
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """An object as the server stored it, and what was there before."""
+    """The result of applying one object: the stored object, and its previous version for rollback."""
 
     resource: ResourceType
     obj: JSONObject
@@ -91,7 +91,7 @@ class Deployer:
         )
 
     async def roll_back(self, applied: Sequence[Applied]) -> None:
-        """Restore what was changed and delete what was created."""
+        """Undo a deployment: restore the objects that it changed and delete those that it created."""
         for change in reversed(applied):
             if change.before is None:
                 await self._delete(change.resource, change.name, change.namespace)
@@ -113,7 +113,10 @@ class Deployer:
                     await self._delete(PODS, pod["metadata"]["name"], change.namespace)
 
     async def prune(self, keep: Sequence[Applied]) -> tuple[list[str], list[str]]:
-        """Delete the project's other objects in its namespace. Return their names, and those kept as they hold data."""
+        """Delete the project's objects in its namespace that are not in ``keep``.
+
+        Objects that hold data are spared. Return the names of the deleted and of the spared objects.
+        """
         resources = [
             resource.type
             for resource in (await self._discovery.mapper()).preferred()
@@ -154,6 +157,6 @@ class Deployer:
 
 
 def revision_of(obj: JSONObject) -> str:
-    """Return the revision of a pod, or of a workload's pod template."""
+    """Return the ``sextant.dev/revision`` annotation, a content hash, of a pod or of a workload's pod template."""
     annotations = ((pod_template(obj) or {}).get("metadata") or {}).get("annotations") or {}
     return str(annotations.get(REVISION_ANNOTATION, ""))

@@ -1,4 +1,4 @@
-"""Reading a rollout from the status of a workload and its pods: whether it is done, and what holds it up. No I/O."""
+"""Diagnoses a rollout from the status of a workload and its pods: whether it is complete, or what blocks it. No I/O."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -34,7 +34,10 @@ class Problem:
 
 
 def is_rolled_out(obj: JSONObject) -> bool:
-    """Whether ``kubectl rollout status`` would return; or a Job is complete, or a Pod ready."""
+    """Whether a workload's rollout is complete, as in ``kubectl rollout status``.
+
+    A Job must be complete, and a Pod ready.
+    """
     spec, status = obj["spec"], obj.get("status") or {}
     if obj["kind"] == "Job":
         return bool(spec.get("suspend") or _condition(obj, "Complete", "True"))

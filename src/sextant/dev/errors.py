@@ -1,4 +1,4 @@
-"""The error of the development loop."""
+"""The exception type of ``sextant dev``."""
 
 from sextant.foundation.errors import SextantError
 

@@ -28,14 +28,14 @@ async def list_pods(client: RestClient, project: str, namespaces: set[str]) -> l
 
 
 class LogFollower:
-    """Prints each container's lines after its pod's name. Its tasks belong to ``group``."""
+    """Streams containers' logs, prefixing each line with the pod's name. Its tasks run in the task group ``group``."""
 
     def __init__(self, client: RestClient, group: asyncio.TaskGroup, output: Callable[[str], None]) -> None:
         self._client, self._group, self._output = client, group, output
         self._followed: set[str] = set()
 
     def follow(self, pods: list[JSONObject]) -> None:
-        """Start following the containers that are new."""
+        """Start streaming the logs of those running containers of ``pods`` that are not followed yet."""
         for pod in pods:
             for status in running_containers(pod):
                 if status["containerID"] not in self._followed:

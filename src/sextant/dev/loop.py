@@ -1,4 +1,4 @@
-"""The watch loop: follow the logs, sync what can be synced, and run the pipeline again for everything else."""
+"""The watch loop of ``sextant dev``: streams logs, and syncs changed files or rebuilds and redeploys."""
 
 import asyncio
 from collections import defaultdict
@@ -38,7 +38,10 @@ def announce(pipeline: Pipeline, release: Release, output: Callable[[str], None]
 
 
 class WatchLoop:
-    """Keeps the deployed project equal to its folder until it is cancelled. A failure is reported and waited out."""
+    """Watches a project folder and syncs or redeploys it on each change, until cancelled.
+
+    Failures are reported and do not end the loop.
+    """
 
     def __init__(self, pipeline: Pipeline, output: Callable[[str], None]) -> None:
         self._pipeline, self._output = pipeline, output
@@ -65,7 +68,7 @@ class WatchLoop:
                 await self._wait_for_change()
 
     def _scan(self) -> Snapshot:
-        """Return every file whose change can matter."""
+        """Take a snapshot of all watched files: sources and manifests."""
         options = self._pipeline.options
         try:
             sources = find_sources(options.directory, options.name)
@@ -82,7 +85,7 @@ class WatchLoop:
         return {path: state for place in places for path, state in input_files(place, options.directory).items()}
 
     async def _wait_for_change(self) -> None:
-        """Return when the files differ from the last time and have stopped changing."""
+        """Wait until the watched files have changed and then stayed the same for one poll (debouncing)."""
         pause, previous = 0.0, self._seen
         while True:
             await self._clock.sleep(pause)
@@ -148,7 +151,7 @@ class WatchLoop:
         return await list_pods(self._pipeline.client, self._pipeline.options.name, namespaces)
 
     def _containers(self, name: str, pods: list[JSONObject]) -> list[tuple[JSONObject, JSONObject]]:
-        """Return the running containers whose reloader takes the source's files, each with its pod."""
+        """Return the running containers that accept file sync for the source ``name``, as (pod, container status)."""
         token = self._release.sync_tokens.get(name, "") if self._release else ""
         return [
             (pod, status)
@@ -158,7 +161,7 @@ class WatchLoop:
         ]
 
     async def _follow_pods(self, follower: LogFollower) -> None:
-        """Follow new containers' logs, and send them the edits that their image lacks."""
+        """Poll for new containers, stream their logs, and sync the files that changed since their image was built."""
         last_failure = ""
         while True:
             try:

@@ -1,4 +1,7 @@
-"""One pass from sources to a ready application: detect, build, deliver, apply, wait. A failed pass is undone."""
+"""One ``sextant dev`` deployment: detect sources, build and load images, apply manifests and wait for the rollout.
+
+A failed deployment is rolled back.
+"""
 
 import asyncio
 import copy
@@ -59,7 +62,10 @@ class Project:
 
 @dataclass(slots=True)
 class Release:
-    """A deployed version of the project. ``sync_tokens`` has the sources whose containers run the reloader."""
+    """One deployed version of a ``sextant dev`` project.
+
+    ``sync_tokens`` has an entry for each source whose containers support live file sync.
+    """
 
     project: Project
     artifacts: dict[str, Artifact]
@@ -94,7 +100,10 @@ class Pipeline:
         self._deployer = Deployer(client, options.name, target.namespace)
 
     async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
-        """Deploy the project as it is now, reusing the images of ``last`` except those of the ``stale`` sources."""
+        """Build and deploy the project.
+
+        Images of the previous release ``last`` are reused, except for the ``stale`` sources.
+        """
         release = Release(await read_project(self.options, self.target.namespace), {}, {})
         try:
             for source in release.project.sources:
@@ -116,7 +125,10 @@ class Pipeline:
         return release
 
     async def clean_up(self, release: Release | None) -> list[str]:
-        """Delete the objects and images of earlier releases; with None, of all. Return the volumes that are kept."""
+        """Delete the objects and images of releases before ``release``, or of all if it is None.
+
+        Return the names of the volumes that are kept.
+        """
         deleted, kept = await self._deployer.prune(release.applied if release else ())
         for name in deleted:
             self.progress(f"deleted {name}")
@@ -137,7 +149,10 @@ class Pipeline:
         return artifact
 
     async def _deploy(self, release: Release) -> None:
-        """Apply and wait. A generated workload whose port is unknown is started first, to see where it listens."""
+        """Apply a release and wait for its rollout.
+
+        A generated workload with an unknown port is started first, to detect the port that it listens on.
+        """
         generated = [name for name in release.artifacts if not workloads.users_of(name, release.project.objects)]
         ports = await self._known_ports(release, generated)
         rollout = await self._roll_out(release, ports)
@@ -213,7 +228,7 @@ class Pipeline:
         return rollout
 
     def _use_artifacts(self, release: Release, objects: list[JSONObject]) -> dict[str, JSONObject]:
-        """Put the images into the workloads, and return each source's first long-running workload."""
+        """Substitute the built images into the workloads, and return each source's first long-running workload."""
         servers: dict[str, JSONObject] = {}
         reloader, namespaces = f"{self.options.name}-reloader", set()
         users = {name: workloads.users_of(name, objects) for name in release.artifacts}

@@ -1,4 +1,4 @@
-"""Ports: the LoadBalancer Services that make a project reachable at localhost, and what a local pod listens on."""
+"""Exposes a project on localhost through LoadBalancer Services, and detects the ports that a local pod listens on."""
 
 import asyncio
 import contextlib
@@ -34,7 +34,7 @@ class Endpoint:
 
 
 class LocalPorts:
-    """Gives out ports of 127.0.0.1, avoiding those of other programs and of the cluster's other LoadBalancers."""
+    """Allocates ports on 127.0.0.1, avoiding those used by other programs or by other LoadBalancer Services."""
 
     def __init__(self, live_services: Sequence[JSONObject], project: str, reserved: Collection[int] = ()) -> None:
         self._holders: dict[int, JSONObject] = {}
@@ -82,10 +82,11 @@ class LocalPorts:
 def expose(
     objects: list[JSONObject], workloads: dict[str, JSONObject], ports: LocalPorts, main_port: int | None
 ) -> list[Endpoint]:
-    """Return the project's endpoints, the main one first, and add to ``objects`` the Services that they need.
+    """Expose a project's workloads on localhost, adding the necessary LoadBalancer Services to ``objects``.
 
-    ``workloads`` are those of the built images, by source, the main one first. The manifests' own LoadBalancers keep
-    their ports. Every other workload with a port gets the Service ``NAME-localhost``.
+    Return the endpoints, the main one first. ``workloads`` are those that run the built images, by source name, the
+    main one first. The manifests' own LoadBalancers keep their ports. Every other workload with a port gets the Service
+    ``NAME-localhost``.
     """
     balancers, endpoints = [], []
     for obj in filter(_is_load_balancer, objects):
@@ -154,7 +155,10 @@ def _key(obj: JSONObject) -> tuple[str, str]:
 
 
 async def is_forwarded(port: int, clock: Clock) -> bool:
-    """Whether a connection to the port is kept open: the node's forwarder closes one that no pod accepts."""
+    """Whether a localhost port reaches a pod.
+
+    The node's forwarder closes a connection that no pod accepts, so this tests that one stays open.
+    """
     try:
         reader, writer = await asyncio.open_connection(LOOPBACK, port)
     except OSError:

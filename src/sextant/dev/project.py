@@ -41,15 +41,15 @@ def resource_name(text: str) -> str:
 
 
 def find_sources(root: Path, name: str) -> list[Source]:
-    """Return the root, as ``name``, if it can be built, and then each folder below it that can."""
+    """Find the folders that can be built into images: ``root`` itself, under ``name``, and then its subfolders."""
     folders = [(name, root), *((resource_name(folder.name), folder) for folder in _subfolders(root, _MAX_DEPTH))]
     return [Source(label, folder, kind) for label, folder in folders if (kind := _build_kind(folder))]
 
 
 def select_sources(sources: list[Source], root: Path, named_images: Collection[str]) -> list[Source]:
-    """Return the sources to build.
+    """Select the source folders to build.
 
-    Beside a root that is built, a subfolder counts only if a manifest names its image.
+    If the root folder is built, a subfolder is built only if a manifest refers to its image.
     """
     if sources and sources[0].directory == root:
         others = (source for source in sources[1:] if source.name in named_images and source.name != sources[0].name)
@@ -90,5 +90,5 @@ def _subfolders(parent: Path, depth: int) -> Iterator[Path]:
 
 
 def _is_source_folder(folder: Path) -> bool:
-    """Whether it is readable, which a database's volume often is not, and no virtual environment."""
+    """Whether a folder may hold sources: it is readable, unlike many database volumes, and is not a virtualenv."""
     return os.access(folder, os.R_OK | os.X_OK) and not (folder / "pyvenv.cfg").exists()

@@ -34,7 +34,10 @@ _PYPI = "https://pypi.org/simple"
 
 
 class PythonProject:
-    """A folder with a ``pyproject.toml`` or a ``requirements.txt``. Its sources run as they are, without a wheel."""
+    """A Python project with a ``pyproject.toml`` or ``requirements.txt``.
+
+    It is run from source, without building a wheel.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -56,7 +59,7 @@ class PythonProject:
         return str(self._project.get("version") or self._poetry.get("version") or "0")
 
     def require_python(self) -> None:
-        """Refuse a project that excludes this interpreter, which is the one that its image gets."""
+        """Raise if the project's ``requires-python`` excludes the running interpreter, which its image will use."""
         wanted, own = str(self._project.get("requires-python", "")), platform.python_version()
         try:
             is_allowed = SpecifierSet(wanted).contains(own, prereleases=True)
@@ -69,7 +72,10 @@ class PythonProject:
             )
 
     def command(self) -> list[str]:
-        """Return the Procfile's ``web`` process, the only script, or what starts the main file; or else nothing."""
+        """Detect the command that starts the project; empty if there is none.
+
+        It is the Procfile's ``web`` process, else the project's only script, else a command that runs its main file.
+        """
         if web := re.search(r"^web:\s*(\S.*)", self._text("Procfile"), re.MULTILINE):
             return self._procfile_command(web[1].strip())
         scripts = list((self._project.get("scripts") or self._poetry.get("scripts") or {}).values())
@@ -104,10 +110,10 @@ class PythonProject:
         return ["python3", "-m", module] if "." in module else ["python3", str(file)]
 
     def requirement_files(self) -> dict[str, str]:
-        """Return the texts that decide which packages are installed, by file name.
+        """Return the contents of the files that determine the installed dependencies, by file name.
 
-        The names ``requirements`` and ``constraints`` are texts for pip that were derived from ``pyproject.toml`` and
-        its lock file. Without them, the project's own ``requirements.txt`` is installed.
+        The entries ``requirements`` and ``constraints`` are pip inputs generated from ``pyproject.toml`` and its lock
+        file. Without them, the project's own ``requirements.txt`` is installed.
         """
         requirements = [*self._project.get("dependencies", ()), *self._poetry_requirements()]
         has_lock = any((self.directory / name).exists() for name in ("uv.lock", "poetry.lock"))
@@ -127,7 +133,7 @@ class PythonProject:
         return found
 
     def local_requirements(self) -> list[str]:
-        """Return the folders and files that are required by path, whose content can change while the path does not."""
+        """Return the paths of local (path) dependencies, whose content can change while the requirements do not."""
         paths = (path for text in self.requirement_files().values() for path in _LOCAL_PATH.findall(text))
         return [os.path.normpath(path.removeprefix("file:")) for path in paths]
 
@@ -173,7 +179,7 @@ class PythonProject:
         return [*(f"--index-url {index}" for index in indexes - {_PYPI}), *pins]
 
     def _fork_marker(self, package: dict[str, Any]) -> str:
-        """Return the environments in which this one of a package's locked versions applies."""
+        """Return the environment marker for one version of a package that is locked at several versions."""
         markers = package.get("resolution-markers") or package.get("markers") or []
         markers = list(markers.values()) if isinstance(markers, dict) else markers
         if not markers:

@@ -32,7 +32,7 @@ _POLL_SECONDS = 0.05
 
 
 class Reloader:
-    """The container's first process."""
+    """PID 1 of a development container: runs the application and restarts it when files are synced."""
 
     def __init__(self, command: list[str]) -> None:
         self._command = command
@@ -71,7 +71,7 @@ class Reloader:
         return time.perf_counter() - self._started
 
     def _reap(self) -> int | None:
-        """Collect orphans, as a first process must, and return the command's exit code if it has ended."""
+        """Reap zombie processes, as PID 1 must, and return the application's exit code if it has exited."""
         with contextlib.suppress(ChildProcessError):
             for ended in iter(lambda: os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT), None):
                 if ended.si_pid == self._child.pid:

@@ -20,7 +20,7 @@ _LOG_LINES = 20
 
 
 class Rollout:
-    """The rollout of the workloads among ``applied``."""
+    """Tracks the rollout of the workloads that were just applied."""
 
     def __init__(self, client: RestClient, project: str, applied: Sequence[Applied], progress: Progress) -> None:
         self._client, self._progress = client, progress
@@ -28,10 +28,10 @@ class Rollout:
         self._workloads = [change for change in applied if change.resource.kind in AWAITED_KINDS]
 
     async def wait(self, seconds: float) -> None:
-        """Return when every workload is ready.
+        """Wait until every workload is ready.
 
-        A lone workload fails with its first crash. Among several, one may crash because another is not up yet, so it
-        fails only when the others have stopped starting and it has crashed twice more.
+        A single workload fails on its first crash. With several, one may crash because another is not up yet, so it
+        fails only when the others are no longer starting and it has crashed twice more.
 
         Raises:
             DevError: a workload has failed, or is not ready after ``seconds``.
@@ -103,7 +103,10 @@ class Rollout:
 
 
 async def _listening(problem: Problem) -> str:
-    """Tell where a pod that is not ready listens: the usual causes are another port, or loopback alone."""
+    """Return a hint that lists the addresses on which an unready pod listens, or "".
+
+    The usual causes are a wrong port or listening only on loopback.
+    """
     if not problem.pod or problem.exits or problem.is_fatal:
         return ""
     sockets = await asyncio.to_thread(listening_sockets, problem.pod["metadata"]["uid"])

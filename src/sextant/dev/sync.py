@@ -18,7 +18,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import UpgradeRefusedError
 
 MAX_BYTES = 8 << 20
-"""More than this is rebuilt."""
+"""The size limit of a file sync. Larger changes trigger a rebuild."""
 _STDIN = b"\x00"
 _PIECE_BYTES = 32 << 10
 _REPLY_SECONDS = 30.0
@@ -31,7 +31,10 @@ def reloader_config_map(name: str, namespace: str) -> JSONObject:
 
 
 def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | None:
-    """Return the reloader's ``files`` for these changes; None if one of them needs a rebuild."""
+    """Build the ``files`` of a sync request for the changed files.
+
+    Return None if any change requires an image rebuild.
+    """
     files: JSONObject = {}
     room = MAX_BYTES
     for file in sorted(changed):
@@ -51,7 +54,7 @@ def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | Non
 
 
 async def send_files(client: RestClient, pod: JSONObject, container: str, files: JSONObject) -> tuple[str, str]:
-    """Send one request to a container's reloader, and return its verdict with the detail that goes with it."""
+    """Sync files to the reloader process in a container, and return the status and the detail of its reply."""
     request_id = uuid.uuid4().hex[:8]
     # The first line end terminates what a broken connection may have left of an earlier request.
     request = b"\n" + orjson.dumps({"id": request_id, "files": files}) + b"\n"

@@ -1,4 +1,4 @@
-"""The cluster that a project is deployed to: which one it may be, starting it, and getting images to it."""
+"""The target cluster of ``sextant dev``: selecting it, starting it, and delivering images to it."""
 
 import subprocess
 import sys
@@ -23,7 +23,10 @@ _LOCAL_REPOSITORY = "sextant.local"
 
 
 def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -> tuple[str, ClientConfig] | None:
-    """Return the chosen context unless it is the cluster in ``layout``, or the kubeconfigs choose none."""
+    """Return the name and client configuration of the selected kubeconfig context.
+
+    Return None if it is the local cluster or no context is selected.
+    """
     merged = load(kubeconfigs)
     if not (name := context or merged.current_context):
         return None
@@ -59,7 +62,10 @@ def start_cluster(layout: Layout, *, may_install: bool) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A cluster and a namespace. Images are pushed to ``registry`` if there is one, else loaded into the local node."""
+    """The cluster and namespace to deploy to.
+
+    Images are pushed to ``registry`` if it is set, else loaded into the local node.
+    """
 
     layout: Layout
     config: ClientConfig

@@ -1,4 +1,4 @@
-"""Snapshots of a folder's files, whose differences tell what was edited.
+"""File change detection by comparing snapshots of a folder's file metadata.
 
 Files are polled. Unlike inotify, that also sees edits on the shared folders of Lima, WSL 2 and other virtual machines.
 """
@@ -43,7 +43,7 @@ def take_snapshot(directory: Path, ignore: DockerIgnore | None = None) -> Snapsh
 
 
 def snapshot_of_files(paths: list[Path]) -> Snapshot:
-    """Return the snapshot of single files and whole folders, whatever ``.dockerignore`` says of them."""
+    """Take a snapshot of the given files and folders, without applying ``.dockerignore``."""
     files: dict[Path, tuple[int, ...]] = {}
     for path in paths:
         with contextlib.suppress(FileNotFoundError):

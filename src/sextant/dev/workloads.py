@@ -13,9 +13,12 @@ from sextant.foundation.jsonio import JSONObject
 
 PROJECT_LABEL = "sextant.dev/project"
 REVISION_ANNOTATION = "sextant.dev/revision"
-"""On a pod template: a hash of the template and of the ConfigMaps and Secrets that it names."""
+"""A pod template annotation with a hash of the template and of the ConfigMaps and Secrets that it refers to."""
 SYNC_ANNOTATION = "sync.sextant.dev/"
-"""With a container's name, on a pod template: the source whose files are synced, and a token of its build."""
+"""The prefix of a per-container pod template annotation that enables file sync.
+
+Its value names the source folder and has a token that identifies the build.
+"""
 SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 """The kinds whose pods keep running."""
 
@@ -53,9 +56,9 @@ def image_name(container: JSONObject) -> str:
 
 
 def users_of(name: str, objects: Sequence[JSONObject]) -> list[tuple[JSONObject, JSONObject]]:
-    """Return each workload and container that runs the source ``name``.
+    """Return the (workload, container) pairs that should run the image built from the source ``name``.
 
-    A container is chosen by its image's name. If none has it, the first container of the workload ``name`` is.
+    Containers are matched by image name. If none matches, the first container of the workload called ``name`` is used.
     """
     pairs = [(obj, container) for obj in objects for container in containers_of(obj)]
     by_image = [(obj, container) for obj, container in pairs if image_name(container) == name]
@@ -82,7 +85,10 @@ def service(name: str, selector: JSONObject, port: int, target_port: int | str) 
 
 
 def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> None:
-    """Run the built image in the container, with telemetry. ``node`` is the only one that has the image, if any."""
+    """Set a container's image to the built one, and enable OpenTelemetry SDK injection.
+
+    If ``node`` is given, the pod is pinned to it, as only that node has the image.
+    """
     template = pod_template(obj) or {}
     container |= {"image": image, "imagePullPolicy": "IfNotPresent"}
     section(template, "metadata", "annotations").setdefault(INJECT_SDK, "true")
@@ -94,7 +100,7 @@ def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> 
 
 
 def keeps_running(obj: JSONObject, container: JSONObject) -> bool:
-    """Whether the container is a server's, not an init container or a Job's."""
+    """Whether a container is long-running: it is not an init container and does not belong to a Job."""
     return obj["kind"] in SERVERS and any(other is container for other in obj["spec"]["template"]["spec"]["containers"])
 
 

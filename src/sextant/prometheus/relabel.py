@@ -79,7 +79,7 @@ class Pattern(str):
 
 @dataclass(slots=True, kw_only=True)
 class Rule(Settings):
-    """One relabelling rule: ``relabel_config`` in the original's documentation."""
+    """One relabeling rule: Prometheus' ``relabel_config``."""
 
     go_type: ClassVar[str] = "relabel.plain"
 
@@ -91,7 +91,7 @@ class Rule(Settings):
     replacement: str = field(default=DEFAULT_REPLACEMENT, metadata=ALWAYS)
     action: Action = Action.REPLACE
     names: NameScheme | None = field(default=None, metadata=HIDDEN)
-    """Set by ``validate``."""
+    """The name validation scheme (UTF-8 or legacy) that applies to this rule. Set by ``validate``."""
 
     def validate(self, names: NameScheme) -> None:
         """Check that the rule's fields are valid for its action.

@@ -1,4 +1,4 @@
-"""The host capabilities of policies: logging, and reading the kinds in ``contextAwareResources``."""
+"""Kubewarden host capabilities: the calls with which a policy logs and reads its ``contextAwareResources``."""
 
 import asyncio
 import logging
@@ -33,7 +33,10 @@ class _Read(msgspec.Struct):
 
 
 class Capabilities:
-    """One policy's host capabilities. Created on the event loop, and called from guest threads."""
+    """Serves the host calls of one Kubewarden policy.
+
+    Created on the event loop, and called from the threads that run the WebAssembly module.
+    """
 
     def __init__(self, client: RestClient, readable: Collection[Readable]) -> None:
         self._client = client

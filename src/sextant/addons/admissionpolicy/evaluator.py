@@ -38,7 +38,10 @@ class _Verdict(msgspec.Struct):
 
 
 class Evaluator:
-    """Evaluates a policy. Requests are isolated by a fresh instance each, and policies by their own threads."""
+    """Runs a Kubewarden policy on admission requests.
+
+    Each request gets a fresh WebAssembly instance, and each policy has its own threads.
+    """
 
     def __init__(self, name: str, spec: Spec, module: Module, host_call: HostCall, clock: Clock) -> None:
         self.spec = spec
@@ -58,7 +61,7 @@ class Evaluator:
         """Evaluate a request and return the AdmissionReview response, without its uid.
 
         Raises:
-            WasmError: the module gave no verdict that it may give; the failure policy decides.
+            WasmError: the module returned no valid verdict; the webhook's failure policy then applies.
 
         """
         verdict = await self._ask("validate", {"request": request, "settings": self.spec.settings or {}}, _Verdict)

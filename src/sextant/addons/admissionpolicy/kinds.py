@@ -1,4 +1,4 @@
-"""Kubewarden's two kinds of policy, and the webhook that each becomes."""
+"""Kubewarden's AdmissionPolicy and ClusterAdmissionPolicy resources, and their webhook configurations."""
 
 from typing import Annotated, Any, Literal
 

@@ -24,7 +24,10 @@ class ProgramGuest(Guest):
         return data
 
     def call_host(self, *places: int) -> int:
-        """Handle a host call. Its response or error replaces the rest of standard input."""
+        """Handle a call from the WASI policy to the host.
+
+        The response or error replaces the rest of its standard input.
+        """
         response, error = ask_host(self._host_call, self.memory, places)
         self._input = bytearray(error or response)
         return int(bool(error))

@@ -1,4 +1,7 @@
-"""waPC, the calling convention of Kubewarden's modules: named operations on bytes, in both directions."""
+"""waPC (WebAssembly Procedure Calls), the protocol by which the host and a Kubewarden policy call each other.
+
+A call is an operation name and a byte payload.
+"""
 
 import logging
 from collections.abc import Callable, Sequence
@@ -9,7 +12,11 @@ from sextant.wasm.guest import Guest, HostFunctions, Limits, Module
 from sextant.wasm.memory import Memory
 
 HostCall = Callable[[str, bytes], bytes]
-"""Takes ``BINDING/NAMESPACE/OPERATION`` and a payload. A ``SextantError`` is handed to the guest."""
+"""The handler of a policy's calls to the host.
+
+It takes ``BINDING/NAMESPACE/OPERATION`` and a payload. A ``SextantError`` that it raises is returned to the policy as
+the call's error.
+"""
 
 logger = logging.getLogger("sextant.policies")
 
@@ -47,7 +54,10 @@ class WapcGuest(Guest):
 
 
 def ask_host(host_call: HostCall, memory: Memory, places: Sequence[int]) -> tuple[bytes, bytes]:
-    """Return response and error. ``places`` are address and size of binding, namespace, operation and payload."""
+    """Run a waPC host call whose arguments are in guest memory, and return ``(response, error)``.
+
+    ``places`` holds a pointer and a length for each of binding, namespace, operation and payload.
+    """
     name = "/".join(memory.text(*places[at : at + 2]) for at in (0, 2, 4))
     payload = memory.read(*places[6:])
     try:

@@ -33,7 +33,7 @@ _POD_SPECS = {
 
 @dataclass(frozen=True, slots=True)
 class _Use:
-    """A place in a pod that names an image."""
+    """An image reference in a pod spec, with the field that holds it."""
 
     place: str
     holder: JSONObject
@@ -157,7 +157,11 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
 
 
 async def _access(review: Review[object], image: Reference, policies: list[Policy]) -> Access:
-    """Return registry access with the pod's pull secrets, under the egress policy unless a policy names the host."""
+    """Return the registry credentials and egress policy for verifying an image.
+
+    The credentials are the pod's pull secrets. The egress policy does not apply to a registry that an image policy
+    names.
+    """
     spec, find = _pod_spec(review.resource, review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
@@ -167,7 +171,10 @@ async def _access(review: Review[object], image: Reference, policies: list[Polic
 
 
 async def _egress_policy(review: Review[object]) -> EgressPolicy:
-    """Exemptions belong to the image policies, since a workload's pods are new objects each time."""
+    """Return the egress policy that limits which registries admission may contact.
+
+    Its exemptions are tied to the ClusterImagePolicies, not to pods, since a workload's pods are new objects each time.
+    """
 
     async def read(namespace: str, name: str) -> dict[str, str]:
         return dict((await review.objects.find("", "configmaps", namespace, name) or {}).get("data") or {})

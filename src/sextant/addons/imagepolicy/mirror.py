@@ -59,7 +59,7 @@ class PolicyMirror:
             await self._client.clock.sleep(PAUSE_SECONDS)
 
     async def _copy_and_wait(self) -> bool:
-        """Return whether the policies have changed since they were copied."""
+        """Write the ClusterImagePolicies to the file, then wait for a change. Return whether they changed."""
         try:
             # discovery is open to a node before it has been given the right to list
             await self._client.call("GET", f"/apis/{POLICIES.api_version}")

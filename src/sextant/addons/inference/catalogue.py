@@ -26,9 +26,9 @@ class Prediction(NamedTuple):
 
 @dataclass(slots=True)
 class Rollout:
-    """A model's versions, oldest first.
+    """The loaded versions of a model, oldest first, and their canary traffic split.
 
-    The newest gets ``percent`` of unversioned requests, its predecessor the rest.
+    The newest gets ``percent`` of the requests that name no version; its predecessor gets the rest.
     """
 
     versions: list[Version]
@@ -46,14 +46,17 @@ class Rollout:
 
 
 class Catalogue:
-    """The served models. Updates are atomic, and accepted requests finish on the version they were assigned."""
+    """The registry of loaded models and their versions.
+
+    Updates are atomic, and accepted requests finish on the version they were assigned.
+    """
 
     def __init__(self, runners: WorkerPool, clock: Clock) -> None:
         self.runners = runners
         self.clock = clock
         self.rollouts: dict[str, Rollout] = {}
         self.problems: dict[str, str] = {}
-        """Why a model, or its newest version, is not served."""
+        """By model name, the error that keeps the model or its newest version from being served."""
 
     def serve(self, name: str, models: Mapping[str, Model], percent: int = 100) -> None:
         kept = (
@@ -91,7 +94,10 @@ class Catalogue:
         arrival: float | None = None,
         max_wait: float = math.inf,
     ) -> Prediction:
-        """Run a model unless the request has waited ``max_wait`` seconds since ``arrival``, which is now by default."""
+        """Run inference on a model version.
+
+        The request is dropped if it has not started within ``max_wait`` seconds of ``arrival``, which defaults to now.
+        """
         arrival = self.clock.monotonic() if arrival is None else arrival
         try:
             version.model.check(inputs, outputs)

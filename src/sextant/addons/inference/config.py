@@ -7,7 +7,10 @@ from msgspec import Meta, Struct, field
 
 
 class Source(Struct, frozen=True, forbid_unknown_fields=True):
-    """A program whose output is frames for ``model``; ``results`` is a file that gets a line of JSON for each."""
+    """A video source: a program whose raw output frames are fed to ``model``.
+
+    Each prediction is appended to the file ``results`` as a line of JSON.
+    """
 
     model: str
     command: Annotated[tuple[str, ...], Meta(min_length=1)]
@@ -16,7 +19,7 @@ class Source(Struct, frozen=True, forbid_unknown_fields=True):
     queue: Annotated[int, Meta(gt=0)] = 8
     results: str = os.devnull
     results_max_bytes: Annotated[int, Meta(ge=0)] = 100 << 20
-    """At this size the file becomes ``NAME.1``, replacing the one before; 0 lets it grow."""
+    """The size at which the results file is rotated to ``NAME.1``, replacing the previous one. 0 disables rotation."""
 
 
 class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):

@@ -47,7 +47,7 @@ class FrameQueue:
         await self._waiting.join()
 
     async def run(self) -> None:
-        """Work until cancelled, or until a frame does not fit the model."""
+        """Run the model on queued frames until cancelled, or until a frame does not match the model's inputs."""
         async with asyncio.TaskGroup() as group:
             for _ in range(2 * self._catalogue.runners.count):  # each runner finds its next frame ready
                 group.create_task(self._work())

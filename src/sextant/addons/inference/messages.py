@@ -1,4 +1,4 @@
-"""The protocol's protobuf messages, built by scripts/build_inference_protocol.py."""
+"""The protobuf messages of the Open Inference Protocol, built by scripts/build_inference_protocol.py."""
 
 import zlib
 from functools import cache
@@ -10,7 +10,7 @@ from google.protobuf.message_factory import GetMessages
 
 
 def message(name: str) -> Any:
-    """Return the class of a message."""
+    """Return the protobuf message class with this name in the ``inference`` package."""
     return _classes()[f"inference.{name}"]
 
 

@@ -1,4 +1,4 @@
-"""Models in a directory, laid out as for Triton (``NAME/VERSION/model.onnx``) or simply as ``NAME.onnx``."""
+"""The model repository: a directory with Triton's layout (``NAME/VERSION/model.onnx``) or plain ``NAME.onnx`` files."""
 
 import asyncio
 import json
@@ -92,7 +92,7 @@ class Repository:
 
 
 def places_in(directory: Path) -> dict[str, Path]:
-    """Return the model files and the folders, by name."""
+    """Scan a model repository and return each model's file or folder, by model name."""
     visible = sorted(path for path in directory.iterdir() if not path.name.startswith((".", "__MACOSX", "lost+found")))
     files = {path.stem: path for path in visible if _is_model(path)}
     return files | {path.name: path for path in visible if path.is_dir()}

@@ -1,4 +1,4 @@
-"""The inference server as a system: its listeners and the sources of its models and frames."""
+"""The inference server component: starts its listeners, model sources and video sources."""
 
 import os
 from collections.abc import Callable, Coroutine
@@ -33,7 +33,7 @@ from sextant.wire.tls import ServerTLS
 class InferenceServer:
     """The inference server.
 
-    It listens once its models are warm, and drains on stop. Both ports serve both protocols.
+    It listens once its models are warmed up, and drains requests on stop. Both ports serve both HTTP and gRPC.
     """
 
     catalogue: Catalogue

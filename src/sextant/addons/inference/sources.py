@@ -1,4 +1,4 @@
-"""A source of frames: a program, such as ffmpeg, that writes them raw to its standard output."""
+"""Video sources for inference: programs, such as ffmpeg, that write raw frames to standard output."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ from sextant.addons.inference.tensors import TensorType, from_raw
 
 
 class ResultsFile:
-    """An append-only file that is rotated by size. Pipes, devices and links are only written to."""
+    """An append-only file of predictions, rotated by size. Pipes, devices and symlinks are never rotated."""
 
     def __init__(self, path: Path, max_bytes: int) -> None:
         self._path = path
@@ -43,7 +43,10 @@ class ResultsFile:
 
 
 async def run_source(source: Source, catalogue: Catalogue) -> None:
-    """Feed the model until the program ends; raise if it fails or ends within a frame."""
+    """Run a video source's program and feed its frames to the model until it exits.
+
+    Raise if it fails or its output ends in the middle of a frame.
+    """
     declared = frame_type(source, catalogue)
     dtype, count = declared.layout()
     size = count * dtype.itemsize

@@ -1,4 +1,4 @@
-"""Rate, delay and drops of one model version."""
+"""Per-model-version statistics: request rate, latency and dropped requests."""
 
 from collections import deque
 

@@ -1,4 +1,4 @@
-"""Tensors in the protocol's two forms: lists of values, and raw little-endian bytes."""
+"""Tensor encoding in the Open Inference Protocol: as lists of values, or as raw little-endian bytes."""
 
 import math
 import struct
@@ -41,7 +41,7 @@ class TensorType(NamedTuple):
         return InferenceError(f"input '{self.name[:200]}': {cause}")
 
     def layout(self) -> tuple[np.dtype[Any], int]:
-        """Return the type and the number of the elements."""
+        """Validate the datatype and shape, and return the NumPy dtype and the number of elements."""
         if self.datatype not in DTYPES:
             raise self.refusal(f"unknown datatype {self.datatype[:40]!r} (valid values: {', '.join(DTYPES)})")
         if len(self.shape) > MAX_RANK or min(self.shape, default=0) < 0 or math.prod(filter(None, self.shape)) >> 40:

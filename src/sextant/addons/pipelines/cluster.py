@@ -1,4 +1,7 @@
-"""The reconcilers' access to the cluster. Writes wait until they are in the caches, so none is repeated."""
+"""The API client and informer caches of the Tekton reconcilers.
+
+Each write waits until the cache shows it, so that the next reconcile does not repeat it.
+"""
 
 import copy
 import math
@@ -103,7 +106,10 @@ class Cluster:
         return await self._cached(resource, await self.client.patch(resource, own["name"], change, own["namespace"]))
 
     async def secrets_of(self, run: JSONObject, *lists: str) -> list[JSONObject]:
-        """Return the secrets in these lists of the run's service account and pod template."""
+        """Return the Secrets that a run's service account and pod template list in the given fields.
+
+        An example of such a field is ``imagePullSecrets``.
+        """
         namespace, spec = run["metadata"]["namespace"], run["spec"].get("taskRunTemplate", run["spec"])
         account = await self.find(SERVICEACCOUNTS, spec.get("serviceAccountName") or "default", namespace) or {}
         names = [
@@ -124,7 +130,10 @@ class Cluster:
     async def advance(
         self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]
     ) -> Result | None:
-        """Reconcile an unfinished run: ``step`` modifies a copy, which is stored, and returns when to requeue."""
+        """Reconcile one unfinished TaskRun or PipelineRun.
+
+        ``step`` modifies a copy of the run and returns when to requeue it; the copy is then written to the API server.
+        """
         seen = self.caches[resource].store.get(key)
         if seen is None or is_done(seen) or seen["metadata"].get("deletionTimestamp"):
             return None

@@ -22,7 +22,7 @@ class LogFollower:
     show: Callable[[bytes], None]
 
     async def follow(self, resource: ResourceType, name: str, label: str = "") -> JSONObject:
-        """Show each line as ``[TASK : STEP] LINE`` and return the finished run."""
+        """Stream a run's logs as ``[TASK : STEP] LINE`` until it finishes, and return the finished run."""
         run, seen = await self.client.get(resource, name, self.namespace), set[tuple[str, str]]()
         async with asyncio.TaskGroup() as group:
             while True:

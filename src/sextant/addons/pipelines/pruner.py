@@ -1,4 +1,4 @@
-"""Deleting old finished runs, as the pruner of Tekton's operator does. Their pods and child runs go with them."""
+"""Deletes old finished runs with their pods and child runs, like the Tekton operator's pruner."""
 
 import logging
 from collections import defaultdict
@@ -20,9 +20,9 @@ logger = logging.getLogger("sextant.pipelines.pruner")
 
 
 def prunable(runs: Iterable[JSONObject], keep: int, now: float) -> list[JSONObject]:
-    """Return the finished runs beyond each namespace's newest ``keep``.
+    """Return the finished runs to delete: all but the newest ``keep`` in each namespace.
 
-    Runs with an owner are left to it, and those that may still be waiting for their signature stay.
+    Runs that have an owner, or whose provenance may not be signed yet, are never returned.
     """
     finished: dict[str, list[tuple[float, JSONObject]]] = defaultdict(list)
     for run in runs:

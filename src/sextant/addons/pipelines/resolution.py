@@ -1,4 +1,4 @@
-"""Resolves references to tasks, pipelines and step actions: by name, or with ``cluster`` or ``bundles``."""
+"""Resolves references to Tasks, Pipelines and StepActions: by name, or with the ``cluster`` or ``bundles`` resolver."""
 
 import hashlib
 import io
@@ -27,13 +27,13 @@ _RESOLVERS = {"": set(), "cluster": {"name", "kind", "namespace"}, "bundles": {"
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """A definition, and the place that it came from."""
+    """A resolved Task, Pipeline or StepAction, with the source that it was fetched from."""
 
     document: JSONObject
     uri: str
 
     def record_in(self, run: JSONObject) -> JSONObject:
-        """Give ``run`` the definition's labels, annotations and source; return the definition's spec."""
+        """Copy the resolved object's labels, annotations and source to ``run``, and return the object's spec."""
         metadata, spec = self.document["metadata"], dict(self.document["spec"])
         label = {"labels": {f"tekton.dev/{self.document['kind'].lower()}": child_name(metadata["name"])}}
         inherited = child_metadata(run, "", metadata, run["metadata"], label)
@@ -46,7 +46,10 @@ class Resolved:
 async def resolve(
     cluster: Cluster, run: JSONObject, resource: ResourceType, reference: JSONObject, reason: str
 ) -> Resolved:
-    """Follow a reference on behalf of ``run``; what cannot be found is a ``RunError`` of ``reason``."""
+    """Fetch the Task, Pipeline or StepAction that ``run`` refers to.
+
+    Raise ``RunError`` with ``reason`` if it is not found.
+    """
     resolver = reference.get("resolver", "")
     params = {name: str(value) for name, value in values_of(reference.get("params")).items()}
     name = params.get("name") or str(reference.get("name", ""))

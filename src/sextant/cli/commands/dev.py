@@ -137,7 +137,10 @@ def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
 
 
 def _target(layout: Layout, connection: Connection, options: "DevOptions", **flags: Any) -> "Target":
-    """Choose the cluster, refusing another than the local one unless it is allowed by name, and start the local one."""
+    """Select the cluster for ``sextant dev``, starting the local one if needed.
+
+    Any other cluster is refused unless it is allowed by name.
+    """
     from sextant.cli.kubectl.session import kubeconfig_paths
     from sextant.client.kubeconfig import default_paths, load
     from sextant.dev.target import Target, foreign_context, start_cluster

@@ -16,7 +16,10 @@ from sextant.foundation.programs import find_program
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of one host check. ``remedy`` says how to fix a failure; containers run without optional features."""
+    """The result of one host check.
+
+    ``remedy`` says how to fix a failure. A failed optional check does not prevent running containers.
+    """
 
     name: str
     is_well: bool

@@ -100,7 +100,10 @@ def stop_containers(layout: Layout) -> None:
 
 
 def _pods_cgroup(layout: Layout) -> str:
-    """A mistake in ``kubelet.yaml`` must not keep the pods' volumes mounted."""
+    """Return the pods' parent cgroup, or the default if ``kubelet.yaml`` is invalid.
+
+    A bad file must not prevent unmounting the pods' volumes.
+    """
     from sextant.cluster.wiring.nodeconfig import kubelet_configuration
     from sextant.foundation.config import ConfigError
     from sextant.node.pod.criconfig import PODS_CGROUP

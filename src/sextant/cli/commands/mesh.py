@@ -1,4 +1,4 @@
-"""``sextant mesh``: istioctl's tools, and ``explain`` and ``plan`` beyond them."""
+"""``sextant mesh``: equivalents of istioctl's commands, plus ``explain`` and ``plan``."""
 
 import fnmatch
 import io

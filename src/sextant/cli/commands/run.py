@@ -1,4 +1,4 @@
-"""``sextant run``: one system in the foreground, for other machines and for use beside the originals."""
+"""``sextant run``: runs one component in the foreground, on another machine or alongside upstream components."""
 
 import os
 import sys
@@ -287,7 +287,7 @@ def _host_port(text: str) -> tuple[str, int]:
 
 
 def __getattr__(name: str) -> click.Command | None:
-    """An earlier release defined ``etcd`` here; it is a registered program."""
+    """Provide the module attribute ``etcd`` for backward compatibility. The command is now a registered program."""
     if name != "etcd":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return run.get_command(click.Context(run), name)

@@ -1,4 +1,4 @@
-"""``sextant telemetry``: tools for those who extend the collector."""
+"""``sextant telemetry``: scaffolding for custom Collector components."""
 
 import shlex
 from pathlib import Path

@@ -46,7 +46,7 @@ class SystemNames(_ParamType):
 def _joined(
     _context: click.Context, _option: click.Parameter, given: tuple[tuple[str, ...], ...]
 ) -> tuple[str, ...] | None:
-    """Add up the values of a repeated option. None means that it was not given."""
+    """Concatenate the values of a repeated list option. Return None if it was not given."""
     return tuple(name for names in given for name in names) if given else None
 
 

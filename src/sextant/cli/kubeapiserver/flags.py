@@ -10,7 +10,7 @@ Value = TypeVar("Value")
 
 
 def _table(text: str) -> dict[str, str]:
-    """Return names with their defaults. A flag whose default is true or false is a switch."""
+    """Parse a table of ``name=default`` words into flag defaults. A default of true or false marks a boolean flag."""
     return dict(word.partition("=")[::2] for word in text.split())
 
 
@@ -87,7 +87,7 @@ class Flags:
         return self.given.get(name, [_DEFAULTS[name]])[-1]
 
     def listed(self, name: str) -> tuple[str, ...]:
-        """Return the values of a flag that may be repeated and may hold commas."""
+        """Return the values of a list flag, which may be repeated or comma-separated."""
         return tuple(filter(None, map(str.strip, ",".join(self.given.get(name, [_DEFAULTS[name]])).split(","))))
 
     def switch(self, name: str) -> bool:
@@ -109,7 +109,7 @@ class Flags:
             raise click.ClickException(f"{', '.join(missing)} must be specified")
 
     def together(self, *names: str) -> bool:
-        """Whether these flags are set; setting one of them requires all."""
+        """Return whether a group of flags is set, raising if only some of them are."""
         if is_given := any(map(self.text, names)):
             self.require(*names)
         return is_given

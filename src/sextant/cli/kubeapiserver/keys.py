@@ -1,4 +1,4 @@
-"""The keys and certificates that kube-apiserver's flags name."""
+"""Loads the key and certificate files given in kube-apiserver's flags."""
 
 import re
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,7 @@
-"""The program ``kube-apiserver``. Its help loads no server: envtest reads it before every start."""
+"""The ``kube-apiserver`` drop-in program.
+
+``--help`` does not import the server, since envtest runs it before every start.
+"""
 
 import inspect
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""From kube-apiserver's flags to the configurations of store and API server."""
+"""Converts kube-apiserver's flags to the configurations of the store and the API server."""
 
 import logging
 from ipaddress import IPv4Network, ip_address

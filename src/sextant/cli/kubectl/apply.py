@@ -66,7 +66,7 @@ async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOp
 
 
 async def locate(session: Session, manifest: Manifest) -> tuple[ResourceType, JSONObject]:
-    """The manifest's resource type, and its object with the namespace that it is meant for."""
+    """Resolve a manifest's resource type, and return it with the object, whose namespace is defaulted or removed."""
     resource = (await session.discovery.resource_of(manifest.obj)).type
     metadata = dict(manifest.obj["metadata"])
     if not resource.namespaced:
@@ -135,7 +135,7 @@ def _same(before: JSONObject, after: JSONObject) -> bool:
 
 
 async def _established(session: Session, name: str) -> None:
-    """Wait until a new custom resource is served, so that objects of it may follow in the same run."""
+    """Wait until a new CRD is Established, so that its custom resources can be applied by the same command."""
     deadline = session.clock.monotonic() + ESTABLISHED_SECONDS
     while session.clock.monotonic() < deadline:
         crd = await session.client.get(CUSTOMRESOURCEDEFINITIONS, name)

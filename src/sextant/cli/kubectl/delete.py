@@ -155,7 +155,7 @@ class Deleter:
 
 
 async def _exists(session: Session, victim: DeletionTarget, uid: str) -> bool:
-    """Whether the object is still there; another one of the same name does not count."""
+    """Whether the object with this UID still exists. A new object with the same name does not count."""
     try:
         found = await session.client.get(victim.resource, victim.name, victim.namespace)
     except StatusError as error:

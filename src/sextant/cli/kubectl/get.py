@@ -129,7 +129,10 @@ class Getter:
     async def _answers(
         self, session: Session, target: Target, accept: str, errors: list[StatusError]
     ) -> AsyncIterator[JSONObject]:
-        """Every page of a list, or one answer per name; names that fail are put into ``errors``."""
+        """Yield the server's responses for a resource argument: each page of a list, or one response per name.
+
+        Failures for individual names are appended to ``errors``.
+        """
         namespace = scope(target, session.namespace, all_namespaces=self._options.all_namespaces)
         extra = [("includeObject", "Object")] if self._options.sort_by and accept != JSON else []
         if not target.names:
@@ -225,7 +228,7 @@ def _with_event_column(type_: str, table: JSONObject) -> JSONObject:
 
 
 def _version(event: WatchEvent) -> str:
-    """The resourceVersion an event brings, of an object or of a table's rows."""
+    """Return the resourceVersion of a watch event, from its object or from the rows of its Table."""
     if version := (event.object.get("metadata") or {}).get("resourceVersion"):
         return str(version)
     rows = event.object.get("rows") or ()

@@ -1,4 +1,4 @@
-"""Passes a kubectl verb that ``sextant`` lacks to the real kubectl, with the kubeconfig that our own verbs use."""
+"""Delegates kubectl commands that ``sextant`` does not implement to the real kubectl, with the same kubeconfig."""
 
 import os
 import shutil

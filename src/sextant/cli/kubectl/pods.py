@@ -18,7 +18,7 @@ class PodChoiceError(SextantError):
 
 
 async def named_pods(session: Session, word: str) -> list[JSONObject]:
-    """The pod itself, or the pods that the named object selects, the readiest first."""
+    """Resolve ``POD`` or ``TYPE/NAME`` to pods: the pod itself, or those that the object selects, ready ones first."""
     if "/" not in word:
         return [await session.client.get(PODS, word, session.namespace)]
     target = (await resolve(session, [word]))[0]

@@ -41,7 +41,7 @@ class Forward:
 
 
 async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> int:
-    """Serve until interrupted."""
+    """Forward local ports to a pod until interrupted, like ``kubectl port-forward``."""
     pod = (await named_pods(session, target))[0]
     phase = (pod.get("status") or {}).get("phase")
     if phase != "Running":
@@ -58,10 +58,10 @@ async def forward_ports(session: Session, target: str, ports: Sequence[str]) -> 
 
 
 async def exchange(session: Session, pod: JSONObject, port: int, request: bytes) -> bytes:
-    """Send bytes to a port of a pod, and return all that comes back until the other side closes.
+    """Send bytes to a pod's port through port forwarding, and return the response up to EOF.
 
     Raises:
-        ForwardError: the answer is too long, or has not ended in the time that the session gives a request.
+        ForwardError: the response is too long, or does not end within the request timeout.
 
     """
     path = PODS.path(pod["metadata"]["namespace"], pod["metadata"]["name"], "portforward")
@@ -94,7 +94,10 @@ async def _service(session: Session, target: str) -> JSONObject | None:
 
 
 def _forward(text: str, pod: JSONObject, service: JSONObject | None) -> Forward:
-    """Read ``PORT``, ``LOCAL:REMOTE`` or ``:REMOTE``; REMOTE may be a name, and is a named service's port."""
+    """Parse a port mapping: ``PORT``, ``LOCAL:REMOTE`` or ``:REMOTE``.
+
+    REMOTE may be a port name. If ``service`` is given, REMOTE is one of its ports and is translated to the target port.
+    """
     local, separator, remote = text.rpartition(":")
     wanted = _target_port(remote, service) if service is not None else remote
     number = int(wanted) if wanted.isdigit() else _named_port(wanted, pod)

@@ -37,10 +37,10 @@ class Session:
 
 
 def kubeconfig_paths(connection: Connection) -> list[Path]:
-    """The files to read, merged from left to right.
+    """Return the kubeconfig files to load, in merge order.
 
     Raises:
-        KubeconfigError: the file that was named does not exist.
+        KubeconfigError: the file given with ``--kubeconfig`` does not exist.
 
     """
     if connection.kubeconfig is not None:

@@ -70,12 +70,12 @@ def scope(target: Target, namespace: str, *, all_namespaces: bool = False) -> st
 
 
 def qualified(resource: ResourceType, name: str) -> str:
-    """``deployment.apps/hello``: how kubectl names one object in messages."""
+    """Format an object's name as kubectl prints it in results: ``deployment.apps/hello``."""
     kind = resource.kind.lower()
     return f"{kind}.{resource.group}/{name}" if resource.group else f"{kind}/{name}"
 
 
 def spoken(resource: ResourceType, name: str) -> str:
-    """``deployment.apps "hello"``: how kubectl names one object in a sentence."""
+    """Format an object's name as kubectl prints it in a sentence: ``deployment.apps "hello"``."""
     kind = resource.kind.lower()
     return f'{kind}.{resource.group} "{name}"' if resource.group else f'{kind} "{name}"'

@@ -31,7 +31,7 @@ class Terminal:
             termios.tcsetattr(sys.stdin, termios.TCSADRAIN, self._before)
 
     async def sizes(self) -> AsyncIterator[tuple[int, int]]:
-        """Columns and rows, now and after each change."""
+        """Yield the terminal's size as (columns, rows): once at the start, then after each resize."""
         changed = asyncio.Event()
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGWINCH, changed.set)

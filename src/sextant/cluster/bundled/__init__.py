@@ -1,1 +1,1 @@
-"""API objects that ``sextant up`` provides so that its systems work together. Counterpart: k3s' packaged components."""
+"""Built-in API objects that ``sextant up`` creates to connect its components, like k3s' packaged components."""

@@ -12,7 +12,10 @@ _PORTS = (
 
 
 async def sync_collector_service(client: RestClient, address: str) -> None:
-    """Make the Service lead to ``address``, or delete it if that is empty. A user's Service of that name is kept."""
+    """Point the ``otel-collector`` Service at ``address``, or delete it if ``address`` is empty.
+
+    A user's own Service of that name is left alone.
+    """
     metadata = {"name": COLLECTOR_SERVICE, "namespace": COLLECTOR_NAMESPACE}
     if not address:
         found = await find(client, SERVICES, COLLECTOR_SERVICE, COLLECTOR_NAMESPACE)

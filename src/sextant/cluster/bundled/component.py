@@ -18,19 +18,19 @@ logger = logging.getLogger("sextant.cluster")
 @dataclass(frozen=True, slots=True)
 class BundledConfig:
     collector_address: str = ""
-    """Where pods reach the collector; empty if the cluster has none."""
+    """The address at which pods reach the OpenTelemetry Collector; empty if the cluster has none."""
     has_mesh: bool = False
 
 
 class BundledObjects:
-    """Keeps the collector's Service, and installs the ingress gateway when an Ingress needs it."""
+    """Maintains the ``otel-collector`` Service, and installs the ingress gateway when an Ingress needs it."""
 
     def __init__(self, client: RestClient, config: BundledConfig) -> None:
         self._client = client
         self._config = config
 
     async def start(self, host: Host) -> None:
-        """The jobs run in the background: a webhook or a full disk that refuses them must not block the start."""
+        """Create the built-in objects in the background, so that a webhook or full disk cannot block startup."""
         jobs = {
             "collector service": lambda: sync_collector_service(self._client, self._config.collector_address),
             "ingress": lambda: IngressInstaller(self._client, has_mesh=self._config.has_mesh).run(),

@@ -1,1 +1,1 @@
-"""Least privilege for the systems that need no root, under a ``sextant up`` that runs as root."""
+"""Sandboxing of the components that do not need root privileges, when ``sextant up`` runs as root."""

@@ -1,6 +1,6 @@
-"""The host access that a system's configuration file needs: referenced files and privileges.
+"""Derives the host files and privileges that a sandboxed component needs from its configuration file.
 
-Files are recognised by their key names, which follow the same conventions in all systems.
+File paths are recognised by their key names, which follow the same conventions in all components.
 """
 
 import glob
@@ -37,24 +37,28 @@ _MAX_VALUES = 100_000
 
 @dataclass(slots=True)
 class Needs:
-    """The host access that a configuration needs. Paths are absolute; those in ``read`` may be glob patterns."""
+    """The host paths and privileges that a component's configuration requires inside its sandbox.
+
+    Paths are absolute; those in ``read`` may be glob patterns.
+    """
 
     configurations: set[Path] = field(default_factory=set)
     read: set[Path] = field(default_factory=set)
     written_files: set[Path] = field(default_factory=set)
     written_directories: set[Path] = field(default_factory=set)
     switches: set[str] = field(default_factory=set)
-    """The keys that are true."""
+    """The configuration keys whose value is true."""
     names_artifacts: bool = False
     has_privileged_port: bool = False
     obstacle: str = ""
-    """Why the system cannot work in confinement at all."""
+    """The reason why the component cannot run in a sandbox at all, or ""."""
 
 
 def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_") -> Needs:
-    """Read a configuration, those that it includes, and the variables that override it. Paths start at ``base``.
+    """Compute the host paths and privileges that a configuration file requires.
 
-    Included files at or below ``untrusted`` are not read: the system may write there, and must not widen its own
+    Included files and overriding environment variables are read too. Relative paths are resolved against ``base``.
+    Included files at or below ``untrusted`` are not read: the component may write there, and must not widen its own
     access.
     """
     needs, pending = Needs(), [(file, base)]
@@ -80,7 +84,10 @@ def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_
 
 
 def _default_kubeconfigs(values: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return the user's kubeconfigs as values if a component has ``auth_type: kubeConfig`` and names no file."""
+    """Return the user's default kubeconfig paths as extra configuration entries, if they are needed.
+
+    They are when a Collector component has ``auth_type: kubeConfig`` without ``kube_config_path``.
+    """
     asking = {
         key.removesuffix("auth_type") for key, value in values if key.endswith(".auth_type") and value == "kubeConfig"
     }
@@ -90,7 +97,7 @@ def _default_kubeconfigs(values: list[tuple[str, str]]) -> list[tuple[str, str]]
 
 
 def expand(pattern: Path) -> list[Path]:
-    """Return what exists of a path or a glob pattern."""
+    """Return the existing paths that match a plain path or a glob pattern."""
     if not _WILDCARD.search(str(pattern)) or pattern.exists():
         return [pattern] if os.path.exists(pattern) else []  # noqa: PTH110 - false for a name that is too long
     return [Path(match) for match in glob.glob(str(pattern), recursive=True)]  # noqa: PTH207 - an absolute pattern
@@ -130,7 +137,10 @@ def _absolute(name: str, base: Path) -> Path:
 
 
 def _values(file: Path) -> Iterator[tuple[str, str]]:
-    """Yield each scalar with its dotted key, environment variables replaced; list positions are not part of a key."""
+    """Yield each scalar of a YAML file with its dotted key, with environment variables expanded.
+
+    Keys do not include list indexes.
+    """
     try:
         pending: list[tuple[str, object]] = [("", yamlio.load(as_utf8(file.read_bytes()), []))]
     except (OSError, yamlio.YAMLError, UnicodeError):

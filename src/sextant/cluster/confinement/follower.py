@@ -1,7 +1,7 @@
-"""Keeps a confined system's view of the host current, from the supervisor and without a restart.
+"""Updates the bind mounts of a running sandboxed component from the supervisor, without a restart.
 
-A bind mount shows one inode, while editors replace files and configurations come to name new ones. A path that has been
-granted stays so until the system restarts or the path is deleted, since a system may keep its former configuration.
+A bind mount pins one inode, but editors replace files and configurations gain new paths. A mounted path stays until the
+component restarts or the path is deleted, since the component may still use its previous configuration.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 class Follower:
-    """Keeps one confined system's bind mounts up to date."""
+    """Keeps the bind mounts in one component's sandbox up to date with the host."""
 
     def __init__(self, system: System, layout: Layout, clock: Clock) -> None:
         self._system = system
@@ -43,7 +43,7 @@ class Follower:
         self._problem = ""
 
     async def run(self, current_pid: Callable[[], int]) -> None:
-        """Follow the process that ``current_pid`` gives, 0 while there is none."""
+        """Periodically update the sandbox mounts of the process ``current_pid()``, which is 0 while none is running."""
         try:
             while True:
                 await self._clock.sleep(INTERVAL_SECONDS)
@@ -53,10 +53,10 @@ class Follower:
             await self._disconnect()
 
     def update(self, pid: int, named_by_objects: list[Path]) -> None:
-        """Mount what is new or replaced, and unmount what has been deleted.
+        """Bind-mount new or replaced host paths into the sandbox of ``pid``, and unmount deleted ones.
 
         Raises:
-            ConfigError: an output cannot be created; all else has been updated.
+            ConfigError: an output path cannot be created; all other mounts have been updated.
 
         """
         if not is_confined(pid):

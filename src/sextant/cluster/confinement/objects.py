@@ -1,4 +1,7 @@
-"""The host's paths that API objects name for a confined system. The supervisor looks them up, not the system."""
+"""Finds the host paths that API objects refer to, for mounting into a component's sandbox.
+
+The supervisor looks them up, not the sandboxed component.
+"""
 
 import logging
 from pathlib import Path
@@ -23,7 +26,10 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 async def model_paths(client: RestClient, own_volumes: Path | None = None) -> list[Path]:
-    """Return the allowed paths, and the directories of the volumes that InferenceServices name with ``pvc://``."""
+    """Return the host paths to mount into the inference server's sandbox.
+
+    Those are the paths that the egress policy allows, and the volumes that InferenceServices name with ``pvc://``.
+    """
     claims = {
         (service["metadata"]["namespace"], uri.removeprefix("pvc://").partition("/")[0])
         for service in await _items(client, _INFERENCE_SERVICES)
@@ -40,14 +46,21 @@ async def model_paths(client: RestClient, own_volumes: Path | None = None) -> li
 
 
 async def module_paths(client: RestClient) -> list[Path]:
-    """Return the allowed paths, and the files that ClusterAdmissionPolicies name, which only administrators write."""
+    """Return the host paths to mount into the policy server's sandbox.
+
+    Those are the paths that the egress policy allows, and the module files of ClusterAdmissionPolicies, which only
+    administrators can write.
+    """
     modules = [policy["spec"]["module"] for policy in await _items(client, _CLUSTER_POLICIES)]
     files = [Path(unquote(urlsplit(module).path)) for module in modules if module.lower().startswith("file:///")]
     return await _allowed_paths(client) + list(filter(Path.is_file, files))
 
 
 async def _allowed_paths(client: RestClient) -> list[Path]:
-    """Return the paths that the egress policy lets namespaced objects name: by its allow-list, or as older than it."""
+    """Return the host paths that namespaced objects may refer to under the egress policy.
+
+    Those are the paths on its allow-list, and the paths exempted for objects that predate the policy.
+    """
     paths = AllowList.parse((await _data(client, ALLOW_LIST_NAME)).get("allow", "")).paths
     for uid, record in (await _data(client, EXEMPTIONS_NAME)).items():
         try:

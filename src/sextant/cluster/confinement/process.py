@@ -1,4 +1,4 @@
-"""Confining the process of a system, at its start and before it has read any input."""
+"""Sandboxes a component's process at startup, before it reads any input."""
 
 import os
 import shutil
@@ -13,13 +13,13 @@ from sextant.cluster.systems import CONFINE_VARIABLE, SYSTEMS, System
 
 
 def confine_as_told() -> None:
-    """Enter the confinement of the system that the supervisor names in the environment."""
+    """Enter the sandbox of the component whose name the supervisor passed in an environment variable."""
     name = os.environ.pop(CONFINE_VARIABLE)
     confine({system.name: system for system in SYSTEMS}[name], Layout(default_data_dir()))
 
 
 def confine(system: System, layout: Layout) -> None:
-    """Confine this single-threaded root process as far as possible, and warn of whatever is not."""
+    """Sandbox this single-threaded root process as far as possible. Warn of each restriction that is not applied."""
     profile, scratch = profile_of(system, layout), system.scratch(layout)
     if profile.obstacle:
         _warn(f"{system.name} is not confined: {profile.obstacle}")
@@ -41,7 +41,10 @@ def confine(system: System, layout: Layout) -> None:
 
 
 def _use_scratch(scratch: Path) -> None:
-    """Remove the last run's temporary files; only once confined, since that run may have left links there."""
+    """Point ``TMPDIR`` at the scratch directory and delete the previous run's temporary files.
+
+    Call it only inside the sandbox, since that run may have left symlinks there.
+    """
     (temporary := scratch / "tmp").mkdir(exist_ok=True)
     for entry in temporary.iterdir():
         shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()

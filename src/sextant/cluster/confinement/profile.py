@@ -1,4 +1,4 @@
-"""Which paths of the host a confined system sees: its row in the table of systems, applied to one data directory."""
+"""Sandbox profiles: the host paths that each component can access, resolved for one data directory."""
 
 import os
 import re
@@ -32,7 +32,7 @@ _REGISTRY_HOSTS = ("/etc/containerd/certs.d", "/etc/docker/certs.d")
 
 
 class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One system's entry in ``confinement.yaml``: further paths, or no confinement."""
+    """One component's entry in ``confinement.yaml``: grants it extra host paths, or disables its sandbox."""
 
     enabled: bool = True
     read: tuple[str, ...] = ()
@@ -41,16 +41,17 @@ class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """A system's confinement profile.
+    """A component's sandbox profile: the host paths and Linux capabilities that it keeps.
 
-    ``capabilities`` maps each kept one to its reason; an ``obstacle`` disables confinement.
+    ``capabilities`` maps each capability to the reason for keeping it. If ``obstacle`` is set, it says why the
+    component cannot be sandboxed.
     """
 
     grants: frozenset[Grant]
     capabilities: dict[str, str]
     obstacle: str
     problems: tuple[str, ...] = ()
-    """Why outputs that the configuration names could not be created; those are not granted."""
+    """Errors for configured output paths that could not be created. Those paths are not mounted."""
 
 
 def load_overrides(layout: Layout) -> dict[str, Override]:
@@ -77,9 +78,9 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
 def profile_of(
     system: System, layout: Layout, named_by_objects: Iterable[Path] = (), *, is_update: bool = False
 ) -> Profile:
-    """Return what the system may use now, and create the missing files and directories that it is to write.
+    """Compute a component's current sandbox profile, and create the missing files and directories that it will write.
 
-    An update leaves out the installation, but for the files that a running machine replaces.
+    With ``is_update``, installed software is left out, except for files that get replaced on a running machine.
     """
     declared, override = system.confinement, load_overrides(layout).get(system.name, Override())
     assert declared is not None, "only asked for a system that is confined"
@@ -120,7 +121,10 @@ def _registry_hosts() -> set[Path]:
 
 
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...], problems: list[str]) -> Iterator[Grant]:
-    """Yield grants for configured paths, except in writable directories, where the system could plant links."""
+    """Yield the sandbox mounts for paths named in the configuration.
+
+    Paths in writable directories are skipped, as the component could plant symlinks there.
+    """
     written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 
     def outside(paths: Iterable[Path]) -> list[Path]:
@@ -155,7 +159,10 @@ def _create_output(path: Path, *, is_directory: bool) -> None:
 
 
 def _installation() -> set[Path]:
-    """Return Python with all that it imports, the system's programs and libraries, and its public settings."""
+    """Return the host paths that every sandbox needs.
+
+    They are Python and its packages, and the OS' programs, libraries and public settings.
+    """
     trust = ssl.get_default_verify_paths()
     finders = [module for name, module in list(sys.modules.items()) if name.startswith("__editable__")]
     names = [
@@ -172,7 +179,10 @@ def _with_real_path(grant: Grant) -> set[Grant]:
 
 
 def _around(grant: Grant, data_directory: Path) -> Iterator[Grant]:
-    """Yield the grant; of a directory that holds the data directory, only its other entries."""
+    """Yield a sandbox mount without exposing the data directory.
+
+    A directory that contains it is replaced by mounts of its other entries.
+    """
     real = Path(os.path.realpath(grant.path))
     if not data_directory.is_relative_to(real):
         yield grant
@@ -191,7 +201,7 @@ def _capabilities(needs: Needs, grants: set[Grant]) -> dict[str, str]:
 
 
 def _is_closed_to_root(grant: Grant) -> bool:
-    """Whether the permission bits deny user 0 what the grant is for."""
+    """Whether a mounted path's permission bits deny the needed access to uid 0 without capabilities."""
     try:
         status = grant.host_path.stat()
     except OSError:

@@ -1,4 +1,4 @@
-"""The kernel's side of confinement: a mount namespace with chosen paths, no capabilities, and a Landlock domain.
+"""Kernel sandboxing: a mount namespace with selected host paths, dropped capabilities and a Landlock domain.
 
 The user id stays 0, so that no file changes its owner. Without capabilities that user still owns root's files and may
 connect to root's sockets, and Landlock restricts neither ``chmod`` nor, before Linux 7.1, ``connect``. So paths are
@@ -43,12 +43,18 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class UnavailableError(OSError):
-    """The kernel, or a container around the process, permits no such sandbox. The process keeps its view."""
+    """The kernel or an enclosing container does not permit the sandbox.
+
+    The process' view of the file system is unchanged.
+    """
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Grant:
-    """A host file or directory that a confined process sees at ``path``. ``source`` is the host path, if different."""
+    """A host file or directory that is bind-mounted into a sandbox at ``path``.
+
+    ``source`` is the host path, if different.
+    """
 
     path: Path
     is_writable: bool = False
@@ -60,7 +66,9 @@ class Grant:
 
 
 def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
-    """Give this single-threaded process a read-only root with only ``grants``. ``scratch`` is any directory.
+    """Move this single-threaded process into a mount namespace whose read-only root contains only ``grants``.
+
+    ``scratch`` is any directory; it serves as a temporary mount point.
 
     Raises:
         UnavailableError: that is not possible here.
@@ -90,7 +98,10 @@ def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
 
 
 def update_namespace(pid: int, grants: Iterable[Grant], revoked: Collection[Path]) -> bool:
-    """Show a confined process ``grants`` as the host has them now; False if the process is not confined, or not yet."""
+    """Refresh the bind mounts in a running process' sandbox: mount ``grants`` and unmount ``revoked``.
+
+    Return False if the process is not sandboxed, or not yet.
+    """
     with contextlib.ExitStack() as stack:
         if not is_confined(pid):
             return False
@@ -109,7 +120,7 @@ def update_namespace(pid: int, grants: Iterable[Grant], revoked: Collection[Path
 
 
 def is_confined(pid: int) -> bool:
-    """Whether a process has a root of its own, in this user namespace, and has given up its privileges."""
+    """Whether a process is sandboxed: it has its own root, is in this user namespace, and has dropped capabilities."""
     process = Path(f"/proc/{pid}")
     try:
         return (
@@ -128,7 +139,7 @@ def landlock_abi() -> int:
 
 
 def drop_privileges(kept: Collection[str] = ()) -> None:
-    """Give up all capabilities but ``kept``, permanently, and enter a Landlock domain if there is one."""
+    """Permanently drop all Linux capabilities except ``kept``, and enter a Landlock domain if supported."""
     numbers = {CAPABILITIES[name] for name in kept}
     _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     if (abi := landlock_abi()) >= 2:  # the first version cannot allow a rename between directories
@@ -140,7 +151,10 @@ def drop_privileges(kept: Collection[str] = ()) -> None:
 
 
 def _enter_landlock_domain(abi: int) -> None:
-    """A domain bars ptrace and ``/proc/PID/root`` of outsiders; one that handles a file right forbids mounts too."""
+    """Restrict this process with Landlock, which blocks ptrace and ``/proc/PID/root`` access to outside processes.
+
+    The ruleset handles one file access right, because that also forbids mounting.
+    """
     scopes = _LANDLOCK_SCOPE_SIGNAL if abi >= LANDLOCK_SCOPES_ABI else 0
     attributes = struct.pack("=3Q", _LANDLOCK_ACCESS_FS_REFER, 0, scopes)
     with contextlib.ExitStack() as stack:
@@ -160,7 +174,10 @@ def _furnish(root: Path, working_directory: Path) -> None:
 
 
 def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Grant, int]:
-    """Return a detached bind mount for each grant that exists; a directory comes before what is below it."""
+    """Create a detached bind mount for each granted path that exists, parent directories first.
+
+    Return their descriptors.
+    """
     trees = {}
     for grant in sorted(grants, key=lambda grant: (grant.path.resolve() != grant.path, grant)):
         try:
@@ -175,7 +192,10 @@ def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Gra
 
 
 def _attach_all(trees: dict[Grant, int], revoked: Collection[Path]) -> None:
-    """Work inside the namespace. Mount points are made through a writable copy of its root that only this call has."""
+    """Attach the detached mounts and unmount the ``revoked`` paths. Must run inside the sandbox's mount namespace.
+
+    Mount points are created through a private, writable clone of the read-only root.
+    """
     skeleton = _open_tree(Path("/"), 0)
     try:
         _set_attributes(skeleton, b"", _AT_EMPTY_PATH, remove=_MOUNT_ATTR_RDONLY)

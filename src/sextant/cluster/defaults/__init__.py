@@ -1,1 +1,1 @@
-"""The default configuration of the metrics and telemetry systems: files, scrape jobs and alert rules."""
+"""The default configuration of the metrics server and the Collector: files, scrape jobs and alert rules."""

@@ -126,7 +126,7 @@ def telemetry_configuration(layout: Layout) -> Path:
 
 
 def relocate_telemetry(old: Layout, new: Layout) -> None:
-    """Make a configuration that was copied from another data directory refer to this one."""
+    """Rewrite the paths in a copied ``telemetry.yaml`` from the ``old`` data directory to the ``new`` one."""
     path = new.root / "telemetry.yaml"
     if path.exists():
         text = path.read_bytes()
@@ -150,7 +150,7 @@ def metrics_configuration(layout: Layout) -> Path:
 
 
 def _written(path: Path, default: str) -> Path:
-    """Write the default unless the user has edited the file."""
+    """Write a default configuration file unless the user has edited it, and return its path."""
     wanted = _MARK.format(_digest(default, path.parent)) + default
     present = path.read_bytes().decode(errors="replace") if path.exists() else None
     if present is None or (present != wanted and _is_unedited(present, path.parent)):
@@ -165,5 +165,5 @@ def _is_unedited(text: str, root: Path) -> bool:
 
 
 def _digest(text: str, root: Path) -> str:
-    """Return a digest that is independent of the data directory's location."""
+    """Hash a configuration file's text, ignoring the data directory's path, to detect edits by the user."""
     return hashlib.sha256(text.replace(_quoted(root)[:-1], '"DATA').encode()).hexdigest()[:16]

@@ -85,7 +85,7 @@ def main(directory: str, uid_map: str, gid_map: str) -> int:
 
 
 def make_pid_namespace(lock: int) -> None:
-    """Start the keeper as the first process of a pid namespace, note its pid, and wait until it is ready."""
+    """Fork the init process of a new PID namespace, write its pid to the lock file, and wait until it is ready."""
     check(libc.unshare(CLONE_NEWPID | CLONE_NEWNS), "make pid and mount namespaces")
     reader, writer = os.pipe()
     keeper = fork(lambda: keep(writer, lock))

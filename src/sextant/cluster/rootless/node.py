@@ -107,7 +107,7 @@ async def _run(keeper: int, layout: Layout, settings: ClusterSettings, arguments
 
 
 def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterator[PortForwarder]:
-    """Yield the forwarders by which the node and its pods reach the systems that run outside the namespaces."""
+    """Yield the port forwarders through which a rootless node and its pods reach the components on the host."""
 
     def before_the_bridge() -> socket.socket:
         sock = inside()
@@ -124,7 +124,10 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
 
 
 def _sockets_inside(keeper: int) -> SocketMaker:
-    """Join the keeper's user namespace as root, in order to open sockets in its network namespace."""
+    """Join the rootless node's user namespace as root.
+
+    Return a function that opens sockets in its network namespace.
+    """
     handle = os.open(f"/proc/{keeper}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
     try:
         if ctypes.CDLL(None, use_errno=True).setns(handle, 0):
@@ -136,17 +139,20 @@ def _sockets_inside(keeper: int) -> SocketMaker:
 
 
 def entering(keeper: int, arguments: Sequence[str]) -> list[str]:
-    """The command that runs ``sextant ARGUMENTS`` in the keeper's namespaces."""
+    """Return the command line that runs ``sextant ARGUMENTS`` in the namespaces of the process ``keeper``."""
     return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-P", "-m", "sextant", *arguments]
 
 
 def _environment() -> dict[str, str]:
-    """The supervisor's socket cannot be reached from the node's network namespace."""
+    """Return the environment for a process in the rootless namespaces.
+
+    ``NOTIFY_SOCKET`` is removed, as the supervisor's socket is unreachable from there.
+    """
     return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"} | {"PATH": search_path()}
 
 
 def stop_node(layout: Layout) -> None:
-    """Stop the containers in order, then end whatever is left in the namespaces."""
+    """Stop a rootless node: stop its containers gracefully, then kill all processes left in its namespaces."""
     keeper = lock_holder(layout.keeper_lock)
     if keeper is None:
         return
@@ -161,7 +167,7 @@ def stop_node(layout: Layout) -> None:
 
 
 def _stop_containers(keeper: int, layout: Layout) -> str:
-    """Return why they could not be stopped, "" if they were."""
+    """Stop the containers by running ``sextant down`` in the namespaces. Return an error message, or "" on success."""
     command = entering(keeper, ["down", "--data-dir", str(layout.root)])
     try:
         done = subprocess.run(  # noqa: S603 - our own command

@@ -52,7 +52,7 @@ def _first_free(kind: str) -> int:
 
 
 def why_isolated() -> MissingPrerequisite | None:
-    """Why pods cannot reach other networks, None if they can."""
+    """Return the missing prerequisite for outbound networking from rootless pods, or None if there is none."""
     if not find_program(OUTSIDE_PROGRAM):
         return MissingPrerequisite(OUTSIDE_PROGRAM, f"apt-get install {OUTSIDE_PROGRAM}")
     if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
@@ -68,7 +68,7 @@ def user_name() -> str:
 
 
 def id_range(kind: str) -> tuple[int, int]:
-    """First id and size of the user's range in /etc/subuid or /etc/subgid, the largest if many; (0, 0) without one."""
+    """Return the first id and size of the user's largest range in /etc/subuid or /etc/subgid, or (0, 0)."""
     names = {user_name(), str(os.getuid())}
     own = [(first, size) for owner, first, size in _ranges(kind) if owner in names]
     return max(own, key=lambda found: found[1], default=(0, 0))
@@ -86,7 +86,7 @@ def can_make_namespaces() -> bool:
 
 
 def namespaces_remedy() -> str:
-    """The command that changes the kernel setting that forbids user namespaces here."""
+    """Return the command that lifts this kernel's restriction on unprivileged user namespaces."""
     switches = {
         "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),
         "kernel.unprivileged_userns_clone": ("0", "1"),

@@ -26,7 +26,7 @@ logger = logging.getLogger("sextant.backup")
 
 
 class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A relative ``directory`` starts at the data directory."""
+    """The backup schedule in ``backup.yaml``. A relative ``directory`` is resolved against the data directory."""
 
     directory: str = "backups"
     interval: str = "24h"
@@ -38,7 +38,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_schedule(layout: Layout) -> Schedule | None:
-    """Return None if there is no such file.
+    """Read the backup schedule from ``backup.yaml``, or return None if that file does not exist.
 
     Raises:
         ConfigError: it is invalid.
@@ -53,7 +53,7 @@ def read_schedule(layout: Layout) -> Schedule | None:
 
 
 async def back_up_on_schedule(layout: Layout, clock: Clock) -> None:
-    """Run for ever; the file is read again each time."""
+    """Take scheduled backups until cancelled, rereading ``backup.yaml`` before each check."""
     while True:
         await clock.sleep(CHECK_SECONDS)
         try:
@@ -65,7 +65,7 @@ async def back_up_on_schedule(layout: Layout, clock: Clock) -> None:
 
 
 async def back_up_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
-    """Old archives are deleted only after a new one is complete."""
+    """Take a backup if one is due. Old archives are deleted only after the new one is complete."""
     directory = layout.root / schedule.directory
     make_dir(directory)
     found = [match for path in directory.iterdir() if (match := _ARCHIVE.fullmatch(path.name))]
@@ -81,7 +81,7 @@ async def back_up_if_due(layout: Layout, schedule: Schedule, now: float) -> None
 
 
 async def _back_up(layout: Layout, archive: Path) -> None:
-    """In a process of its own, which gives its memory back."""
+    """Run ``sextant backup`` in a subprocess, so that its memory is released afterwards."""
     words = ("-P", "-m", "sextant", "backup", str(archive), "--data-dir", str(layout.root))
     process = await asyncio.create_subprocess_exec(sys.executable, *words, stderr=asyncio.subprocess.PIPE)
     try:

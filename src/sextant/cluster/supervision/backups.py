@@ -71,7 +71,10 @@ class _Journal(msgspec.Struct):
 
 
 def is_data_directory(layout: Layout) -> bool:
-    """Whether the directory is empty or held a cluster. Common names such as ``store`` and ``logs`` are no evidence."""
+    """Whether a directory is empty or is a cluster's data directory.
+
+    Generic subdirectory names such as ``store`` and ``logs`` are not enough.
+    """
     if layout.cluster_file.exists() or layout.keeper_lock.exists() or layout.restore_journal.exists():
         return True
     if layout.store.is_dir() and (layout.pki / "ca.crt").exists():
@@ -85,7 +88,10 @@ def require_stopped(layout: Layout) -> None:
 
 
 def save(layout: Layout, archive: Path) -> None:
-    """Atomically write the ``KEPT`` paths to an archive that only its owner can read."""
+    """Back up the cluster's state (the ``KEPT`` paths) to a tar archive.
+
+    It is written atomically, and only its owner can read it.
+    """
     require_restore_finished(layout)
     if not layout.store.exists():
         raise BackupError(f"there is no cluster in {layout.root}")

@@ -1,4 +1,4 @@
-"""The supervisor's periodic work: the disk reserve, and rotation of the systems' logs."""
+"""The supervisor's periodic maintenance: managing the reserved disk space and rotating component logs."""
 
 import asyncio
 import logging
@@ -12,7 +12,10 @@ from sextant.cluster.supervision.reserve import DiskReserve, is_full
 from sextant.foundation.clock import Clock
 
 RESERVE_SECONDS = 5.0
-"""Long enough for the node to evict a pod that would only swallow the next piece."""
+"""The interval between checks of the disk reserve.
+
+It gives the node time to evict a pod that would otherwise fill the next released piece too.
+"""
 LOG_SECONDS = 10.0
 MAX_LOG_BYTES = 10 << 20
 

@@ -21,9 +21,9 @@ def has_running_pods(layout: Layout) -> bool:
 
 
 def other_node(layout: Layout) -> Layout | None:
-    """Return another cluster whose running node has the pod bridge that this one's would use.
+    """Return the data directory of another local cluster whose running node already uses the pod bridge, or None.
 
-    A rootless node has a network to itself.
+    A rootless node has its own network namespace, and never conflicts.
     """
     if os.geteuid() != 0 or all(name != POD_BRIDGE for _, name in socket.if_nameindex()):
         return None

@@ -16,7 +16,7 @@ class ReadySocket:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
         self._socket.bind(f"\0{name}")
         self.pings = 0
-        """How many ``WATCHDOG=1`` have come."""
+        """The number of ``WATCHDOG=1`` messages received."""
         self._ready = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(self._socket, self._read)

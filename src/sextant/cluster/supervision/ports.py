@@ -1,4 +1,4 @@
-"""Whether a TCP port is free, and who has it if it is not."""
+"""Checks whether a TCP port is free, and finds the process that listens on it."""
 
 import socket
 from pathlib import Path
@@ -9,7 +9,7 @@ LISTENING = "0A"
 
 
 class PortInUseError(SextantError):
-    """Somebody else listens on the port."""
+    """Another process is listening on the port."""
 
 
 def require_free(address: str, port: int, flag: str) -> None:

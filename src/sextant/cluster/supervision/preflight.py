@@ -59,7 +59,10 @@ def install_programs(wanted: dict[str, str] | None = None) -> None:
 
 
 def can_run_node() -> bool:
-    """Whether this machine can run containers; says what is missing when it cannot, and when they are less isolated."""
+    """Whether this machine can run containers.
+
+    Prints the missing prerequisites, or a warning if isolation is reduced.
+    """
     if os.geteuid() != 0:
         return can_run_rootless()
     missing = [package for program, package in NODE_PROGRAMS.items() if not find_program(program)]
@@ -93,14 +96,14 @@ def require_api_files(layout: Layout) -> None:
 
 
 def require_node_files(layout: Layout) -> None:
-    """Raise where ``kubelet.yaml`` would end every start of the node, or ``backup.yaml`` fail every backup."""
+    """Validate ``kubelet.yaml`` and ``backup.yaml`` before startup, raising if either is invalid."""
     read_schedule(layout)
     if (layout.root / "kubelet.yaml").exists():
         resolve_name("sextant.node.kubeletconfig:read_kubelet_configuration")(layout.root / "kubelet.yaml")
 
 
 def require_confinement_file(layout: Layout) -> None:
-    """Raise if ``confinement.yaml`` would end every start of a confined system."""
+    """Validate ``confinement.yaml`` before startup, as an invalid one would crash every sandboxed component."""
     if (layout.root / "confinement.yaml").exists():
         resolve_name("sextant.cluster.confinement.profile:load_overrides")(layout)
 
@@ -118,7 +121,10 @@ def require_room(layout: Layout) -> None:
 
 
 def require_extras(settings: ClusterSettings) -> None:
-    """Raise if a selected system's extra is not installed, before the selection is saved."""
+    """Raise if an enabled component needs a Python package extra that is not installed.
+
+    This runs before the settings are saved.
+    """
     if lacking := [system for system in chosen(settings) if system.extra and not extras.is_installed(system.extra)]:
         names = ",".join(system.name for system in lacking)
         remedy = extras.how_to_install(",".join(system.extra for system in lacking))
@@ -126,7 +132,7 @@ def require_extras(settings: ClusterSettings) -> None:
 
 
 def require_node(settings: ClusterSettings, layout: Layout) -> None:
-    """Raise where the node could never register, or would take addresses and service rules from another one."""
+    """Raise if the node could never register, or would take over another one's addresses and Service rules."""
     if not settings.node:
         return
     if dns1123_subdomain(name := settings.effective_node_name):

@@ -44,7 +44,7 @@ def load_states(path: Path) -> list[ProcessState]:
 
 
 def last_lines(log_file: Path, count: int, offset: int = 0) -> list[str]:
-    """The last lines that were written to a log after ``offset``; blank ones do not count."""
+    """Return the last ``count`` non-blank lines written to a log file after byte ``offset``."""
     if not log_file.exists():
         return []
     with log_file.open("rb") as file:

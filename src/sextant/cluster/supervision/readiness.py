@@ -38,10 +38,10 @@ class NeverReadyError(NotReadyError):
 
 
 async def check_api(layout: Layout) -> None:
-    """Return when the API server says it is ready.
+    """Check the API server's ``/readyz`` once.
 
     Raises:
-        NotReadyError: it cannot be reached, or says why it is not.
+        NotReadyError: it is unreachable or not ready.
 
     """
     client = _client(layout)
@@ -58,7 +58,7 @@ async def check_api(layout: Layout) -> None:
 
 
 async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
-    """Return when the node's Ready condition holds and its lease has been renewed after ``since`` (Unix time)."""
+    """Check that the node is Ready and has renewed its Lease after ``since`` (Unix time), and raise otherwise."""
     client = _client(layout)
     try:
         node = await client.get(NODES, name)
@@ -81,7 +81,7 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
 
 
 async def check_pods_can_start(layout: Layout, name: str) -> None:
-    """Return when the node is under no pressure and no pod is stuck. ``up`` does not wait for this."""
+    """Check that the node has no pressure condition and that no pod is stuck. ``sextant up`` does not wait for this."""
     client = _client(layout)
     try:
         node = await client.get(NODES, name)

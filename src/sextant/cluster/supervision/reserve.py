@@ -1,6 +1,7 @@
-"""The disk reserve: blocks and inodes that are held back, and given up piece by piece when the disk is full.
+"""The disk reserve: ballast files that hold blocks and inodes, and are deleted piece by piece when the disk is full.
 
-They let the store record deletions and evictions, and let ``up`` and ``down`` run. The content is disposable.
+The freed space lets the store record deletions and evictions, and lets ``up`` and ``down`` run. The files' content is
+disposable.
 """
 
 import contextlib
@@ -52,14 +53,14 @@ def is_full(directory: Path) -> bool:
 
 
 class DiskReserve:
-    """The reserve of one data directory."""
+    """The ballast files of one data directory, which are deleted piece by piece to free space on a full disk."""
 
     def __init__(self, layout: Layout) -> None:
         self._root = layout.root
         self._pieces = [layout.run / "reserve" / str(number) for number in range(PIECES)]
 
     def refill(self) -> None:
-        """Make the missing pieces while there is room for the whole reserve twice over."""
+        """Recreate missing ballast files, as long as the free space is at least twice the size of the whole reserve."""
         for piece in self._pieces:
             if (piece / "blocks").exists():
                 continue
@@ -74,7 +75,10 @@ class DiskReserve:
             (piece / "new").rename(piece / "blocks")
 
     def release(self, *, keep: int = 0) -> bool:
-        """Give up one piece unless only ``keep`` are left; return whether one was given up."""
+        """Free disk space by deleting one piece of ballast, unless only ``keep`` remain.
+
+        Return whether one was deleted.
+        """
         held = [piece for piece in self._pieces if piece.exists()]
         if len(held) <= keep:
             return False
@@ -83,7 +87,10 @@ class DiskReserve:
 
 
 def make_room(layout: Layout) -> None:
-    """For ``up`` and ``down`` on a full disk: free the reserve, and delete writable layers if no container runs."""
+    """Free space on a full disk so that ``up`` and ``down`` can run.
+
+    It releases reserved space, and deletes containers' writable layers if none is running.
+    """
     if not is_full(layout.root):
         return
     DiskReserve(layout).release()

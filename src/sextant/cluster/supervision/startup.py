@@ -1,4 +1,4 @@
-"""Starting a cluster's supervisor, in the foreground or in a session of its own."""
+"""Starts a cluster's supervisor process, in the foreground or detached."""
 
 import asyncio
 import contextlib
@@ -30,10 +30,16 @@ from sextant.foundation.tracing import ENDPOINT_VARIABLE
 from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
 
 _COLLECTOR_NAMES = ",".join(f"otel-collector.kube-system{suffix}" for suffix in ("", ".svc", ".svc.cluster.local"))
-"""The Host of pods' requests, which a rootless node forwards to the collector's loopback port."""
+"""The ``Host`` header values of pods' requests to the Collector.
+
+A rootless node forwards those requests to the Collector's loopback port.
+"""
 
 CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
-"""The OOM killer takes the supervisor, control plane and node last of all, and other systems before Guaranteed pods."""
+"""``oom_score_adj`` values for the core processes and for the other components.
+
+The supervisor, control plane and node are killed last of all; other components are killed before Guaranteed pods.
+"""
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
@@ -104,7 +110,7 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
 
 
 def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
-    """Return the processes of a cluster, in the order of their start."""
+    """Return the specifications of the supervisor's child processes, in start order."""
     name = settings.effective_node_name
     asked = {
         CONTROL_PLANE: lambda _since: wait_until(lambda: check_api(layout)),
@@ -132,7 +138,7 @@ def _is_to_be_confined(system: System) -> bool:
 
 
 async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[ProcessSpec]) -> None:
-    """Keep the files that confined systems see current, until cancelled."""
+    """Keep the bind mounts of all sandboxed components up to date with the host's files, until cancelled."""
     from sextant.cluster.confinement.follower import Follower
 
     def pid_of(part: ProcessSpec) -> int:

@@ -1,7 +1,7 @@
-"""The supervisor of ``sextant up``: one child process per system, started in order and restarted on exit.
+"""The supervisor of ``sextant up``: one child process per component, started in order and restarted on exit.
 
-Promises: a child that exits unexpectedly is restarted with back-off; children are stopped in reverse order within a
-deadline. Does not: touch containers, which belong to their pod monitors and keep running until ``sextant down``.
+A child that exits unexpectedly is restarted with back-off. Children are stopped in reverse order within a deadline.
+Containers are not affected: they belong to their pod monitors and keep running until ``sextant down``.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ class ProcessSpec:
     watchdog_seconds: float = WATCHDOG_SECONDS
     has_hung: bool = False
     environment: dict[str, str] = field(default_factory=dict)
-    """Variables that override the supervisor's own, which ``default_environment`` does not."""
+    """Environment variables for the child. Unlike ``default_environment``, they override inherited ones."""
 
     async def spawn(self) -> asyncio.subprocess.Process:
         environment = self.default_environment | dict(os.environ) | self.environment
@@ -78,9 +78,9 @@ class ProcessSpec:
         return self.process
 
     async def kill_when_hung(self, clock: Clock) -> None:
-        """Once the process has sent no watchdog ping for ``watchdog_seconds``, have it log its stacks and kill it.
+        """Kill the process, after making it dump its stacks, if it sends no watchdog ping for ``watchdog_seconds``.
 
-        Missed looks are counted rather than seconds, so a machine that was suspended loses no process.
+        It counts missed checks rather than elapsed time, so suspending the machine does not kill the process.
         """
         process, channel = self.process, self._channel
         assert process is not None
@@ -118,7 +118,7 @@ class ProcessSpec:
         return f"ended with code {code}: {''.join(last_lines(self.log_file, 1, self.log_offset))}"
 
     async def stop(self) -> None:
-        """SIGTERM, then SIGKILL after the deadline."""
+        """Stop the process with SIGTERM, followed by SIGKILL after the deadline."""
         await self._end()
         self._close_channel()
 
@@ -153,7 +153,10 @@ class Supervisor:
         self._stop.set()
 
     async def run(self, on_ready: Callable[[], None]) -> None:
-        """Start every part in order, call ``on_ready``, watch until told to stop, then stop in reverse order."""
+        """Start the child processes in order, call ``on_ready``, and supervise them until a stop is requested.
+
+        Then stop them in reverse order.
+        """
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self.request_stop)
@@ -221,7 +224,7 @@ class Supervisor:
         self._save()
 
     async def _keep_state_file(self) -> None:
-        """Write what a full disk has refused, once there is room."""
+        """Periodically retry writing the state file after a write failed on a full disk."""
         while not self._stop.is_set():
             with contextlib.suppress(TimeoutError):
                 async with timeout(self._clock, _SAVE_SECONDS):

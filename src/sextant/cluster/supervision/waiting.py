@@ -77,10 +77,10 @@ class _Watch:
         self._progress.show(f"starting: {reason}")
 
     async def check(self, since: float) -> None:
-        """Return when the cluster is ready and kept running.
+        """Check once that the cluster is ready and its supervisor is still running.
 
         Raises:
-            NotReadyError: not yet, or never.
+            NotReadyError: it is not ready yet, or never will be.
 
         """
         self._require_supervisor()

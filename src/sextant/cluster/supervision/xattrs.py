@@ -30,7 +30,7 @@ def records_of(path: Path) -> dict[str, str]:
 
 
 def apply(path: Path, records: Mapping[str, str]) -> None:
-    """Give a file the attributes among ``records``, and warn of each that is refused."""
+    """Set a file's extended attributes from pax records, with a warning for each that cannot be set."""
     for keyword, value in records.items():
         if keyword.startswith(_PREFIX):
             name = keyword.removeprefix(_PREFIX).replace("%3D", "=").replace("%25", "%")

@@ -1,1 +1,1 @@
-"""From a cluster's settings and flags to each system's configuration and credentials."""
+"""Derives each component's configuration and credentials from the cluster's settings and flags."""

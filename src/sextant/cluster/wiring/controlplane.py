@@ -54,12 +54,15 @@ def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str =
 
 
 def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chore]:
-    """Certificate renewal, and snapshots for backups."""
+    """Return the control plane's background tasks: certificate renewal, and serving store snapshots for backups."""
     return [lambda _components: keep_identity(layout, settings, SystemClock()), partial(serve_snapshots, layout)]
 
 
 def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
-    """Return the bundled objects' configuration, which only a ``sextant up`` cluster with a node gets."""
+    """Return the configuration of the component that creates the built-in API objects.
+
+    It is empty unless the cluster was started by ``sextant up`` and has a node.
+    """
     if not settings.node or load_settings(layout) is None:
         return {}
     from sextant.cluster.bundled.component import BundledConfig
@@ -104,7 +107,10 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
 
 
 def _endpoint(settings: ClusterSettings) -> tuple[str, int] | None:
-    """Return where other machines reach this server: the advertised address, else a specific one that it listens on."""
+    """Return the address and port at which other machines reach the API server, or None.
+
+    The advertised address takes precedence over the listen address.
+    """
     address = parse_address(settings.advertise_address or settings.host)
     if address is None or address.is_loopback or address.is_unspecified:
         return None
@@ -156,7 +162,7 @@ def remote_controllers(path: Path) -> Stage:
 
 
 def remote_endpoint(path: Path) -> RemoteEndpoint:
-    """The API server that a kubeconfig names."""
+    """Return the connection settings for the API server in a kubeconfig file."""
     try:
         return RemoteEndpoint(load_file(path).client_config())
     except (KubeconfigError, OSError) as error:

@@ -1,4 +1,4 @@
-"""The cluster's keys and kubeconfigs on disk, made before the control plane starts."""
+"""Creates and renews the cluster's PKI and kubeconfig files. They are written before the control plane starts."""
 
 import asyncio
 import logging
@@ -17,7 +17,10 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic, write_if_changed
 
 RENEWAL_CHECK_SECONDS = 5.0
-"""Short, since the wall clock may jump past an expiry; a check is one comparison."""
+"""The interval between certificate renewal checks.
+
+It is short since the wall clock may jump past an expiry, and a check is one comparison.
+"""
 
 logger = logging.getLogger("sextant.certificates")
 
@@ -39,10 +42,10 @@ def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple
 
 
 async def keep_identity(layout: Layout, settings: ClusterSettings, clock: Clock) -> None:
-    """Renew certificates as they fall due. Servers and clients load them for their next connection; open ones go on.
+    """Renew the cluster's certificates when they are due, until cancelled.
 
-    A renewed authority, once in nine years, ends the process for its supervisor to restart: it is published from
-    memory.
+    Servers and clients load them for their next connection; open connections are unaffected. When the CA is renewed,
+    once in nine years, the process exits so that the supervisor restarts it, because the CA is published from memory.
     """
     authority, due = (layout.pki / "ca.crt").read_bytes(), 0.0
     while True:

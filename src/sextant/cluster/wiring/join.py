@@ -29,7 +29,10 @@ logger = logging.getLogger("sextant.join")
 
 
 async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Collection[str]) -> ClusterSettings:
-    """Get the node's certificates and pod range; returns ``settings`` with that."""
+    """Bootstrap a joining node with a token: obtain its certificates and pod CIDR.
+
+    ``pins`` are the accepted hashes of the cluster's CA. Return ``settings`` updated with the result.
+    """
     async with _connected(ClientConfig(settings.joined, insecure=True)) as stranger:
         authority = await discover_authority(stranger, pins)
     return await _certify(layout, settings, ClientConfig(settings.joined, ca_data=authority, token=token))

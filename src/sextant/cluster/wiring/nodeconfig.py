@@ -1,4 +1,4 @@
-"""The settings of this machine's node and runtime, derived from the cluster's."""
+"""Derives the configuration of the local kubelet and container runtime from the cluster's settings."""
 
 import os
 import zlib
@@ -37,10 +37,10 @@ def policy_mirror_config(layout: Layout) -> MirrorConfig:
 
 
 def kubelet_configuration(layout: Layout) -> KubeletConfiguration:
-    """Read ``kubelet.yaml``. All clusters of a machine share ``/kubepods`` and its default limits.
+    """Read the KubeletConfiguration in ``kubelet.yaml``.
 
-    A cluster beside the machine's own that sets other limits gets a ``cgroupRoot`` to itself, so they hit only its
-    pods.
+    All clusters on a machine share the ``/kubepods`` cgroup and its default limits. A cluster other than the one in
+    /var/lib/sextant gets its own ``cgroupRoot`` if it sets other limits, so that they affect only its pods.
     """
     config = read_kubelet_configuration(layout.root / "kubelet.yaml")
     has_own_limits = config.kube_reserved is not None or config.system_reserved or not config.enforces_allocatable

@@ -19,7 +19,7 @@ def certificates(layout: Layout) -> Iterator[tuple[Path, x509.Certificate]]:
 
 
 def validity_problem(layout: Layout, now: float) -> str:
-    """Return why no client could connect at ``now``, or ""."""
+    """Return an error message if an expired or not yet valid certificate blocks all clients at ``now``, else ""."""
     found = {path.name: certificate for path, certificate in certificates(layout)}
     if "ca.crt" in found and (problem := clock_problem(found["ca.crt"], now)):
         return problem

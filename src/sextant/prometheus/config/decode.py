@@ -35,7 +35,10 @@ _TAGS: Final = {str: "!!str", bool: "!!bool", int: "!!int", float: "!!float"}
 
 Node = Any
 Kinds = Mapping[str, type[Settings]]
-"""Section types by YAML key that are supplied at load time: the service discovery mechanisms."""
+"""The service discovery configuration classes, by YAML key such as ``http_sd_configs``.
+
+The caller passes them to ``load``.
+"""
 
 
 class Unmarshaler(Decoder):
@@ -94,7 +97,7 @@ class Unmarshaler(Decoder):
             setattr(owner, item.name, value)
 
     def value(self, node: Node, kind: Any, empty: str = "") -> Any:
-        """Read a node as a value of ``kind``."""
+        """Decode a YAML node as the Python type ``kind``. ``empty`` is the error message for a null list item."""
         return self.decode(node, Target(kind, null_item_error=empty))
 
     def decode(self, raw: Node, target: Target) -> Any:
@@ -169,7 +172,7 @@ class Unmarshaler(Decoder):
 
 @dataclass(slots=True, kw_only=True)
 class DiscoveryConfigs(Settings):
-    """The decoded ``*_configs`` sections whose types were passed to ``load``, by YAML key."""
+    """The decoded service discovery configurations (``static_configs`` and ``*_sd_configs``), by YAML key."""
 
     by_key: dict[str, list[Any]] = field(default_factory=dict, metadata=HIDDEN)
 

@@ -20,10 +20,10 @@ _RESERVED: Final = frozenset(
 
 
 def at_most_one(words: str, *values: object) -> None:
-    """Check that at most one of the values is set.
+    """Check that at most one of several mutually exclusive settings is set.
 
     Raises:
-        SettingsError: with ``words``.
+        SettingsError: more than one is set; the message is ``words``.
 
     """
     if sum(1 for value in values if value) > 1:
@@ -31,7 +31,7 @@ def at_most_one(words: str, *values: object) -> None:
 
 
 class TLSVersion(str):
-    """``TLS10`` to ``TLS13``."""
+    """A TLS version name in ``tls_config``, from ``TLS10`` to ``TLS13``."""
 
     __slots__ = ()
 
@@ -53,7 +53,7 @@ _ANY_VERSION: Final = TLSVersion()
 
 @dataclass(slots=True, kw_only=True)
 class BasicAuth(Settings):
-    """User name and password."""
+    """The ``basic_auth`` section: user name and password for HTTP basic authentication."""
 
     username: str = ""
     username_file: FileName = NO_FILE
@@ -77,7 +77,7 @@ class Authorization(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class TLS(Settings):
-    """``tls_config``."""
+    """The ``tls_config`` section: TLS settings of an HTTP client."""
 
     ca: str = ""
     cert: str = ""
@@ -183,7 +183,7 @@ class OAuth2(Settings):
 
 @dataclass(slots=True, kw_only=True)
 class Header(Settings):
-    """The values of one header."""
+    """The configured values of one custom HTTP header in ``http_headers``."""
 
     go_type: ClassVar[str] = "config.Header"
 

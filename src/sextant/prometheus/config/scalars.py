@@ -11,7 +11,7 @@ HIDDEN: Final = "<secret>"
 
 
 class Duration(float):
-    """Seconds, written like ``1m30s``."""
+    """A duration in seconds, written like ``1m30s`` in the configuration."""
 
     __slots__ = ()
 
@@ -36,7 +36,7 @@ class Duration(float):
 
 
 class Size(int):
-    """Bytes, written with units like ``15MiB``; ``15MB`` means the same."""
+    """A size in bytes, written like ``15MiB`` in the configuration. ``15MB`` means the same."""
 
     __slots__ = ()
     _NAMES: Final = ("", "K", "M", "G", "T", "P", "E")
@@ -104,7 +104,7 @@ class FileName(str):
 
 
 class Url(str):
-    """A URL whose password is never shown."""
+    """A URL whose password is redacted when it is printed."""
 
     __slots__ = ()
 

@@ -31,10 +31,10 @@ class ResolverSettings:
 
     @classmethod
     def read(cls, path: Path = SETTINGS_FILE) -> "ResolverSettings":
-        """Read the system's settings.
+        """Read the resolver configuration from a ``resolv.conf`` file.
 
         Raises:
-            OSError: there are none.
+            OSError: the file cannot be read.
 
         """
         servers: list[str] = []
@@ -65,10 +65,10 @@ class ResolutionError(Exception):
 
 
 async def resolve(name: str, type_: str, settings: ResolverSettings) -> tuple[Record, ...]:
-    """Return the records of a name, none if it does not exist.
+    """Look up the DNS records of a name. The result is empty if the name does not exist.
 
     Raises:
-        ResolutionError: it is not known whether it does.
+        ResolutionError: the lookup failed without a definite answer.
 
     """
     problems: list[str] = []

@@ -1,4 +1,4 @@
-"""DNS queries and responses of service discovery, encoded by dnspython, which is slow to load and imported late."""
+"""Encoding and decoding of DNS messages for service discovery. dnspython is slow to load, so it is imported lazily."""
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -13,12 +13,15 @@ LARGEST_DATAGRAM: Final = 4096
 
 
 class MessageError(ValueError):
-    """The bytes are no answer to the question."""
+    """A DNS query cannot be encoded, or a response is malformed or does not match the query."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One answer: an address for ``A`` and ``AAAA``, else the name of a host; ``port`` only with ``SRV``."""
+    """A DNS answer record: an IP address for ``A`` and ``AAAA``, else a host name.
+
+    Only ``SRV`` records have a ``port``.
+    """
 
     type: str
     target: str
@@ -54,7 +57,7 @@ def make_query(name: str, type_: str) -> "Message":
 
 
 def question(number: int, name: str, type_: str) -> bytes:
-    """Like ``make_query``, in wire format and with the id ``number``."""
+    """Return a recursive DNS query in wire format, with the message id ``number``."""
     query = make_query(name, type_)
     query.id = number
     return query.to_wire()
@@ -79,7 +82,7 @@ def parse_answer(data: bytes, number: int) -> Answer:
 
 
 def answer_of(response: "Message") -> Answer:
-    """Return the response code and those records of a response that can be targets."""
+    """Convert a dnspython response to an ``Answer``: its response code and the records that can become targets."""
     from dns.flags import TC  # noqa: PLC0415
 
     known = (rrset for rrset in response.answer if rrset.rdtype.name in TYPES and rrset.rdclass.name == "IN")

@@ -1,4 +1,4 @@
-"""The egress policy for a target that was discovered from a namespaced object. No I/O."""
+"""The egress policy (allowed outbound addresses) for scrape targets discovered from namespaced objects. No I/O."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -8,10 +8,11 @@ from sextant.wire.egress import EgressPolicy, parse_address
 
 
 def target_egress(group: TargetGroup, target: Mapping[str, str], rules: Iterable[Rule]) -> EgressPolicy | None:
-    """Return the group's policy, if it has one, trusting what no tenant has chosen.
+    """Return the egress policy for scraping a target, or None if its target group has none.
 
-    That is an address which a relabeling rule spells out, such as a blackbox exporter's, and a loopback pod IP: a node
-    reports one only for a pod in the host's network, which reaches loopback anyway.
+    Addresses that no tenant can choose are allowed in addition. One is an address written literally in a relabeling
+    rule, such as a blackbox exporter's. The other is a loopback pod IP: a node reports one only for a host-network pod,
+    which can reach loopback anyway.
     """
     if group.egress is None:
         return None

@@ -31,7 +31,7 @@ class FileDiscoverer:
         self._sources: dict[str, list[str]] = {}
 
     async def run(self, publish: Publish, clock: Clock) -> None:
-        """Look for changes until cancelled."""
+        """Poll the files and publish changed target groups, until cancelled."""
         interval = min(LOOK_SECONDS, self._settings.refresh_interval)
         read_all_at = 0.0
         while True:

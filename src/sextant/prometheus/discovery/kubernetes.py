@@ -65,7 +65,7 @@ class KubernetesDiscoverer:
         self._needed_by: dict[tuple[str, str], set[str]] = {}
         """For each (kind, key), the keys of the objects that refer to it."""
         self._needs: dict[str, set[tuple[str, str]]] = {}
-        """The inverse of ``needed_by``."""
+        """For each watched object's key, the (kind, key) of the objects that it refers to."""
         self._asking = ""
         self._changed: set[str] = set()
         self._wake = asyncio.Event()
@@ -73,7 +73,7 @@ class KubernetesDiscoverer:
         self._builder = GroupBuilder(settings.role, settings.attach_metadata, self._find)
 
     async def run(self, publish: Publish, clock: Clock) -> None:
-        """Watch until cancelled."""
+        """Watch the Kubernetes objects and publish changed target groups, until cancelled."""
         config = client_config(self._settings)
         client = self._client = connect(config, user_agent=USER_AGENT, clock=clock)
         factory = InformerFactory(client)

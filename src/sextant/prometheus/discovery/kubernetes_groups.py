@@ -1,4 +1,4 @@
-"""Kubernetes objects as target groups, with the ``__meta_kubernetes_`` labels of Prometheus."""
+"""Converts Kubernetes objects to target groups with Prometheus' ``__meta_kubernetes_*`` labels."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,7 +15,11 @@ Find = Callable[[str, str], Object | None]
 
 _PREFIX: Final = "__meta_kubernetes_"
 _APPLIED_MANIFESTS: Final = ("kubectl.kubernetes.io/last-applied-configuration", "kapp.k14s.io/original")
-"""These hold the whole manifest with its environment; discovered labels are shown to callers without credentials."""
+"""Annotations left out of meta labels.
+
+They hold the whole manifest, including environment variables, and discovered labels are shown to unauthenticated
+callers.
+"""
 _INVALID: Final = re.compile(r"[^a-zA-Z0-9_]")
 _NODE_ADDRESSES: Final = ("InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname")
 
@@ -203,7 +207,10 @@ class GroupBuilder:
 
 @dataclass(slots=True)
 class _EndpointTargets:
-    """The targets of endpoints, and one for every port of their pods that no endpoint has."""
+    """Collects the targets of the endpoints roles.
+
+    There is one per endpoint, plus one per backing pod's port that no endpoint covers.
+    """
 
     builder: GroupBuilder
     _targets: list[Labels] = field(default_factory=list)

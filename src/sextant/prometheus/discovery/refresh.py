@@ -17,7 +17,10 @@ async def refresh_loop(
     publish: Publish,
     clock: Clock,
 ) -> None:
-    """Publish what ``refresh`` returns, every ``interval`` seconds. When it fails, the targets known so far stay."""
+    """Call ``refresh`` every ``interval`` seconds and publish its target groups.
+
+    If it fails, the previous targets are kept.
+    """
     while True:
         try:
             groups = await refresh()

@@ -21,7 +21,7 @@ class TargetGroup:
     targets: Sequence[Mapping[str, str]] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
     egress: EgressPolicy | None = field(default=None, compare=False, repr=False)
-    """Set where the targets come from a namespaced object."""
+    """Restricts the addresses that may be scraped. Set if the targets were discovered from a namespaced object."""
 
 
 Publish = Callable[[Sequence[TargetGroup]], None]

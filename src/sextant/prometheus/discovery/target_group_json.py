@@ -22,7 +22,7 @@ def read_groups(
     """Parse a list of target groups, adding ``labels`` to each. ``source`` names a group by its index.
 
     Raises:
-        ListError: the text is not such a list.
+        TargetListError: the text is not such a list.
 
     """
     try:
@@ -71,6 +71,6 @@ def _group(item: Any, place: int, source: str, labels: dict[str, str]) -> Target
 
 
 def gone(known: Sequence[str], groups: Sequence[TargetGroup]) -> Iterator[TargetGroup]:
-    """Yield an empty group for each known source that is no longer present."""
+    """Yield an empty target group, which signals deletion, for each ``known`` source not in ``groups``."""
     present = {group.source for group in groups}
     return (TargetGroup(source) for source in known if source not in present)

@@ -68,7 +68,7 @@ class WebClient:
         self._tls = TlsSource(settings.tls_config)
         self._credentials = Credentials(settings, clock, self._post_for_token)
         self._idle: dict[tuple[Origin, EgressPolicy | None], list[ClientConnection]] = {}
-        """By policy too: a connection must not serve a request that could not have made it."""
+        """Idle connections by origin and egress policy. A request never reuses a connection that its policy forbids."""
         self._for_tokens: WebClient | None = None
 
     async def request(
@@ -95,7 +95,7 @@ class WebClient:
             raise RequestError(f"{method} {shown_url(url)}: context deadline exceeded") from error
 
     async def close(self) -> None:
-        """Drop every connection."""
+        """Close all idle connections."""
         for connections in self._idle.values():
             for connection in connections:
                 connection.abort()

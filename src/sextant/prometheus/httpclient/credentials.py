@@ -35,7 +35,7 @@ class SecretFile:
         self._text = ""
 
     def read(self) -> str:
-        """Return the text.
+        """Return the secret, rereading the file if it has changed.
 
         Raises:
             RequestError: the file cannot be read.

@@ -72,10 +72,13 @@ class TargetSink(Protocol):
 
 @runtime_checkable
 class PreregisteringSink(Protocol):
-    """A ``TargetSink`` that can register new series in chunks before a batch, to avoid blocking the event loop."""
+    """A per-target appender that can create new series in chunks before their samples arrive.
+
+    This keeps a large first scrape from blocking the event loop.
+    """
 
     def expect(self, series: Sequence[Labels]) -> None:
-        """Register series that the next batch will contain, as the same label objects.
+        """Create series ahead of the next batch, which will contain the same label objects.
 
         Raises:
             OSError: the sink would reject them.

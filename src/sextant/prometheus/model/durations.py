@@ -21,10 +21,10 @@ MAX_DURATION: Final = (1 << 63) // 1_000_000
 
 
 def parse_duration(text: str) -> int:
-    """Return the milliseconds of a duration such as ``1h30m``.
+    """Parse a Prometheus duration such as ``1h30m`` into milliseconds.
 
     Raises:
-        ValueError: it is none; the message is Prometheus'.
+        ValueError: the text is not a valid duration; the message is Prometheus'.
 
     """
     if text == "0":

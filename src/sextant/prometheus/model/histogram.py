@@ -23,8 +23,8 @@ class ResetHint(IntEnum):
 class Histogram:
     """A native histogram with float counts.
 
-    Buckets map an index to a non-cumulative count; empty buckets are omitted. The upper bound of bucket i is ``2 ** (i
-    * 2 ** -schema)`` in an exponential schema. With custom buckets it is ``custom_values[i]``, or infinity for the
+    Buckets map an index to a non-cumulative count; empty buckets are omitted. In an exponential schema, the upper bound
+    of bucket i is ``2 ** (i * 2 ** -schema)``. With custom buckets it is ``custom_values[i]``, or infinity for the
     last.
     """
 

@@ -9,7 +9,7 @@ _LEGACY_METRIC: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 
 
 class NameScheme(StrEnum):
-    """``metric_name_validation_scheme``."""
+    """The ``metric_name_validation_scheme``: whether names may be any UTF-8 or only legacy characters."""
 
     LEGACY = "legacy"
     UTF8 = "utf8"

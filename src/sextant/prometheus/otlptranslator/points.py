@@ -31,7 +31,7 @@ class ClassicSample(NamedTuple):
 
 
 def kind_of(metric: Any) -> MetricKind:
-    """Return the part of a metric's type that affects its name."""
+    """Classify an OTLP metric as counter, gauge or other, which determines the suffix of its Prometheus name."""
     data = metric.WhichOneof("data")
     if data == "sum" and metric.sum.is_monotonic:
         return MetricKind.COUNTER
@@ -47,7 +47,10 @@ def type_of(metric: Any) -> str:
 
 
 def is_cumulative(data: Any) -> bool:
-    """Whether Prometheus can store a metric's data. Gauges and summaries have no temporality, and always qualify."""
+    """Whether OTLP metric data has cumulative temporality, which Prometheus requires.
+
+    Gauges and summaries have no temporality, and always qualify.
+    """
     return bool(getattr(data, "aggregation_temporality", _CUMULATIVE) == _CUMULATIVE)
 
 
@@ -57,7 +60,7 @@ def value_of(message: Any) -> float:
 
 
 def exemplar_labels(exemplar: Any, attributes: Mapping[str, str]) -> dict[str, str]:
-    """Return an exemplar's trace labels, followed by its attributes if they fit."""
+    """Return an exemplar's labels: ``trace_id`` and ``span_id``, then its attributes if they fit the length limit."""
     ids = {"trace_id": exemplar.trace_id, "span_id": exemplar.span_id}
     trace = {name: value.hex() for name, value in ids.items() if any(value)}
     labels = trace | {name: value for name, value in attributes.items() if name not in trace}
@@ -72,7 +75,10 @@ def summary_samples(point: Any) -> Iterator[ClassicSample]:
 
 
 def histogram_samples(point: Any) -> Iterator[ClassicSample]:
-    """Yield the sum, the count and the cumulative buckets, each bucket with the exemplars that fall into it."""
+    """Convert an OTLP histogram point to ``_sum``, ``_count`` and cumulative ``_bucket`` samples.
+
+    Each bucket gets the exemplars that fall into it.
+    """
     if point.HasField("sum"):
         yield ClassicSample("_sum", {}, point.sum)
     yield ClassicSample("_count", {}, float(point.count))
@@ -93,7 +99,9 @@ def histogram_samples(point: Any) -> Iterator[ClassicSample]:
 
 
 def native_schema(scale: int) -> int:
-    """Return the schema for an exponential histogram; each step that it is below ``scale`` merges pairs of buckets.
+    """Return the native histogram schema for the ``scale`` of an OTLP exponential histogram.
+
+    A scale above the highest schema is reduced to it; each step down merges pairs of buckets.
 
     Raises:
         ValueError: the scale is too low.

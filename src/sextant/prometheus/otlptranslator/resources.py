@@ -11,7 +11,7 @@ IDENTIFYING: Final = frozenset((SERVICE_NAME, SERVICE_NAMESPACE, SERVICE_INSTANC
 
 
 def identifying_labels(resource: Mapping[str, str]) -> dict[str, str]:
-    """Return ``job`` and ``instance`` of a resource, as far as it has them."""
+    """Derive the ``job`` and ``instance`` labels from a resource's ``service.*`` attributes, if present."""
     labels = {}
     if SERVICE_NAME in resource:
         namespace = resource.get(SERVICE_NAMESPACE)

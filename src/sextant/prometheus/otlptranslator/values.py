@@ -1,4 +1,4 @@
-"""Attributes of OpenTelemetry as texts."""
+"""Conversion of OTLP attribute values to Prometheus label values."""
 
 import base64
 import json
@@ -9,7 +9,7 @@ from sextant.foundation.go.floats import format_json
 
 
 def text_of(value: Any) -> str:
-    """Return an attribute's value as a label has it."""
+    """Convert an OTLP ``AnyValue`` to a label value. Arrays and maps are encoded as JSON."""
     kind = value.WhichOneof("value")
     if kind == "string_value":
         return str(value.string_value)
@@ -20,7 +20,7 @@ def text_of(value: Any) -> str:
 
 
 def texts(attributes: Iterable[Any]) -> Mapping[str, str]:
-    """Return attributes in the order of their names."""
+    """Convert OTLP attributes to a mapping of strings, sorted by key."""
     return {one.key: text_of(one.value) for one in sorted(attributes, key=lambda one: str(one.key))}
 
 
@@ -40,7 +40,7 @@ def _plain(value: Any) -> Any:
 
 
 def _json(value: Any) -> str:
-    """Return a value as JSON in Go's way of writing numbers."""
+    """Encode a value as JSON with sorted keys, formatting numbers as Go does."""
     if isinstance(value, list):
         return f"[{','.join(map(_json, value))}]"
     if isinstance(value, dict):

@@ -36,7 +36,10 @@ class BatchBuilder:
         self._left = (*previous._ending, *previous._left, *previous._reports)  # noqa: SLF001 - its own class
 
     def compare_anew(self) -> None:
-        """Compare the next batch's labels by value, because they will be different objects from the last batch's."""
+        """Make the next staleness check compare label sets by value instead of by identity.
+
+        Needed when the next batch will have new label objects for the same series.
+        """
         self._left = (*self._left, *self._ending)
         self._exposed = self._ending = ()
 
@@ -73,11 +76,14 @@ class BatchBuilder:
         return Batch(time, self._reports, np.array(report), [*self._ending, *gone])
 
     def end(self, time: int) -> Batch:
-        """Return the batch that marks all series stale."""
+        """Return a target's final batch, with a stale marker for each of its series."""
         return Batch(time, (), np.zeros(0), [*self._ending, *self._reports])
 
     def written(self, columns: Columns | None) -> None:
-        """Record that the sink accepted the batch with these columns, or a batch without scraped samples."""
+        """Update staleness tracking after the sink accepted a batch.
+
+        ``columns`` is None if it had no scraped samples.
+        """
         self._left = ()
         if columns is None:
             self._exposed = self._ending = ()
@@ -126,7 +132,7 @@ def _with_times(exemplars: Mapping[int, Sequence[Exemplar]], time: int) -> Mappi
 
 
 def without(columns: Columns, places: set[int]) -> Columns:
-    """Return the columns without the samples at ``places``."""
+    """Return the scraped samples without those at the indexes ``places``."""
     kept = [place for place in range(len(columns.series)) if place not in places]
     index = {place: new for new, place in enumerate(kept)}
 

@@ -13,7 +13,10 @@ COARSEST: Final = -4
 
 
 def finest_schema(factor: float) -> int:
-    """Return the finest schema whose buckets grow by at least ``factor``; 0 and 1 allow all."""
+    """Return the highest native histogram schema whose bucket growth factor is at least ``factor``.
+
+    A factor of 0 or 1 sets no limit.
+    """
     if factor <= 1:
         return FINEST
     return max(COARSEST, min(FINEST, math.floor(-math.log2(math.log2(factor)))))

@@ -117,7 +117,7 @@ def _protocol(name: str, place: str) -> Protocol:
 
 @dataclass(slots=True, kw_only=True)
 class ScrapeConfig(Settings):
-    """One job of ``scrape_configs``. ``inherit`` must have run before anything else reads it."""
+    """The configuration of one scrape job. Call ``inherit`` to apply the global defaults before using it."""
 
     job_name: str = field(default="", metadata=ALWAYS)
     honor_labels: bool = False
@@ -271,7 +271,7 @@ def check_address(address: str) -> None:
 
 @dataclass(slots=True, kw_only=True)
 class ScrapeFile(Settings):
-    """A file that ``scrape_config_files`` names."""
+    """The contents of a file listed in ``scrape_config_files``."""
 
     go_type: ClassVar[str] = "config.ScrapeConfigs"
 

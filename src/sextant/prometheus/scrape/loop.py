@@ -137,7 +137,7 @@ class ScrapeLoop:
                 await self._clock.sleep(due - self._clock.monotonic())
 
     def finish(self) -> None:
-        """Let ``run`` end after the scrape that is under way."""
+        """Ask the scrape loop to stop once the current scrape has finished."""
         self._is_stopping = True
 
     def follow(self, previous: "ScrapeLoop") -> None:
@@ -174,7 +174,10 @@ class ScrapeLoop:
         self.state.last_scrape, self.state.last_duration = time, outcome.duration
 
     def end(self, time: float | None) -> None:
-        """Mark all series stale and close the sink. Without ``time``, another loop takes over and none are marked."""
+        """Write stale markers for all series at ``time`` and close the sink.
+
+        If ``time`` is None, another scrape loop takes over the target and no markers are written.
+        """
         if self.state.last_scrape and time is not None:
             self._is_taken(self._batcher.end(round(time * 1000)), report.Report())
         self._sink.close()

@@ -14,7 +14,7 @@ _SHOWN: Final = 50
 
 
 class SampleAdmission:
-    """``exposition.columns.Admission`` for the samples of one target."""
+    """Computes the final labels of one target's samples: adds target labels, relabels and enforces label limits."""
 
     def __init__(self, labels: Labels, job: ScrapeConfig) -> None:
         self._labels = labels

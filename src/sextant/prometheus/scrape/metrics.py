@@ -32,7 +32,7 @@ class ScrapeMetrics:
     beyond_label_limits: int = 0
     beyond_target_limit: int = 0
     targets_without_form: int = 0
-    """Discovered targets whose labels were invalid."""
+    """The number of discovered targets that were rejected for invalid labels."""
 
     def lines(self) -> list[str]:
         """Return all metrics in the text exposition format."""
@@ -67,7 +67,7 @@ def _counter(name: str, text: str, value: int) -> list[str]:
 
 
 def _durations(name: str, text: str, label: str, found: dict[str, Durations]) -> list[str]:
-    """Return a summary without quantiles."""
+    """Format durations as a summary metric with only ``_sum`` and ``_count``, in the text exposition format."""
     totals = [f"prometheus_{name}_sum{label_text([(label, key)])} {one.total}" for key, one in found.items()]
     counts = [f"prometheus_{name}_count{label_text([(label, key)])} {one.count}" for key, one in found.items()]
     return [*family(f"prometheus_{name}", "summary", text), *totals, *counts]

@@ -55,7 +55,7 @@ class PoolContext:
 
 @dataclass(slots=True)
 class _Built:
-    """The targets of one group."""
+    """The result of relabeling one target group: its kept and dropped targets."""
 
     group: TargetGroup
     kept: list[tuple[Target, Discovered]]
@@ -75,7 +75,7 @@ class ScrapePool:
     def __init__(self, job: ScrapeConfig, surroundings: PoolContext) -> None:
         self.job = job
         self.dropped_count = 0
-        """Targets that relabelling drops."""
+        """The number of targets dropped by relabeling."""
         self._dropped: list[Discovered] = []
         self._around = surroundings
         self._logger = logging.getLogger("sextant.scrape")
@@ -142,7 +142,10 @@ class ScrapePool:
             await self.stop()
 
     def give_away(self) -> dict[Target, _Scraped]:
-        """Hand over the scrape loops, letting each finish its current scrape. Call ``stop`` afterwards."""
+        """Hand the scrape loops over to the pool that replaces this one.
+
+        Each finishes its current scrape. Call ``stop`` afterwards.
+        """
         self._is_over = True
         given, self._scraped = self._scraped, {}
         for item in given.values():

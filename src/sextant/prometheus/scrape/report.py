@@ -26,15 +26,18 @@ class Report:
     kept: int = 0
     added: int = 0
     body_bytes: int = 0
-    """-1 if the body size limit was exceeded."""
+    """The size of the response body, or -1 if it exceeded the body size limit."""
 
     def values(self, *, extra: tuple[float, float] | None) -> list[float]:
-        """Return the values of ``series``; ``extra`` are timeout and sample limit."""
+        """Return the sample values of ``up`` and the ``scrape_*`` series, in the order of ``series``.
+
+        ``extra`` holds the scrape timeout and sample limit, if the extra scrape metrics are enabled.
+        """
         values = [float(not self.error), self.duration, float(self.scraped), float(self.kept), float(self.added)]
         return values if extra is None else [*values, *extra, float(self.body_bytes)]
 
 
 def series(target: Labels, *, has_extra: bool) -> Sequence[Labels]:
-    """Return the labels of a target's report series."""
+    """Return the label sets of a target's ``up`` and ``scrape_*`` series."""
     names = (*_NAMES, *_EXTRA_NAMES) if has_extra else _NAMES
     return [tuple(sorted((*target, (NAME, name)))) for name in names]

@@ -47,7 +47,7 @@ class Scraper:
 
     @cached_property
     def _way(self) -> Route:
-        """The route to the target.
+        """The connection route to the target: direct or through a proxy.
 
         Resolved on first use, so that a bad address fails only its target and not the job.
         """
@@ -80,7 +80,7 @@ class Scraper:
         return ScrapeResponse(body, reply.headers.get("content-type"))
 
     def close(self) -> None:
-        """Drop the connection."""
+        """Close the connection to the target."""
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.abort()

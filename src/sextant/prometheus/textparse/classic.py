@@ -37,7 +37,10 @@ class Group:
 
 @dataclass(slots=True, eq=False)
 class Part:
-    """A member series of a group. ``labels`` are its final labels if it is also kept as a series of its own."""
+    """One component series of a histogram, summary or counter, such as a bucket or ``_created``.
+
+    ``labels`` are its final labels if it is also stored as a series of its own.
+    """
 
     labels: Labels | None
     group: Group
@@ -46,7 +49,7 @@ class Part:
 
 
 Entry = Labels | None | Part
-"""The cache entry of a sample: its labels, None if it is dropped, or its membership in a group."""
+"""A series' entry in the scrape cache: its final labels, None if it is dropped, or a ``Part`` of a grouped metric."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +79,7 @@ class Grouper:
         self._groups: dict[Labels, Group] = {}
 
     def clear(self) -> None:
-        """Forget the groups; series that are known keep theirs."""
+        """Clear the index of groups. Series that are already cached keep their references to their groups."""
         self._groups.clear()
 
     def entry(self, labels: Labels, types: Mapping[str, str]) -> Entry:
@@ -165,7 +168,7 @@ def with_custom_buckets(
 
 @dataclass(slots=True)
 class Relations:
-    """The relations between the samples of a layout, by sample index."""
+    """Links between the samples of a scrape, by index: ``_created`` samples and the parts of classic histograms."""
 
     histograms: list[ClassicHistogram] = field(default_factory=list)
     births: dict[int, int] = field(default_factory=dict)

@@ -40,7 +40,7 @@ class SampleLimitError(ExpositionError):
 
 
 class Admission(Protocol):
-    """Decides which scraped series are kept, and with which labels."""
+    """The parser's metric relabeling hook: decides which scraped series are kept, and with which labels."""
 
     def __call__(self, labels: Labels) -> Labels | None:
         """Return the final labels of a series, or None to drop it.
@@ -61,7 +61,7 @@ class AdmitAll:
 
 @dataclass(slots=True)
 class Columns:
-    """The samples of one scrape that remain after relabeling, as columns.
+    """The samples of one scrape after metric relabeling, as parallel arrays of series and values.
 
     ``series`` is the **same object** as in the previous scrape while the same series arrive in the same order. It has
     no duplicates: the first sample wins among those without timestamps, the last among those with.
@@ -70,9 +70,9 @@ class Columns:
     series: Sequence[Labels]
     values: Floats
     scraped: int = 0
-    """Samples in the exposition."""
+    """The number of samples that the target exposed."""
     kept: int = 0
-    """Samples that remain after relabeling, including duplicates."""
+    """The number of samples that remain after relabeling, including duplicates."""
     histograms: Mapping[int, Histogram] = field(default_factory=dict)
     times: Mapping[int, int] = field(default_factory=dict)
     start_times: Mapping[int, int] = field(default_factory=dict)
@@ -115,7 +115,7 @@ def read(reader: Reader, body: bytes) -> Columns:
 
 @dataclass(slots=True)
 class Selection:
-    """The indexes of the samples that are kept."""
+    """The indexes of a scrape's samples that remain after relabeling and deduplication."""
 
     series: tuple[Labels, ...]
     taken: Integers | None
@@ -126,9 +126,10 @@ class Selection:
     def of(
         cls, labels: Sequence[Labels | None], *, last_counts: Callable[[int], bool] = lambda _: False
     ) -> "Selection":
-        """Select the entries that are not None, deduplicated by identity. Equal labels must be the same object.
+        """Select the samples whose labels are not None (dropped), keeping one sample per series.
 
-        ``last_counts`` says whether a later sample of a series replaces an earlier one.
+        Series are compared by identity, so equal labels must be the same object. With ``last_counts`` the last
+        duplicate wins, otherwise the first.
         """
         flags = [item is not None for item in labels]
         series = [item for item in labels if item is not None]

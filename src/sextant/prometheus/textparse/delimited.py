@@ -1,4 +1,4 @@
-"""Splits a protobuf exposition into pieces that are safe to decode, as decoding can take 50 times the memory."""
+"""Splits a protobuf scrape response into size-limited chunks, as decoding can take 50 times the input's memory."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -25,7 +25,7 @@ def messages_in(body: bytes) -> Iterator[tuple[int, memoryview]]:
 
 
 def pieces_of(message: memoryview) -> Iterator[memoryview]:
-    """Yield runs of whole fields; each is a message of the same type."""
+    """Split a large protobuf message at field boundaries. Each chunk decodes as a message of the same type."""
     start = at = 0
     while len(message) - start > WHOLE_BYTES:
         tag, at = _varint(message, at)

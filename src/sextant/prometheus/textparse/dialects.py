@@ -18,7 +18,7 @@ _OPENMETRICS_TYPES: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class MetadataLine:
-    """One of ``HELP``, ``TYPE`` and ``UNIT`` with the family and the text."""
+    """A parsed ``# HELP``, ``# TYPE`` or ``# UNIT`` line: the keyword, the metric family's name and the text."""
 
     keyword: str
     family: str
@@ -27,9 +27,10 @@ class MetadataLine:
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """A text exposition format.
+    """The syntax of one text exposition format: Prometheus text or OpenMetrics.
 
-    ``head`` matches a line up to its value, ``metadata`` a metadata line, ``remark`` a comment.
+    The regular expression ``head`` matches a sample line up to its value, ``metadata`` matches a HELP, TYPE or UNIT
+    line, and ``remark`` matches a comment.
     """
 
     head: re.Pattern[bytes]

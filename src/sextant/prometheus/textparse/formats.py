@@ -12,7 +12,7 @@ from sextant.prometheus.textparse.text import TextReader
 
 
 class Protocol(StrEnum):
-    """Names of ``scrape_protocols``."""
+    """An exposition format that can be listed in ``scrape_protocols``."""
 
     OPENMETRICS_0_0_1 = "OpenMetricsText0.0.1"
     OPENMETRICS_1_0_0 = "OpenMetricsText1.0.0"

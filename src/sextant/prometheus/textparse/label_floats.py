@@ -11,7 +11,7 @@ def format_float(value: float) -> str:
 
 
 def with_plain_bounds(labels: Labels, kind: str) -> Labels:
-    """Write the ``le`` of a histogram's bucket, or the ``quantile`` of a summary, as OpenMetrics does."""
+    """Normalize a histogram's ``le`` label or a summary's ``quantile`` label to OpenMetrics' float format."""
     name = {"histogram": "le", "summary": "quantile"}.get(kind)
     return labels if name is None else tuple((key, _plain(value) if key == name else value) for key, value in labels)
 

@@ -24,12 +24,15 @@ class Samples:
     values: list[Floats] = field(default_factory=list)
     stamped: list[Integers] = field(default_factory=list)
     times: list[Integers] = field(default_factory=list)
-    """Milliseconds since 1970 for each of ``stamped``."""
+    """The explicit timestamps, in Unix milliseconds, of the samples whose indexes are in ``stamped``."""
     exemplars: dict[int, Exemplar] = field(default_factory=dict)
     metadata: dict[str, Metadata] = field(default_factory=dict)
 
     def add(self, numbers: Numbers, milliseconds: float) -> None:
-        """Append the next samples; ``milliseconds`` is the unit of their times."""
+        """Append parsed values and timestamps.
+
+        ``milliseconds`` is the factor that converts the timestamps to milliseconds.
+        """
         if numbers.stamped is not None and numbers.times is not None:
             self.stamped.append(numbers.stamped + self.count)
             self.times.append((numbers.times * milliseconds).astype(np.int64))
@@ -53,7 +56,10 @@ class Samples:
 
 @dataclass(slots=True)
 class Layout:
-    """The mapping from lines to series, computed once and reused while the lines stay the same."""
+    """The cached mapping from a scrape's sample lines to output series.
+
+    It is reused while the target exposes the same series in the same order.
+    """
 
     selection: Selection
     relations: Relations | None
@@ -105,7 +111,7 @@ class Layout:
         return {places[place]: item for place, item in by_place.items() if place in places}
 
     def _relate(self, relations: Relations, values: Floats, columns: Columns) -> None:
-        """Add start times and converted histograms."""
+        """Add start timestamps from ``_created`` samples, and converted classic histograms, to ``columns``."""
         if relations.births:
             born = {place: int(values[birth] * 1000) for place, birth in relations.births.items()}
             columns.start_times = self._by_series(born)

@@ -19,7 +19,7 @@ NEWLINE: Final = 10
 
 @dataclass(slots=True)
 class Piece:
-    """Some whole lines of a body."""
+    """A chunk of a scrape response that consists of whole lines."""
 
     data: NDArray[np.uint8]
     begins: Integers
@@ -60,7 +60,11 @@ def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]
 
 @dataclass(slots=True)
 class Lines(Generic[E]):
-    """Cached line heads: for a sample the text before its value, for any other line the whole line with its newline."""
+    """The scrape cache for text formats: each line of a scrape without its sample value.
+
+    The cached part is called the line's head. For a sample it is the text before the value; for any other line it is
+    the whole line with its newline.
+    """
 
     heads: bytes
     """All heads, concatenated."""
@@ -103,7 +107,10 @@ class Lines(Generic[E]):
         return places if found == self.heads[self.ends[start] : self.ends[end]] else None
 
     def line_after(self, head: bytes, start: int, within: int) -> int:
-        """Return the line after the one with ``head``, looked for from ``start`` on; ``start`` where there is none."""
+        """Find where to resume matching: the index of the cached line after the one that begins with ``head``.
+
+        Only ``within`` lines from ``start`` are searched. Return ``start`` if there is no match.
+        """
         last = min(start + within, len(self))
         place = self.heads.find(head, int(self.ends[start]), int(self.ends[last])) if start < last else -1
         line = int(np.searchsorted(self.ends, place)) if place >= 0 else start
@@ -111,7 +118,7 @@ class Lines(Generic[E]):
 
 
 def join(parts: list[Lines[E]]) -> Lines[E]:
-    """Return the lines of all parts as one."""
+    """Concatenate runs of cached lines into one ``Lines``."""
     if len(parts) == 1:
         return parts[0]
     return Lines(

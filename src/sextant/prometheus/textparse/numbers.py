@@ -23,7 +23,10 @@ _NAMED: Final = frozenset(name.encode() for word in ("inf", "infinity") for name
 
 @dataclass(slots=True)
 class Numbers:
-    """Parsed values, and for lines with timestamps their indexes and unscaled timestamps."""
+    """The sample values parsed from a run of lines.
+
+    For lines with a timestamp, it also holds their indexes and their timestamps in the format's own unit.
+    """
 
     values: Floats
     stamped: Integers | None = None

@@ -1,4 +1,7 @@
-"""The delimited protobuf form, ``io.prometheus.client.MetricFamily``, the only one that carries native histograms."""
+"""The parser for Prometheus' protobuf exposition format: length-delimited ``MetricFamily`` messages.
+
+It is the only format that carries native histograms.
+"""
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
@@ -62,7 +65,7 @@ Key = tuple[object, ...]
 
 @dataclass(slots=True)
 class _Found:
-    """The samples of one scrape, by index."""
+    """Accumulates the samples of one protobuf scrape, by sample index, before relabeling."""
 
     keys: list[Key] = field(default_factory=list)
     values: list[float] = field(default_factory=list)
@@ -95,7 +98,7 @@ class ProtobufReader:
         self._families: dict[str, Metadata] = {}
 
     def reading(self, body: bytes) -> Reading:
-        """Read ``body``."""
+        """Parse a protobuf scrape response incrementally, yielding regularly so that the event loop can run."""
         found = _Found()
         limit = max_entries(self._limit)
         for step, _ in enumerate(self._read_metrics(body, found), 1):
@@ -109,7 +112,7 @@ class ProtobufReader:
         return self._columns(found)
 
     def _read_metrics(self, body: bytes, found: _Found) -> Iterator[None]:
-        """Yield after each metric, and after a family without any."""
+        """Parse the metrics of ``body`` into ``found``, yielding control after each metric and each empty family."""
         for family in _families(body):
             if not family.metric:
                 yield
@@ -222,7 +225,10 @@ class ProtobufReader:
 
 
 def _families(body: bytes) -> Iterator[Any]:
-    """Yield the families, a large one several times with some of its metrics."""
+    """Decode the ``MetricFamily`` messages of a response.
+
+    A large family is yielded in several parts, each with a subset of its metrics.
+    """
     for at, message in messages_in(body):
         head: dict[str, Any] = {}
         for piece in pieces_of(message):

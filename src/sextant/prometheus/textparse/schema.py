@@ -1,7 +1,7 @@
 """Builds protobuf message classes from a compact table, using Google's library and no generated code.
 
-One message a line: ``Name: number name type, …``; ``*`` before a type means repeated. Scalars are named as in .proto
-files; every other type is the name of a message.
+Each line defines one message: ``Name: number name type, …``; ``*`` before a type means repeated. Scalars are named as
+in .proto files; every other type is the name of a message.
 """
 
 from collections.abc import Mapping

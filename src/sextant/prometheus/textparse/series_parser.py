@@ -18,14 +18,14 @@ _ESCAPE: Final = re.compile(r'\\([\\"n])')
 
 
 def unescape(text: str) -> str:
-    r"""Resolve ``\\``, ``\"`` and ``\n``; any other backslash stands for itself."""
+    """Unescape backslashes, double quotes and newlines in exposition text. Any other backslash is kept literally."""
     if "\\" not in text:
         return text
     return _ESCAPE.sub(lambda match: "\n" if match[1] == "n" else match[1], text)
 
 
 def family_name(text: str) -> str:
-    """Return the name in a line of metadata, which may be quoted."""
+    """Return the metric family name from a HELP, TYPE or UNIT line, unquoting it if necessary."""
     return unescape(text[1:-1]) if text.startswith('"') else text
 
 

@@ -47,7 +47,7 @@ class TextReader:
     _lines: Lines[Entry]
     _layout: Layout
     _known: dict[bytes, Entry]
-    """Cache entries by line head."""
+    """The scrape cache: the relabeling result for each series, keyed by the line's text before its value."""
     _same: dict[Labels, Labels]
     _families: dict[str, Metadata]
     _types: dict[str, str]
@@ -76,7 +76,7 @@ class TextReader:
         self._forget()
 
     def reading(self, body: bytes) -> Reading:
-        """Read ``body``."""
+        """Parse a text scrape response incrementally, yielding regularly so that the event loop can run."""
         content = self._dialect.content(body)
         samples = Samples()
         follower = LineMatcher(self._lines)
@@ -135,7 +135,7 @@ class TextReader:
         return SampleLimitError(text, scraped=scraped, kept=max(kept, scraped))
 
     def _read_lines(self, piece: Piece, samples: Samples) -> Generator[None, None, Lines[Entry]]:
-        """Look at each line by itself."""
+        """Parse a chunk line by line: the slow path for lines that do not match the previous scrape."""
         heads: list[bytes] = []
         entries: list[Entry] = []
         are_samples: list[bool] = []

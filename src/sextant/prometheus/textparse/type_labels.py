@@ -1,4 +1,4 @@
-"""The feature ``type-and-unit-labels``: a series carries its family's metadata as ``__type__`` and ``__unit__``."""
+"""The ``type-and-unit-labels`` feature: adds a metric's type and unit as the labels ``__type__`` and ``__unit__``."""
 
 from collections.abc import Mapping
 

@@ -20,7 +20,7 @@ def is_archive(data: bytes) -> bool:
 
 
 def unpack(data: bytes, folder: Path, max_bytes: int) -> None:
-    """Write the regular files, and nothing outside ``folder``."""
+    """Extract the regular files of a zip or tar.gz archive into ``folder``. Nothing is written outside it."""
     written = 0
     try:
         for number, (name, content) in enumerate(_entries(data)):

@@ -1,4 +1,4 @@
-"""The part of ``serving.kserve.io/v1beta1`` that is served."""
+"""The supported subset of KServe's InferenceService API, ``serving.kserve.io/v1beta1``."""
 
 from typing import Annotated, Any, Literal
 
@@ -76,4 +76,4 @@ class Status(Struct, rename="camel", omit_defaults=True):
     ],
 )
 class InferenceService(CustomResource[Spec, Status]):
-    """A model and how its revisions share the traffic."""
+    """KServe's InferenceService resource: a model to serve, and the traffic split between its revisions."""

@@ -1,4 +1,4 @@
-"""From a ``storageUri`` to a loaded model."""
+"""Downloads and loads the model that an InferenceService's ``storageUri`` refers to."""
 
 import asyncio
 from pathlib import Path
@@ -28,9 +28,10 @@ async def load_model(
     *,
     volumes: Path | None = None,
 ) -> Model:
-    """Load the model at ``uri``. ``egress`` applies to addresses and host files; a claim is the namespace's own.
+    """Fetch and load the model at a KServe ``storageUri``.
 
-    ``volumes`` is where the node keeps the volumes that it provisions.
+    The ``egress`` policy restricts network addresses and host files. A ``pvc://`` claim must be in ``namespace``.
+    ``volumes`` is the directory of the node's provisioned volumes.
     """
     if uri.startswith("gs://") and not image_policy:
         return await _load_bucket(uri)

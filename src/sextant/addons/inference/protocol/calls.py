@@ -22,7 +22,7 @@ _UNSUPPORTED = frozenset({"classification", "shared_memory_region", "config"})
 
 
 def check_parameters(names: Iterable[str]) -> None:
-    """Refuse the parameters of extensions that would change an answer."""
+    """Reject request parameters of unsupported protocol extensions, as ignoring them would change the response."""
     if found := _UNSUPPORTED.intersection(names):
         raise InferenceError(f"the parameter '{min(found)}' is not supported")
 

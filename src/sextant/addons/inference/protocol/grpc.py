@@ -1,4 +1,4 @@
-"""The protocol over gRPC."""
+"""The gRPC transport of the Open Inference Protocol."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
@@ -17,7 +17,7 @@ from sextant.wire.grpc.server import AsyncCall, Services, UnaryCall
 
 SERVICE = "/inference.GRPCInferenceService/"
 _CONTENTS = {f"{sign.upper()}{bits}": sign for sign in ("int", "uint") for bits in (8, 16, 32)}
-"""The datatypes that share a field of ``contents``."""
+"""The field of ``InferTensorContents`` for each integer datatype. Several datatypes share one field."""
 
 
 def services(calls: Calls, max_request_bytes: int) -> Services:

@@ -54,7 +54,7 @@ class _Control(Struct):
 
 
 class HttpProtocol:
-    """The handler of everything below ``/v2``."""
+    """The HTTP handler for the Open Inference Protocol's endpoints under ``/v2``."""
 
     def __init__(self, calls: Calls, max_request_bytes: int) -> None:
         self._calls = calls

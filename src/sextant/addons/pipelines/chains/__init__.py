@@ -1,1 +1,1 @@
-"""Provenance of finished runs, signed and stored beside the images that they report."""
+"""Tekton Chains: signs the provenance of finished runs and pushes it next to the images that they built."""

@@ -1,4 +1,4 @@
-"""SLSA provenance v1 of a run, from the results and parameters that Tekton Chains calls type hints."""
+"""Builds the SLSA v1 provenance of a Tekton run from its type-hinted results and parameters, as Tekton Chains does."""
 
 import re
 from collections.abc import Iterator
@@ -19,7 +19,10 @@ _USER_INFO = re.compile(r"(https?://)[^/?#\s]*@", re.IGNORECASE)
 
 
 def built_images(run: JSONObject) -> list[Reference]:
-    """Return the images in the results ``*IMAGE_URL`` with ``*IMAGE_DIGEST``, ``IMAGES`` and ``*ARTIFACT_OUTPUTS``."""
+    """Return the images that a run reports as built, through Tekton Chains' type-hinted results.
+
+    Those are ``*IMAGE_URL`` with ``*IMAGE_DIGEST``, ``IMAGES`` and ``*ARTIFACT_OUTPUTS``.
+    """
     results = values_of(run["status"].get("results"))
     names: list[str] = []
     for name, value in results.items():
@@ -36,7 +39,10 @@ def built_images(run: JSONObject) -> list[Reference]:
 
 
 def builder_id(run: JSONObject) -> str:
-    """Name the Task or Pipeline if it is stored in the run's own namespace, else only the run."""
+    """Return the SLSA builder ID of a run.
+
+    It names the Task or Pipeline if that is stored in the run's own namespace, and otherwise only the run.
+    """
     namespace, source = run["metadata"]["namespace"], source_of(run)
     definition = KINDS[run["kind"].removesuffix("Run")]
     if source and source["uri"] == definition.path(namespace, source["entryPoint"]):
@@ -45,9 +51,10 @@ def builder_id(run: JSONObject) -> str:
 
 
 def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> Statement:
-    """Return the provenance of ``run``.
+    """Return the in-toto statement with the SLSA provenance of ``run``.
 
-    ``whole`` is its PipelineRun or itself, and ``parts`` that one's finished children.
+    ``whole`` is the parent PipelineRun, or ``run`` itself if it has none. ``parts`` are the finished child runs of
+    ``whole``.
     """
     status, found = run["status"], (dependency for part in (whole, *parts) for dependency in _dependencies(part))
     predicate = {
@@ -74,7 +81,7 @@ def provenance(run: JSONObject, whole: JSONObject, parts: list[JSONObject]) -> S
 
 
 def without_credentials(value: Any) -> Any:
-    """Take passwords and tokens out of URLs: provenance is read by all who may pull the image."""
+    """Strip passwords and tokens from all URLs in a value, as anyone who can pull the image can read its provenance."""
     if isinstance(value, dict):
         return {key: without_credentials(inner) for key, inner in value.items()}
     if isinstance(value, list):
@@ -99,7 +106,7 @@ def _dependencies(run: JSONObject) -> Iterator[JSONObject]:
 
 
 def _declared_params(run: JSONObject) -> dict[str, Value]:
-    """Return only the declared parameters.
+    """Return a run's values for the parameters that its task or pipeline declares.
 
     Extra ones do not affect the build, so they are no evidence of its source.
     """

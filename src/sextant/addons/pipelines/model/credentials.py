@@ -1,4 +1,4 @@
-"""The secrets of a run's service account as the files that git, ssh and registry clients read."""
+"""Converts the Secrets of a run's service account to credential files for git, ssh and registry clients."""
 
 import base64
 import json
@@ -14,7 +14,10 @@ _BASIC, _SSH = "kubernetes.io/basic-auth", "kubernetes.io/ssh-auth"
 
 
 def credential_files(secrets: list[JSONObject]) -> dict[str, str]:
-    """Return texts by their path below the home directory. Annotations name the hosts, as in ``tekton.dev/git-0``."""
+    """Return the contents of git, ssh and Docker credential files, by path relative to the home directory.
+
+    Secret annotations such as ``tekton.dev/git-0`` name the hosts.
+    """
     files: dict[str, str] = defaultdict(str)
     logins = secret_credentials(secrets)
     for secret in secrets:

@@ -1,4 +1,4 @@
-"""Tekton's kinds and their definitions. The schemas guarantee the shape of all that the controller reads."""
+"""Tekton's resource types and their CRDs. The schemas validate every field that the controller reads."""
 
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject

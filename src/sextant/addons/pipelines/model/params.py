@@ -39,7 +39,10 @@ def as_pairs(values: Variables) -> list[JSONObject]:
 
 
 def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -> dict[str, Value]:
-    """Return ``context`` and the ``params.…``. Values may use the context, and defaults other parameters as well."""
+    """Bind parameter values to their declarations, and return the ``params.*`` variables together with ``context``.
+
+    Given values may refer to context variables. Defaults may also refer to other parameters.
+    """
     variables = {**context, **{f"params.{name}": substitute_value(value, context) for name, value in given.items()}}
     for param in _in_order(declared, given):
         name, key = param["name"], f"params.{param['name']}"
@@ -62,9 +65,9 @@ def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -
 
 
 def _in_order(declared: Iterable[JSONObject], given: Variables) -> list[JSONObject]:
-    """Return the parameters, each after those that its default waits for.
+    """Sort parameter declarations so that each follows the parameters that its default refers to.
 
-    The default of a step action may name its task's parameter of the same name, which is no circle.
+    A StepAction's default may refer to its task's parameter of the same name; that is not a cycle.
     """
     named = {f"params.{param['name']}": param for param in declared}
     waiting = {key for key, one in named.items() if one["name"] not in given}

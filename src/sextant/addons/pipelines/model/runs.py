@@ -14,14 +14,17 @@ from sextant.foundation.jsonio import JSONObject
 DEFAULT_TIMEOUT = "1h0m0s"
 ON_ERROR = "pipeline.tekton.dev/pipeline-task-on-error"
 MAX_RUN_BYTES = 1400 << 10
-"""Leaves room for a last condition below the store's limit for one object."""
+"""Maximum serialized size of a run. It leaves room for a final condition below the store's object size limit."""
 
 _CHANGEABLE = {"status": "", "statusMessage": ""}
 _NOT_INHERITED = ("kubectl.kubernetes.io/", "chains.tekton.dev/")
 
 
 class RunError(SextantError):
-    """A run has failed. ``reason`` is the condition's reason; empty means its kind's validation failure."""
+    """A TaskRun or PipelineRun has failed.
+
+    ``reason`` goes into its ``Succeeded`` condition; empty means the validation failure reason of the run's kind.
+    """
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message)
@@ -42,7 +45,7 @@ def has_succeeded(run: JSONObject) -> bool:
 
 
 def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now: float) -> None:
-    """Set the ``Succeeded`` condition. Any value but None ends the run."""
+    """Set a run's ``Succeeded`` condition. ``succeeded`` of None means Unknown; True or False finishes the run."""
     status = "Unknown" if succeeded is None else str(succeeded)
     fresh = {"type": "Succeeded", "status": status, "reason": reason, "message": message}
     if not fresh.items() <= condition_of(run).items():
@@ -66,12 +69,12 @@ def check_storable(run: JSONObject, reason: str) -> None:
 
 
 def is_same_work(spec: JSONObject, other: JSONObject) -> bool:
-    """Whether the specs of two runs differ at most in a request to stop."""
+    """Whether two run specs are equal apart from the fields that cancel or stop a run."""
     return spec | _CHANGEABLE == other | _CHANGEABLE
 
 
 def seconds_of(timeout: object) -> float:
-    """Return a timeout in whole seconds, as the API's times have them; zero means none."""
+    """Parse a Tekton timeout into whole seconds, the precision of API timestamps. Zero means no timeout."""
     try:
         seconds = parse_seconds(str(timeout))
     except ValueError as problem:
@@ -96,7 +99,10 @@ def child_name(name: str) -> str:
 
 
 def child_metadata(run: JSONObject, name: str, *additions: JSONObject) -> JSONObject:
-    """Return the metadata of something that ``run`` owns: its labels and annotations, then those of ``additions``."""
+    """Build the metadata of an object owned by ``run``.
+
+    It has an owner reference and the run's labels and annotations, overlaid with those of ``additions``.
+    """
     own = run["metadata"]
     owner = {
         "apiVersion": f"{GROUP}/v1",
@@ -114,7 +120,7 @@ def child_metadata(run: JSONObject, name: str, *additions: JSONObject) -> JSONOb
 
 
 def owner_of(child: JSONObject) -> JSONObject:
-    """Return the reference to an object's controller, empty without one."""
+    """Return an object's controller owner reference, or an empty dictionary if it has none."""
     return next(
         (
             owner_reference
@@ -126,7 +132,10 @@ def owner_of(child: JSONObject) -> JSONObject:
 
 
 def with_claims(run: JSONObject, bindings: list[JSONObject]) -> tuple[list[JSONObject], list[JSONObject]]:
-    """Return workspace bindings in which each claim template has become a claim, and the claims to create."""
+    """Replace each ``volumeClaimTemplate`` in workspace bindings with a PVC.
+
+    Return the new bindings and the PVCs to create.
+    """
     bound, claims = [dict(binding) for binding in bindings], []
     for binding in bound:
         if template := binding.pop("volumeClaimTemplate", None):

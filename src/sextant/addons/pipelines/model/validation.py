@@ -126,7 +126,7 @@ def _passed(task: JSONObject) -> list[JSONObject]:
 
 
 def task_variables(task: JSONObject) -> list[str]:
-    """Return the ``tasks.…`` that a pipeline task uses; those within a nested pipeline are that pipeline's own."""
+    """Return the ``$(tasks.*)`` variables that a pipeline task refers to, except those inside an embedded pipeline."""
     return list(names_in(task | {"pipelineSpec": None, "displayName": None}, "tasks."))
 
 
@@ -135,7 +135,7 @@ def dependencies(task: JSONObject) -> set[str]:
 
 
 def in_order(tasks: list[JSONObject]) -> list[JSONObject]:
-    """Return the tasks, each after those that it depends on."""
+    """Sort pipeline tasks topologically, so that each follows its dependencies."""
     named = by_name(tasks)
     try:
         return [

@@ -21,7 +21,10 @@ def name_of(use: re.Match[str]) -> str:
 
 
 def names_in(document: Any, prefix: str = "") -> Iterator[str]:
-    """Yield the variables that begin with ``prefix``, anywhere but in descriptions."""
+    """Yield the names of the ``$(...)`` variables in ``document`` that begin with ``prefix``.
+
+    Descriptions are skipped.
+    """
     if isinstance(document, str):
         yield from (name for name in map(name_of, VARIABLE.finditer(document)) if name.startswith(prefix))
     elif isinstance(document, dict):
@@ -34,7 +37,7 @@ def names_in(document: Any, prefix: str = "") -> Iterator[str]:
 
 
 def look_up(name: str, variables: Variables) -> Value | None:
-    """Return a variable, or a key of one that is an object."""
+    """Return the value of a Tekton variable, or None. ``NAME.KEY`` selects a key of an object variable."""
     if name in variables:
         return variables[name]
     whole, _, key = name.rpartition(".")
@@ -50,7 +53,7 @@ def substitute(document: Any, variables: Variables, aliases: Mapping[str, str] |
 
 
 def substitute_value(value: Value, variables: Variables) -> Value:
-    """Put the variables into the value of a parameter or result."""
+    """Substitute ``$(...)`` variables in the value of a parameter or result."""
     filled: Value = substitute({"value": value}, variables)["value"]
     return filled
 

@@ -1,1 +1,1 @@
-"""A PipelineRun is a graph of TaskRuns."""
+"""Execution of Tekton PipelineRuns, each as a dependency graph of TaskRuns."""

@@ -21,7 +21,10 @@ _PARENTS = "tekton.dev/parentPipelines"
 
 
 def children_of(run: JSONObject, task: JSONObject, variables: Variables) -> list[JSONObject]:
-    """Return one run for each combination of the task's matrix, with its ``displayName`` beside its ``kind``."""
+    """Build the child runs of a pipeline task, one for each matrix combination.
+
+    Each also has a top-level ``displayName`` key.
+    """
     variables = {**variables, "context.pipelineTask.retries": str(task.get("retries", 0))}
     filled = substitute(
         {key: value for key, value in task.items() if key not in ("taskSpec", "pipelineSpec", "displayName")}, variables
@@ -92,7 +95,10 @@ def _workspaces(run: JSONObject, task: JSONObject, variables: Variables) -> list
 
 
 def _execution(task: JSONObject, settings: JSONObject) -> JSONObject:
-    """Return a child's execution settings. Without its own timeout, only the pipeline's applies."""
+    """Return a child run's execution settings, such as its timeout, service account and pod template.
+
+    If the task has no timeout, only the pipeline's applies.
+    """
     timeout = settings.get("timeout", task.get("timeout", "0s"))
     if is_pipeline(task):
         template = {key: settings[key] for key in ("serviceAccountName", "podTemplate") if key in settings}

@@ -1,4 +1,4 @@
-"""The combinations of parameters that a matrix stands for."""
+"""Expansion of a pipeline task's ``matrix`` into parameter combinations."""
 
 import math
 
@@ -11,9 +11,10 @@ MAX_COMBINATIONS = 256
 
 
 def combinations(matrix: JSONObject) -> list[dict[str, Value]]:
-    """Expand a matrix, with the first parameter varying fastest. No matrix gives one combination, an empty array none.
+    """Expand a Tekton matrix into parameter combinations, with the first parameter varying fastest.
 
-    An ``include`` extends each combination that it agrees with, and is one more if it shares no value with any.
+    No matrix gives one combination, and an empty array gives none. An ``include`` entry extends each combination that
+    it matches. If it shares no value with any, it is added as a new combination.
     """
     axes, included = (
         values_of(matrix.get("params")),

@@ -58,7 +58,7 @@ _REQUESTED = {"Cancelled": Skip.STOPPING, "CancelledRunFinally": Skip.CANCELLED,
 
 @dataclass(slots=True)
 class _Task:
-    """A pipeline task: the children that it has, and those that it should have."""
+    """The state of one pipeline task during a reconcile: its existing and its desired child runs."""
 
     spec: JSONObject
     present: list[JSONObject]
@@ -80,9 +80,10 @@ def pipeline_variables(run: JSONObject, pipeline: JSONObject) -> dict[str, Value
 
 
 class Plan:
-    """A PipelineRun's next actions: runs to ``create`` and ``cancel``, and the next deadline ``wake``.
+    """The actions computed for one PipelineRun reconcile.
 
-    Constructing it updates the run's status.
+    ``create`` and ``cancel`` list child runs, and ``wake`` is the next deadline. The constructor also updates the
+    PipelineRun's status.
     """
 
     def __init__(self, run: JSONObject, children: list[JSONObject], now: float) -> None:
@@ -127,7 +128,10 @@ class Plan:
         return planned
 
     def _has_expired(self, part: str, start: str, stop: str) -> bool:
-        """Whether a timeout has expired. ``tasks`` and ``finally`` each default to the pipeline's minus the other's."""
+        """Whether one of a PipelineRun's timeouts has expired.
+
+        The ``tasks`` and ``finally`` timeouts each default to the ``pipeline`` timeout minus the other.
+        """
         limits = {name: seconds_of(text) for name, text in self._timeouts.items()}
         other = limits.get("finally" if part == "tasks" else "tasks", math.inf)
         end = deadline(
@@ -178,7 +182,7 @@ class Plan:
             self._act(self._final, None, "")
 
     def _examine(self, task: _Task, parents: set[Phase | Skip]) -> None:
-        """Find the state of a task whose parents have ended, and publish its results."""
+        """Compute the state of a task whose dependencies have finished, and expose its results as variables."""
         try:
             if not task.present and (skip := self._skip(task.spec, parents)):
                 task.state = skip
@@ -224,7 +228,10 @@ class Plan:
         return Phase.IGNORED if self._continues(task.spec) else Phase.FAILED
 
     def _publish(self, task: _Task) -> None:
-        """Publish a task's results. A matrix's string results become arrays, in the order of its combinations."""
+        """Expose a task's results as variables for later tasks.
+
+        A matrix's string results become arrays, in the order of its combinations.
+        """
         present = {child["metadata"]["name"]: values_of(child["status"].get("results")) for child in task.present}
         results = [present[child["metadata"]["name"]] for child in task.wanted]
         found = {f"results.{name}": value for name, value in results[0].items()}
@@ -237,7 +244,10 @@ class Plan:
             self._variables |= {f"{group}.{task.spec['name']}.{name}": value for name, value in found.items()}
 
     def _act(self, tasks: dict[str, _Task], halt: Skip | None, cause: str) -> None:
-        """Start what is ready or, with ``halt``, skip what has not started; with a ``cause``, cancel what runs."""
+        """Plan the creation of child runs for ready tasks.
+
+        With ``halt``, skip unstarted tasks instead; with a ``cause``, also cancel running child runs.
+        """
         for task in (task for task in tasks.values() if task.state == Phase.INCOMPLETE):
             running = [child for child in task.present if not is_done(child)]
             if halt is None:

@@ -1,1 +1,1 @@
-"""A TaskRun is one pod for each attempt."""
+"""Execution of Tekton TaskRuns, with one pod for each attempt."""

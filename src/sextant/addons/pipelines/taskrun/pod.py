@@ -46,9 +46,10 @@ _TEKTON_ONLY = frozenset(
 
 
 class PodBuilder:
-    """Builds a pod.
+    """Builds the pod for one attempt of a TaskRun.
 
-    ``credentials`` are the files of its Secret; ``shell_image`` reads results if no step has a shell.
+    ``credentials`` are the credential files in the pod's Secret. ``shell_image`` is the image that reads the results if
+    no step has a shell.
     """
 
     def __init__(self, attempt: Attempt, credentials: dict[str, str], shell_image: str = "") -> None:
@@ -71,7 +72,10 @@ class PodBuilder:
             or any(f"{place}/exitCode" in text for place in self._places(step["name"]))
             or (shell_of(step) and (self._collector or credentials))
         }
-        """The steps that run inside a shell; each needs a script or a command before ``pod`` is called."""
+        """The steps that run under the shell wrapper, by name.
+
+        Each needs a script or a command before ``pod`` is called.
+        """
 
     def secret(self) -> JSONObject:
         files = {path.replace("/", "_"): text for path, text in self._credentials.items()}
@@ -177,7 +181,10 @@ class PodBuilder:
         ]
 
     def _workspace_mounts(self, step: JSONObject) -> list[JSONObject]:
-        """Return a step's workspace mounts. A workspace that any container requests by name is isolated to those."""
+        """Return a step's workspace volume mounts.
+
+        A workspace that some containers request by name is mounted only in those containers.
+        """
         attempt, asked = self._attempt, by_name(step.get("workspaces"))
         return [
             {

@@ -41,7 +41,7 @@ class Progress:
         self.is_over = self._status.get("phase") == "Failed" or any(codes) or None not in codes
 
     def ending(self, container: str) -> JSONObject:
-        """Return how a container has ended, empty if it has not."""
+        """Return a container's ``terminated`` state, or an empty dictionary if it has not terminated."""
         return self._containers.get(container, {}).get("state", {}).get("terminated") or {}
 
     def activity(self) -> tuple[str, str]:
@@ -63,14 +63,14 @@ class Progress:
         return "Pending", next(filter(None, hindrances), "Pending")
 
     def step_deadline(self) -> tuple[float, str]:
-        """Return when the running step must have ended, and its container."""
+        """Return the timeout deadline of the running step, and the name of its container."""
         for step, state in zip(self._attempt.all_steps, self.steps, strict=True):
             if started := state.get("running", {}).get("startedAt"):
                 return deadline(started, seconds_of(step.get("timeout", 0))), state["container"]
         return math.inf, ""
 
     def failure(self) -> RunError | None:
-        """Say why an attempt that is over has failed."""
+        """Return the error of a finished TaskRun attempt, or None if it succeeded."""
         if self._status.get("reason") == "Evicted":
             return RunError(self._status.get("message", ""), "PodEvicted")
         for step in self.steps:
@@ -112,7 +112,10 @@ def _skipped(step: JSONObject) -> JSONObject:
 
 
 def close_steps(status: JSONObject, reason: str, now: float) -> None:
-    """End the step that runs for ``reason``, and skip those that wait."""
+    """Mark the unfinished steps in a TaskRun's status as terminated.
+
+    The running step gets ``reason``, and waiting steps are skipped.
+    """
     for step in status.get("steps", ()):
         if "terminated" not in step:
             step["terminationReason"] = "Skipped" if step.pop("waiting", None) is not None else reason

@@ -167,7 +167,10 @@ class TaskRuns:
         return math.inf
 
     async def _results_log(self, attempt: Attempt) -> bytes:
-        """Return the log, or why the node does not give it."""
+        """Fetch the log of the container that prints the task's results.
+
+        If that fails, return the error message instead.
+        """
         path = PODS.path(attempt.run["metadata"]["namespace"], attempt.pod_name, "log")
         query = [("container", results.CONTAINER), ("limitBytes", str(results.MAX_LOG_BYTES + 1))]
         try:

@@ -19,7 +19,10 @@ _SHAPES = {"array": list[str], "object": dict[str, str]}
 
 
 def collector(attempt: Attempt) -> str:
-    """Return the script that prints the results, "" if there are none. It fails the pod if a step has failed."""
+    """Return the shell script that prints a task's result files to the log, or "" if it has no results.
+
+    The script fails the pod if a step has failed.
+    """
     files = [f"{RESULTS}/{result['name']}" for result in attempt.results if "value" not in result]
     files += [_step_file(step, result) for step in attempt.steps for result in step.get("results", ())]
     if not files:
@@ -32,7 +35,7 @@ def collector(attempt: Attempt) -> str:
 
 
 def parse_log(log: bytes) -> dict[str, bytes] | None:
-    """Return the files by their paths, None if the log does not hold them all."""
+    """Parse the results container's log into file contents by path. Return None if the log is incomplete."""
     if len(log) > MAX_LOG_BYTES:
         raise RunError(f"the results have more than {MAX_LOG_BYTES} bytes in base64", _TOO_LARGE)
     body, end, _ = log.decode(errors="replace").partition(f"{_END}\n")

@@ -26,12 +26,12 @@ def step_directory(name: str) -> str:
 
 
 def step_results_in(document: Any) -> list[str]:
-    """Return the uses of earlier steps' results, which have a value only inside the pod."""
+    """Return the ``$(steps.NAME.results.*)`` references in a document. Their values are known only inside the pod."""
     return [name for name in names_in(document, "steps.") if name.count(".") > 2 and name.split(".")[2] == "results"]
 
 
 def merged(base: JSONObject, over: JSONObject) -> JSONObject:
-    """Lay a step over its template, or one pod template over another."""
+    """Merge a step over its step template, or one pod template over another. Fields of ``over`` take precedence."""
     whole = base | over
     for key in base.keys() & over.keys():
         if key in _MERGED_BY and isinstance(base[key], list):
@@ -42,7 +42,10 @@ def merged(base: JSONObject, over: JSONObject) -> JSONObject:
 
 
 def with_action(step: JSONObject, action: JSONObject, outer: Variables) -> JSONObject:
-    """Return the step with its StepAction in place. What the step passes may itself be variables, of any type."""
+    """Inline a StepAction into the step that refers to it.
+
+    The step's parameter values may themselves be variables of any type.
+    """
     declared, given = by_name(action.get("params")), values_of(step.get("params"))
     if extra := sorted(given.keys() - declared.keys()):
         raise RunError(f"extra params passed by step to StepAction: {extra}")
@@ -65,7 +68,10 @@ def with_action(step: JSONObject, action: JSONObject, outer: Variables) -> JSONO
 
 
 class Attempt:
-    """One attempt of a TaskRun whose task has been resolved. A step's ``when`` keeps only what the pod must decide."""
+    """One attempt of a TaskRun, with its task resolved and expanded.
+
+    A step's ``when`` keeps only the expressions that must be evaluated inside the pod.
+    """
 
     def __init__(self, run: JSONObject) -> None:
         spec, task = run["spec"], run["status"]["taskSpec"]

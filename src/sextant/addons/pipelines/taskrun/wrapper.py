@@ -12,7 +12,7 @@ from sextant.foundation.jsonio import JSONObject
 SCRIPTS = "/tekton/scripts"
 LIBRARY = resources.files(__package__).joinpath("step.sh").read_text()
 REPORT = re.compile(r"tekton ([0-9]{1,3}) (Completed|Continued|Skipped|Error)")
-"""The termination message of a wrapped step."""
+"""Matches the termination message that the shell wrapper writes for a step."""
 
 SIDECAR = f'. {SCRIPTS}/step.sh\ntekton_run "$@"\nwhile tekton_run sleep 3600; do :; done\n'
 """The sidecar wrapper, which keeps Kubernetes from restarting an exited sidecar, as Tekton does not restart them."""
@@ -28,7 +28,7 @@ def script_text(step: JSONObject) -> str:
 
 
 def shell_of(step: JSONObject) -> str:
-    """Return a shell that the step's image is known to have, "" if none is."""
+    """Return the shell that a step's shebang or command names, which its image must therefore have, or ""."""
     found = _SHELL.match(script_text(step) if step.get("script") else (step.get("command") or [""])[0])
     return found[1] if found else ""
 
@@ -39,7 +39,10 @@ def needs_wrapper(step: JSONObject) -> bool:
 
 
 def wrapper(step: JSONObject, words: list[str], *, defers: bool, has_credentials: bool) -> str:
-    """Return the script that runs ``words``, which it is also given as its arguments, expanded by Kubernetes."""
+    """Return the wrapper shell script that runs a step's command line ``words``.
+
+    The script also receives ``words`` as its arguments, after Kubernetes has expanded variables in them.
+    """
     if step_results_in([step.get("script"), *(when.get("cel") for when in step["when"])]):
         raise RunError(
             f"step {step['name']!r}: results of steps can be used in env, command, args and when, but not in script "
@@ -85,7 +88,7 @@ class _Script:
         self.add(f"eval {quote(command)} {' '.join(words)}")
 
     def word(self, text: str) -> str:
-        """Add the lines that read the step results in ``text``, and return it as an argument for ``call``."""
+        """Quote ``text`` as a shell argument for ``call``. Script lines are added to read the step results it uses."""
         pieces, end = "", 0
         for use in (match for match in VARIABLE.finditer(text) if step_results_in(match[0])):
             _, step, _, result, *key = name_of(use).split(".")

@@ -61,7 +61,7 @@ def history(settings: Settings, data_dir: Path, prefix: str, revision: int, limi
 
 
 def _store_in(path: Path) -> Path:
-    """Return the store's own directory where ``path`` is a cluster's."""
+    """Return the store subdirectory if ``path`` is a cluster's data directory, else ``path`` itself."""
     inner = Layout(path).store
     return inner if inner.is_dir() else path
 

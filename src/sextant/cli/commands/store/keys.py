@@ -45,7 +45,7 @@ def deletion_lines(output: Output, reply: Fields) -> Iterator[Line]:
 
 
 def key_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Return the keys that etcdctl's arguments and options mean, as start and end."""
+    """Convert etcdctl's key arguments, ``--prefix`` and ``--from-key`` to a ``(key, range_end)`` pair."""
     if prefix and from_key:
         raise click.UsageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
     if len(words) > 1 and (prefix or from_key):

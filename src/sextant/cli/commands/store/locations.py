@@ -12,7 +12,7 @@ from sextant.store.factory import SCHEME, StoreConfig, cluster_at, create_engine
 
 @asynccontextmanager
 async def engine_of(place: str) -> AsyncIterator[Engine]:
-    """Open the store at a directory, or behind ``etcd://``."""
+    """Open a storage engine for a data directory or an ``etcd://`` URL."""
     try:
         config = cluster_at(place) if place.startswith(SCHEME) else StoreConfig(Path(place))
     except ValueError as error:

@@ -122,7 +122,7 @@ _ONLY_IF_THERE = frozenset({"revision", "error"})
 
 
 def field_lines(message: Message, fields: Fields, prefix: str = "", *, is_hex: bool = False) -> Iterator[str]:
-    """Yield a line for each field of a message, and of the messages in it, zeros too."""
+    """Yield a message in etcdctl's ``fields`` format: one line per field, including nested and zero-valued ones."""
     for field in message.fields:
         value = fields.get(field.name)
         if field.message is not None:
@@ -160,12 +160,12 @@ def _shown(field: Field, value: Any, is_hex: bool) -> str:
 
 
 def _go_name(name: str) -> str:
-    """Return a field's name as Go programs have it: ``cluster_id`` is ``ClusterID``."""
+    """Convert a protobuf field name to its Go name: ``cluster_id`` becomes ``ClusterID``."""
     return "".join("ID" if part == "id" else part[:1].upper() + part[1:] for part in name.split("_"))
 
 
 def table_lines(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield a table in a frame as etcdctl does: names in the middle, values on the right."""
+    """Yield the lines of a bordered table like etcdctl's, with centred headers and right-aligned values."""
     names = [name.replace("_", " ").upper() for name in header]
     widths = [max(map(len, column)) for column in zip(names, *rows, strict=True)]
     rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"

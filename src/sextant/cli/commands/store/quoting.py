@@ -55,7 +55,7 @@ def _encoded(text: str) -> bytes:
 
 
 def words_of(line: str) -> list[str]:
-    """Return a line's words; those in quotes may hold spaces, those in double quotes escapes too."""
+    """Split a line into words. Quoted words may contain spaces, and double-quoted ones also escape sequences."""
     return [_bare(word) for word in _WORDS.findall(line)]
 
 

@@ -88,7 +88,7 @@ class Settings:
             raise CommandError(str(error), BAD_ARGUMENTS) from None
 
     def run(self, work: Work) -> int:
-        """Do ``work`` with a client and return the exit code."""
+        """Run the coroutine function ``work`` with a connected etcd client, and return the exit code."""
         from sextant.cluster.serve import run_loop
 
         if self.debug:

@@ -1,4 +1,4 @@
-"""``txn``: conditions and requests, typed line by line, as one transaction."""
+"""The ``txn`` command: reads comparisons and requests from standard input and runs them as one transaction."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""``watch``: changes as they happen, printed or handed to a command."""
+"""The ``watch`` command: prints changes to keys, or runs a command for each."""
 
 import asyncio
 import os
@@ -43,7 +43,7 @@ class WatchCommand(Command):
 
 
 def split_command(args: Sequence[str]) -> tuple[list[str], tuple[str, ...]]:
-    """Return what stands before and after ``--``."""
+    """Split the arguments at ``--`` into the watch's own arguments and the command to run."""
     if "--" not in args:
         return list(args), ()
     at = args.index("--")
@@ -169,7 +169,7 @@ class InteractiveWatches:
         self._opened: list[ClientWatch] = []
 
     async def take(self) -> None:
-        """Follow standard input until it ends, or printing fails."""
+        """Read watch commands from standard input and run them, until EOF or an output error."""
         if self._settings.write_out != "simple":
             await self._client.status()
         try:

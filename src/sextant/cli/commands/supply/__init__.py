@@ -1,1 +1,1 @@
-"""Supply chain commands, which need no node. Most belong to ``sextant image``."""
+"""Supply chain commands (build, sign, verify), which work without a node. Most are subcommands of ``sextant image``."""

@@ -20,7 +20,10 @@ NEW_FILE = click.Path(path_type=Path, dir_okay=False, writable=True)
 
 
 def _build_args(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, str]:
-    """As in ``docker build``, a name alone takes its value from the environment, and is left out if that has none."""
+    """Parse ``--build-arg`` values.
+
+    As in ``docker build``, a bare name takes its value from the environment, and is skipped if it is unset there.
+    """
     pairs = (word.partition("=") for word in words)
     return {
         name: value if equals else os.environ[name] for name, equals, value in pairs if equals or name in os.environ
@@ -38,7 +41,10 @@ build_arg_option = click.option(
 
 
 def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
-    """Run an async command, giving it ``access``: the user's ``docker login``, and the options declared here."""
+    """Decorate an async command with the registry options, and pass it ``access``.
+
+    That holds those options and the user's ``docker login`` credentials.
+    """
 
     @click.option(
         "--insecure-registry",

@@ -6,7 +6,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def containers(lines: Lines, title: str, found: list[JSONObject], statuses: list[JSONObject], level: int) -> None:
-    """Each container with its state, where it has one."""
+    """Write the ``describe`` section for a list of containers, with each one's status if it has one."""
     if not found:
         return
     lines.put(f"{title}:", level)

@@ -25,7 +25,7 @@ _ACRONYMS = {
 
 
 def head(lines: Lines, obj: JSONObject) -> None:
-    """Name, namespace, labels and annotations."""
+    """Write the common header of ``describe`` output: name, namespace, labels and annotations."""
     metadata = obj["metadata"]
     lines.field("Name", metadata["name"])
     if metadata.get("namespace"):
@@ -76,7 +76,7 @@ def _scalar(value: Any) -> str:
 
 
 def title(key: str) -> str:
-    """``podIP`` becomes ``Pod IP``; keys that are no field names stay as they are."""
+    """Convert a camelCase field name to a title: ``podIP`` becomes ``Pod IP``. Other keys are returned unchanged."""
     if not re.fullmatch(r"[A-Za-z][A-Za-z0-9]*", key):
         return key
     words = re.findall(r"[A-Z]+s?(?![a-z])|[A-Z]?[a-z0-9]+", key)
@@ -95,7 +95,7 @@ def conditions(lines: Lines, found: Sequence[JSONObject] | None, *columns: str) 
 
 
 def date(timestamp: str | None) -> str:
-    """A date as Go's RFC 1123 with a numeric zone: ``Mon, 02 Jan 2006 15:04:05 +0000``."""
+    """Format a timestamp in Go's RFC1123Z layout: ``Mon, 02 Jan 2006 15:04:05 +0000``."""
     if not timestamp:
         return "<unknown>"
     return datetime.fromtimestamp(parse_rfc3339(timestamp), UTC).strftime("%a, %d %b %Y %H:%M:%S %z")

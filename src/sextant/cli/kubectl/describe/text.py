@@ -10,7 +10,7 @@ PADDING = 2
 
 
 class Lines:
-    """Text under construction: ``put`` writes a line at a level of indentation, cells separated by tabs."""
+    """A builder for ``describe`` output: indented lines whose tab-separated cells are later aligned in columns."""
 
     def __init__(self, now: float) -> None:
         self.now = now
@@ -20,19 +20,19 @@ class Lines:
         self._lines.append("  " * level + text)
 
     def field(self, name: str, value: object, level: int = 0) -> None:
-        """``Name:  value``; an absent value is ``<none>``, further lines of a long one stay below the first."""
+        """Write ``Name: value``, with ``<none>`` for an empty value. The lines of a multi-line value are aligned."""
         first, *rest = str(value if value not in (None, "", [], {}) else "<none>").split("\n")
         self.put(f"{name}:\t{first}", level)
         for line in rest:
             self.put(f"\t{line}", level)
 
     def pairs(self, name: str, values: Mapping[str, Any] | None, separator: str = "=", level: int = 0) -> None:
-        """A mapping, one entry a line, sorted."""
+        """Write a mapping, such as labels, as a field with one sorted entry per line."""
         texts = [f"{key}{separator}{value}" for key, value in sorted((values or {}).items())]
         self.field(name, "\n".join(texts), level)
 
     def table(self, header: Sequence[str], rows: Iterable[Sequence[object]], level: int = 1) -> None:
-        """Columns under a ruled header, as kubectl draws conditions and events."""
+        """Write a table with an underlined header, like kubectl's tables of conditions and events."""
         self.put("\t".join(header), level)
         self.put("\t".join("-" * len(title) for title in header), level)
         for row in rows:
@@ -46,7 +46,10 @@ class Lines:
 
 
 def align(lines: Sequence[str]) -> str:
-    """Turn tabs into columns; a column ends where a line lacks it."""
+    """Pad tab-separated cells into aligned columns, like Go's ``tabwriter``.
+
+    A line without a given column ends that column's block.
+    """
     rows = [line.split("\t") for line in lines]
     widths = [[0] * (len(row) - 1) for row in rows]
     for column in range(max((len(row) for row in rows), default=0)):

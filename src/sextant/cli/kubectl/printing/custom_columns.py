@@ -1,4 +1,4 @@
-"""``-o custom-columns=NAME:.metadata.name,IMAGE:.spec.containers[*].image``."""
+"""The ``custom-columns`` output format, as in ``-o custom-columns=NAME:.metadata.name``."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def custom_columns(spec: str, *, headers: bool = True) -> Callable[[JSONObject], str]:
-    """A printer of the columns that ``spec`` lists; values that are not there are ``<none>``."""
+    """Return a printer for a ``custom-columns`` specification. Missing values are printed as ``<none>``."""
     titles: list[str] = []
     templates: list[jsonpath.Template] = []
     for part in spec.split(","):

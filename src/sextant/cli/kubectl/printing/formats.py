@@ -90,7 +90,7 @@ def _qualified(obj: JSONObject) -> str:
 
 
 def items_of(document: JSONObject) -> list[JSONObject]:
-    """The objects of a List, or the one object."""
+    """Return the items of a List, or any other object as a one-item list."""
     if document.get("kind", "").endswith("List") and "items" in document:
         return list(document["items"])
     return [document]

@@ -36,7 +36,7 @@ class TableWriter:
     _has_header: bool = False
 
     def format(self, table: JSONObject) -> str:
-        """Text for the rows of ``table``, empty where it has none."""
+        """Format the rows of a server-side Table as text; empty if it has no rows."""
         self._definitions = table.get("columnDefinitions") or self._definitions
         shown = [
             index for index, column in enumerate(self._definitions) if self.options.wide or not column.get("priority")
