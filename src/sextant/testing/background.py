@@ -61,7 +61,7 @@ class BackgroundCluster:
         return self._cluster.kubeconfig
 
     def call(self, method: str, path: str, body: JSONObject | None = None) -> JSONObject:
-        """One request as the administrator; the body of a PATCH is a merge patch. A failure raises StatusError."""
+        """Send one API request as the administrator. A PATCH body is a merge patch. A failure raises StatusError."""
         content_type = MERGE_PATCH if method == "PATCH" else JSON
         return self._run(self._cluster.client().call(method, path, body=body, content_type=content_type))
 

@@ -49,7 +49,8 @@ MASTERS = ("system:masters",)
 class ClusterOptions:
     """Options of a test cluster.
 
-    ``controllers`` are names, "*" for all. ``listen`` serves TLS on a free port and writes a kubeconfig.
+    ``controllers`` lists the controllers to run by name, or "*" for all. ``listen`` serves TLS on a free port and
+    writes a kubeconfig.
     """
 
     controllers: tuple[str, ...] = ("*",)
@@ -59,7 +60,7 @@ class ClusterOptions:
     node_name: str = "node-1"
     scheduler_config: SchedulerConfig | None = field(default=None, kw_only=True)
     admission_rules: Sequence[Factory[Any, AdmissionRule]] = field(default=(), kw_only=True)
-    """Rules to run besides the installed ones."""
+    """Additional admission plug-ins to run besides the installed ones."""
     admission_settings: Mapping[str, JSONObject] = field(default_factory=dict, kw_only=True)
 
 
@@ -95,14 +96,14 @@ class Cluster:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where the API server listens; only with ``listen``."""
+        """The API server's host and port. Available only with the ``listen`` option."""
         found = self.api.server.addresses[0]
         assert not isinstance(found, str), "a TCP listener has host and port"
         return found
 
     @property
     def kubeconfig(self) -> Path:
-        """A kubeconfig of the administrator; only with ``listen``."""
+        """The path of the administrator's kubeconfig. Available only with the ``listen`` option."""
         return self._directory / "kubeconfig"
 
     @property

@@ -50,7 +50,7 @@ class RunningCollector:
         return next(member.component for node, member in members.items() if (node.kind, node.id) == (kind, id_))
 
     def address(self, receiver: str, protocol: str) -> tuple[str, int]:
-        """Return where a protocol of a receiver is served."""
+        """Return the host and port on which a receiver serves a protocol."""
         host, port = getattr(self.component("receiver", receiver), protocol).address
         return host, port
 

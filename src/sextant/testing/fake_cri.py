@@ -103,7 +103,7 @@ class FakeRuntime:
 
     # --------------------------------------------------------------------------------------------------- what tests do
     def named(self, name: str) -> list[FakeContainer]:
-        """The runs of a container, oldest first."""
+        """Return all instances of the container with this name, one per attempt, oldest first."""
         return [container for container in self.containers.values() if container.name == name]
 
     def exit(self, container: FakeContainer, code: int, reason: str = "") -> None:

@@ -44,7 +44,7 @@ class FaultKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Makes operation number ``at`` fail and, if ``is_lasting``, all later ones.
+    """An injected disk fault: operation number ``at`` fails and, if ``is_lasting``, so do all later ones.
 
     A lasting out-of-space fault spares operations that need no space; as a one-time fault it fails them with EIO.
     """
@@ -226,7 +226,7 @@ class FaultyDisk:
         return self._name_of(_path_at(descriptor))
 
     def _name_of(self, path: Any) -> str:
-        """Return the name of a file in the directory, "" of any other."""
+        """Return the file name of a path in the intercepted directory, or "" for any other path."""
         folder, _, name = os.fspath(path).rpartition("/") if isinstance(path, str | Path) else ("", "", "")
         return name if folder == self._directory else ""
 

@@ -29,18 +29,21 @@ class UnknownOutcomeError(StoreError):
 
 
 class GatewayClient:
-    """Sends one request at a time or many at once; keeps no state but the transport's connections."""
+    """A test client for etcd's JSON API that never retries.
+
+    Requests may be concurrent. It keeps no state except the transport's connections.
+    """
 
     def __init__(self, transport: Transport, timeout_seconds: float = 10.0) -> None:
         self._transport = transport
         self._timeout = timeout_seconds
 
     async def send(self, request: Operation) -> Response:
-        """Carry out ``request`` once.
+        """Send ``request`` once, without retrying, and return the response.
 
         Raises:
-            RequestRefusedError: it was refused, or provably never sent.
-            UnknownOutcomeError: nobody can tell.
+            RequestRefusedError: it was rejected, or certainly never sent.
+            UnknownOutcomeError: it may or may not have been applied.
 
         """
         path, asked, answered, kind = _METHODS[type(request)]

@@ -48,7 +48,7 @@ class StubServer:
 
 @asynccontextmanager
 async def answering(texts: Mapping[str, str | bytes | Response]) -> AsyncIterator[StubServer]:
-    """Serve on a free port of 127.0.0.1."""
+    """Run a stub HTTP server on a free port of 127.0.0.1. ``texts`` maps paths to response bodies."""
     answers = StubServer(dict(texts))
     server = HttpServer(answers.handle, [TCPListener("127.0.0.1", 0, None)], guard=None)
     async with StandaloneHost("answers") as host:

@@ -32,7 +32,7 @@ State = Mapping[bytes, KeyValue]
 
 
 class NotLinearizableError(AssertionError):
-    """No order of the requests explains the answers."""
+    """The history is not linearizable: no sequential order of the requests explains the responses."""
 
 
 @dataclass(slots=True, eq=False)
@@ -87,7 +87,7 @@ def check_history(
 
 
 class _Branch(NamedTuple):
-    """A point where several unanswered requests could stand at ``revision``, and those not tried yet."""
+    """A backtracking point of the search: the unanswered requests not yet tried as the cause of ``revision``."""
 
     revision: int
     before: Model
@@ -162,7 +162,7 @@ class _Search:
         return revision in self._writes or revision in self._given
 
     def _follow(self, model: Model) -> bool:
-        """Go on to the next revision, which an answer claims."""
+        """Advance the model to the next revision, whose cause is known from a response or was given."""
         revision = model.revision + 1
         call = self._writes.get(revision)
         if call is None:
@@ -238,7 +238,7 @@ def _floors(calls: Sequence[Call]) -> dict[Call, int]:
 
 
 def _ceilings(unknown: Sequence[Call], answered: Sequence[Call]) -> list[float]:
-    """Return, for each unanswered request, the last revision at which it may stand."""
+    """Return, for each unanswered request, the latest revision at which it may have taken effect."""
     later = sorted((call for call in answered if not call.may_be_stale), key=lambda call: call.called, reverse=True)
     deaths = {call.impossible_after for call in unknown if call.impossible_after is not None}
     last: dict[int | None, float] = {None: inf}
@@ -253,7 +253,7 @@ def _ceilings(unknown: Sequence[Call], answered: Sequence[Call]) -> list[float]:
 
 
 def _evidence(answered: Sequence[Call]) -> dict[int, set[KeyValue]]:
-    """Return the facts that the responses establish about each revision."""
+    """Return the key-value pairs seen in responses, grouped by their mod_revision."""
     found: dict[int, set[KeyValue]] = {}
     for call in answered:
         is_bare = isinstance(call.request, RangeRequest) and call.request.keys_only

@@ -64,7 +64,10 @@ class MeshError(SextantError):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A response and, if it came from a workload, that workload's name and the path and headers that it received."""
+    """The response to a request through the test mesh.
+
+    If a workload served it, it includes that workload's name and the path and headers that the workload received.
+    """
 
     status: int
     headers: Headers
@@ -96,9 +99,9 @@ class LocalMesh:
         issuer = Issuer(self._world, Authority.create("cluster.local", _CLOCK.now()), self._tokens, certificate_seconds)
         self.control = PushController(self._world, issuer, patches)
         self.arrivals: list[str] = []
-        """The workload of each request that has arrived since ``apply``, mirrored and retried ones too."""
+        """The workload that received each request since ``apply``, including mirrored and retried requests."""
         self.addresses: dict[str, tuple[str, int]] = {}
-        """Where each workload, each ``GATEWAY:PORT`` and ``xds`` listen."""
+        """The listening address of each workload, of each ``GATEWAY:PORT``, and of ``xds``."""
         self._clients: dict[str, int] = {}
         self._proxies: dict[str, asyncio.subprocess.Process] = {}
         self._applied: set[Key] = set()
@@ -133,7 +136,7 @@ class LocalMesh:
     ) -> None:
         """Add a Service with a workload ``NAME-VERSION`` for each version.
 
-        Only with ``sidecar`` do policies guard it.
+        Mesh policies are enforced on its workloads only with ``sidecar``.
         """
         self._add("Service", name, spec={"selector": {"app": name}, "ports": [{"name": protocol, "port": port}]})
         for version in versions or ("v1",):
@@ -160,7 +163,7 @@ class LocalMesh:
         await self.settle()
 
     async def gateway(self, name: str = "ingressgateway", ports: Sequence[int] = (80, 443)) -> None:
-        """Start the proxy of the Gateway ``name``, and of Istio's Gateways that select ``istio: NAME``."""
+        """Start a gateway Envoy. It serves the Gateway ``name`` and the Istio Gateways that select ``istio: NAME``."""
         targets = {port: free_port() for port in ports}
         self.addresses |= {f"{name}:{port}": (LOOPBACK, target) for port, target in targets.items()}
         mapped = [{"name": f"port-{port}", "port": port, "targetPort": target} for port, target in targets.items()]
@@ -190,7 +193,7 @@ class LocalMesh:
         self.arrivals.clear()
 
     async def settle(self) -> None:
-        """Return when every proxy has put its configuration to use."""
+        """Wait until every proxy has applied its current configuration."""
         for kind in ("Pod", "EndpointSlice"):
             self.control.changed(kind)
         async with timeout(_CLOCK, PATIENCE_SECONDS):
@@ -230,7 +233,7 @@ class LocalMesh:
     def explain(
         self, url: str, headers: Mapping[str, str] | None = None, *, source: str = "client", method: str = "GET"
     ) -> Explanation:
-        """Say why a request that ``get`` has sent went where it did."""
+        """Explain the routing decision for a request that ``get`` has sent."""
         question = RequestToExplain(url, source, self._namespace, method, headers or {})
         return explain(self._world, lambda proxy: snapshot_for(self._world, proxy, self.control.patches), question)
 

@@ -25,7 +25,7 @@ _LOGGER = logging.getLogger("sextant.operator")
 
 
 class _FaultyTransport:
-    """Answers writes with 409 Conflict on request, and can close the open watches."""
+    """A fault-injecting transport, which can fail writes with 409 Conflict and close the open watches."""
 
     def __init__(self, inner: Transport) -> None:
         self.conflicts = 0
@@ -58,7 +58,7 @@ class _History(logging.Handler):
 
 
 class RunningOperator:
-    """The handle that ``cluster.start(operator)`` returns.
+    """A handle for controlling an operator under test, returned by ``cluster.start(operator)``.
 
     The operator's clock advances only in ``advance`` and ``settle``.
     """
@@ -87,7 +87,7 @@ class RunningOperator:
         self.settle()
 
     def stop(self) -> None:
-        """Stop the operator, as for a test of its restart. Safe twice."""
+        """Stop the operator, for example to test a restart. Idempotent."""
         _LOGGER.removeHandler(self._history)
         _LOGGER.setLevel(self._log_level)
         self._run(self._stop())
@@ -155,7 +155,7 @@ class RunningOperator:
                 )
 
     async def _is_idle(self) -> bool:
-        """Whether the caches equal the server's state, and no reconcile ran or waits, over a short pause."""
+        """Whether the operator is idle: over a short pause, its caches are current and no reconcile runs or waits."""
         if self._task is None or self._task.done():
             raise AssertionError(f"{self.name} is not running") from (self._task.exception() if self._task else None)
         before, was_current = self.reconciles, await self._are_caches_current()

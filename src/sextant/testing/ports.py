@@ -1,4 +1,4 @@
-"""Ports for servers that a test starts in a process of its own."""
+"""Free TCP ports for servers that a test starts as subprocesses."""
 
 import itertools
 import os

@@ -71,7 +71,7 @@ class PowerLoss:
             self._replay(step)
 
     def image(self) -> dict[str, bytes]:
-        """Return the files found when the power is back."""
+        """Return the disk image after the power loss: each surviving file's content, by name."""
         names = dict(self._synced_names)
         changes = self._unsynced_names
         if self._survival is Survival.NOTHING:
@@ -125,7 +125,7 @@ class PowerLoss:
         return content
 
     def _survive(self, content: bytearray, steps: list[DiskStep]) -> None:
-        """Apply what survives of ``steps``, which no sync has made safe."""
+        """Apply to ``content`` those of the unsynced ``steps`` that survive the power loss."""
         if self._survival is Survival.EVERYTHING:
             for step in steps:
                 _apply(content, step)

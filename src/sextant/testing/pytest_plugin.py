@@ -1,6 +1,6 @@
 """The pytest plug-in: the ``cluster`` fixture gives each test a separate cluster.
 
-Other tests load nothing of Sextant's servers.
+Tests that do not use the fixture import none of Sextant's servers.
 """
 
 from collections.abc import Generator, Iterator
@@ -30,7 +30,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator["BackgroundCluster"]:
-    """A new Kubernetes control plane, which KUBECONFIG names for the time of the test."""
+    """A fixture with a fresh Kubernetes control plane. KUBECONFIG points to it during the test."""
     markers = list(request.node.iter_markers("cluster"))[::-1]
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}
     manifests = [arg for marker in markers for arg in marker.args]

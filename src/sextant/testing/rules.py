@@ -87,7 +87,7 @@ class Rules:
         return until / 1000
 
     def alerts(self, *, at: str, state: str = "firing") -> list[dict[str, str]]:
-        """Return the labels of the alerts that are in a state at a time, sorted."""
+        """Return the sorted label sets of the alerts that are in ``state`` at the simulated time ``at``."""
         self._advance(at)
         wanted = AlertState[state.upper()]
         return [
@@ -102,7 +102,7 @@ class Rules:
         ]
 
     def annotations(self, alert: str, *, at: str) -> list[dict[str, str]]:
-        """Return the annotations of the alerts of a name that fire at a time."""
+        """Return the annotations of each firing alert named ``alert`` at the simulated time ``at``."""
         self._advance(at)
         return [
             dict(active.annotations)

@@ -100,7 +100,10 @@ def check_snapshotter(open_snapshotter: Callable[[], Snapshotter]) -> None:
 
 
 async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: Candidate) -> None:
-    """Check an image verifier on both images, twice in turn, so that one result cannot affect the next."""
+    """Check that an image verifier plug-in accepts ``allowed`` and rejects ``refused``.
+
+    Both are verified twice, alternately, to show that one result does not affect the next.
+    """
     for _ in range(2):
         await verifier.verify(*allowed)
         with _raising(VerificationError, f"verifying {refused[0]}"):
@@ -108,7 +111,10 @@ async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: C
 
 
 async def check_runtime(config: RuntimeConfig, plugins: Registry, image: Path | str, handler: str = "") -> None:
-    """Run a pod through a restart of the runtime. ``image``, an archive or a name to pull, has a shell. Needs root."""
+    """Check runtime plug-ins by running a pod across a restart of the runtime. Requires root.
+
+    ``image`` is an archive or a reference to pull, and must contain a shell.
+    """
     logs, linux = config.data_dir / "logs", {"securityContext": {"namespaceOptions": {"pid": "CONTAINER"}}}
     pod = {"metadata": {"name": "kit", "uid": "kit"}, "hostname": "kit", "logDirectory": str(logs), "linux": linux}
     script = "trap 'echo bye; exit 7' TERM; echo kept >/file; while :; do sleep 1 & wait; done"

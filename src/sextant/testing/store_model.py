@@ -56,7 +56,7 @@ class Outcome(NamedTuple):
 
 
 def covers(key: bytes, range_end: bytes, candidate: bytes) -> bool:
-    """Whether etcd's range from ``key`` to ``range_end`` has ``candidate``."""
+    """Whether the etcd key range from ``key`` to ``range_end`` contains the key ``candidate``."""
     if not range_end:
         return candidate == key
     return candidate >= key and (range_end == b"\0" or candidate < range_end)
@@ -70,7 +70,10 @@ def mutates(response: Response) -> bool:
 
 
 class Model:
-    """The sequential store model. ``past`` supplies older revisions for historical range requests."""
+    """A sequential reference model of etcd, used as a test oracle.
+
+    ``past`` supplies older revisions for historical range requests.
+    """
 
     def __init__(
         self,
@@ -87,7 +90,7 @@ class Model:
         return type(self)(self.revision, self.state.values(), self._past)
 
     def apply(self, request: Operation) -> Outcome:
-        """Do ``request`` as the next transaction."""
+        """Apply ``request`` to the model as the next transaction, and return its response and events."""
         self._events = []
         branches: dict[int, bool] = {}
         if isinstance(request, TxnRequest):

@@ -43,7 +43,7 @@ B = TypeVar("B", RangeResponse, PutResponse, DeleteRangeResponse, TxnResponse)
 
 
 def is_verifying() -> bool:
-    """Whether tests shall record and check what they do."""
+    """Whether tests should record and verify their store histories, according to ``SEXTANT_VERIFY``."""
     return os.environ.get("SEXTANT_VERIFY", "all") == "all"
 
 
@@ -143,7 +143,7 @@ class RecordingEngine:
         return check_history(self.calls, self._base, given)
 
     async def _committed(self) -> tuple[Committed, bool]:
-        """Return every revision since the start that can be known, and whether that is all of them."""
+        """Reconstruct the events of each revision since recording began. Also returns whether all of them are known."""
         answers = {call.revision: call for call in self.calls if call.response is not None and mutates(call.response)}
         model: Model | None = self._base.copy()
         committed = Committed()

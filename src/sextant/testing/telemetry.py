@@ -24,7 +24,10 @@ E = TypeVar("E")
 
 
 class Sink:
-    """Keeps the payloads that arrive; raises ``error`` instead while one is set."""
+    """A test consumer that records the telemetry payloads it receives.
+
+    While ``error`` is set, it raises that instead.
+    """
 
     mutates = False
     needs = Level.RAW
@@ -40,7 +43,7 @@ class Sink:
 
 
 class GivenExtensions:
-    """The extensions of a test, by id."""
+    """The collector extensions that a test supplies to a component, by component id."""
 
     def __init__(self, extensions: Mapping[str, Any] | None = None) -> None:
         self._extensions = dict(extensions or {})

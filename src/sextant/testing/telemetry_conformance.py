@@ -5,8 +5,8 @@
     @pytest.mark.parametrize("case", cases(registry), ids=str)
     async def test_conformance(case): await case.check()
 
-A component's folder has ``testdata/config.yaml``: configurations that can be started on any machine, as in a
-collector's file. They are really started, so their addresses are those of loopback with port 0.
+Each component's folder has ``testdata/config.yaml``, with configurations in the collector's format that work on any
+machine. The tests start them, so they must listen on loopback with port 0.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ class SinkOutlets(Sink):
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One component in one configuration."""
+    """A conformance test case: one telemetry component with one configuration."""
 
     section: str
     id: ComponentID
@@ -108,10 +108,10 @@ class Case:
 
 
 def cases(registry: Registry) -> list[Case]:
-    """Return every configuration in the test data of every registered component.
+    """Return a conformance test case for each configuration in the test data of each registered component.
 
     Raises:
-        AssertionError: a component has no page, or no test data.
+        AssertionError: a component has no README.md or no test data.
 
     """
     catalog = Catalog(registry)
@@ -129,7 +129,7 @@ def cases(registry: Registry) -> list[Case]:
 
 
 def folder_of(factory: TelemetryFactory) -> Path:
-    """Return the folder of a component: where its factory's functions are."""
+    """Return a component's source directory, which is where its factory's functions are defined."""
     made_by = inspect.getclosurevars(factory.create).nonlocals.get("build", factory.config)
     return Path(
         inspect.getfile(made_by if inspect.isclass(made_by) or inspect.isfunction(made_by) else factory.config)

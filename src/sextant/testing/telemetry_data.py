@@ -6,8 +6,8 @@
     await stage.consume(payload(Signal.LOGS, [{"body": "hello"}], resource={"service.name": "shop"}))
     assert items(sink.payloads[0]) == [{"body": "hello", "attributes": {"a": 1}}]
 
-Fields have the names of OTLP's messages. Attributes and other values are plain ones, ids are hexadecimal; what has its
-default is left out.
+Field names are those of the OTLP messages. Attributes and other values are plain Python values, and ids are
+hexadecimal. Fields with default values are omitted.
 """
 
 from collections.abc import Iterable, Mapping
@@ -41,7 +41,7 @@ _PAIR: Final = KeyValue.DESCRIPTOR.full_name
 
 
 def fill(message: Any, values: Mapping[str, Any]) -> Any:
-    """Give a message the fields of a dict."""
+    """Set the fields of an OTLP protobuf message from a plain dict."""
     for name, value in values.items():
         field = message.DESCRIPTOR.fields_by_name[name]
         inner = field.message_type
@@ -64,7 +64,7 @@ def fill(message: Any, values: Mapping[str, Any]) -> Any:
 
 
 def plain(message: Any) -> dict[str, Any]:
-    """Return a message as a dict."""
+    """Convert an OTLP protobuf message to a plain dict."""
     result: dict[str, Any] = {}
     for field, value in message.ListFields():
         inner = field.message_type
@@ -88,7 +88,7 @@ def payload(
     resource: Mapping[str, Any] | None = None,
     scope: Mapping[str, Any] | None = None,
 ) -> Payload:
-    """Return spans, metrics or log records of one resource and scope."""
+    """Build a payload from spans, metrics or log records given as dicts, under a single resource and scope."""
     inner = {ITEMS[signal]: list(items)} | ({"scope": scope} if scope else {})
     outer = {SCOPES[signal]: [inner]} | ({"resource": {"attributes": resource}} if resource else {})
     return Payload.of(signal, fill(MESSAGE_TYPES[signal](), {RESOURCES[signal]: [outer]}))
@@ -111,7 +111,7 @@ def resources(given: Payload) -> list[dict[str, Any]]:
 
 
 def configured(kind: str, type_: str, config: str) -> tuple[Any, Any]:
-    """Return a built-in factory with its configuration, read from YAML."""
+    """Return a built-in component's factory, and its configuration decoded from the YAML ``config``."""
     factory = Registry(BUILTIN_FACTORIES).get(kind, type_)
     return factory, decode(as_map(read_document(config)), factory.config)  # type: ignore[attr-defined]
 

@@ -2,19 +2,19 @@
 
 The names are those of etcd's own robustness tests:
 
-- Ordered: events come in the order of revisions.
-- Unique: no event comes twice on one watch.
-- Atomic: all events of one revision come in one batch.
-- Reliable: no event between the first and the last one seen is left out, and none is invented.
-- Resumable: a watch from revision r begins with the first event at or after r, so a broken one can be taken up again.
+- Ordered: events are delivered in revision order.
+- Unique: no event is delivered twice on one watch.
+- Atomic: all events of one revision are delivered in one batch.
+- Reliable: no event between the first and the last one delivered is missing, and none is spurious.
+- Resumable: a watch from revision r begins with the first event at or after r, so a broken watch can be resumed.
 - Bookmarkable: a progress notification means that everything up to its revision has been delivered.
-- PrevKV: a previous value is the one before that revision; without being asked for, none is told.
-- IsCreate: an event is told as a creation if and only if the key did not exist before.
-- Filter: a watch hears of its range only, and not of what it filtered out.
+- PrevKV: an event's previous value is the key's value before that revision, and is present only if requested.
+- IsCreate: an event is reported as a creation if and only if the key did not exist before.
+- Filter: a watch receives only events in its key range that pass its filters.
 
-What was committed is taken from the answers to writes, replayed in the order of their revisions by ``store_model``;
-only for revisions without an answer (an expired lease, a lost connection) the engine is asked. What is known from
-neither, because it was compacted, is not judged.
+The committed history is rebuilt from the responses to writes, which ``store_model`` replays in revision order. The
+engine is queried only for revisions without a response (an expired lease, a lost connection). Revisions that were
+compacted before they could be read are not checked.
 """
 
 from collections import Counter
@@ -47,7 +47,7 @@ class Violation(NamedTuple):
 
 
 class GuaranteeError(AssertionError):
-    """A trace breaks a guarantee."""
+    """A recorded watch violates one of etcd's watch guarantees."""
 
     def __init__(self, violations: list[Violation]) -> None:
         shown = "\n".join(f"  {guarantee}: {evidence}" for guarantee, evidence in violations[:10])
@@ -57,9 +57,9 @@ class GuaranteeError(AssertionError):
 
 @dataclass(slots=True)
 class Committed:
-    """The events of each known revision, in order, each with what it replaced.
+    """The committed history that watches are validated against: each known revision's events, with previous values.
 
-    ``unordered`` has the revisions whose events are known, but not their order within the transaction.
+    ``unordered`` holds the revisions whose events are known, but not their order within the transaction.
     """
 
     revisions: dict[int, list[Event]] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class Committed:
 
 @dataclass(slots=True)
 class Seen:
-    """The record of one watch and all its batches.
+    """The recording of one watch: its request and all batches that it delivered.
 
     ``compacted`` holds, for each batch, the latest compaction requested before it arrived. ``opened_after`` is the
     latest known revision when the watch was requested, ``opened_before`` when it was open. Without a start revision,
@@ -102,15 +102,15 @@ class Seen:
 
 
 def validate(committed: Committed, seen: Seen) -> list[Violation]:
-    """Check one watch against what was committed."""
+    """Check one recorded watch against the committed history, and return the violated guarantees."""
     return [Violation(name, evidence) for name in GUARANTEES for evidence in _CHECKS[name](committed, seen)]
 
 
 def validate_all(committed: Committed, watches: Iterable[Seen]) -> None:
-    """Check every watch.
+    """Check every recorded watch against the committed history.
 
     Raises:
-        GuaranteeError: something is wrong; it says all of it.
+        GuaranteeError: a guarantee is violated; the message lists all violations.
 
     """
     violations = [violation for seen in watches for violation in validate(committed, seen)]

@@ -25,11 +25,11 @@ ALLOW_LIST_NAMESPACE: Final = "kube-system"
 ALLOW_LIST_NAME: Final = "sextant-egress"
 """The ConfigMap whose key ``allow`` holds the administrator's allow-list."""
 EXEMPTIONS_NAME: Final = "sextant-egress-exemptions"
-"""The ConfigMap that records what objects named before the cluster had this policy."""
+"""The ConfigMap of egress exemptions: destinations that objects already used before the policy was introduced."""
 LOCAL_REGISTRY_NAMESPACE: Final = "kube-public"
 LOCAL_REGISTRY_NAME: Final = "local-registry-hosting"
 LOCAL_REGISTRY_KEY: Final = "localRegistryHosting.v1"
-"""Where a cluster names its own registry, by the convention of KEP-1755."""
+"""The ConfigMap key under which a cluster advertises its local image registry (KEP-1755)."""
 
 _DENIED: Final = {
     "a loopback address": ("127.0.0.0/8", "::1/128"),
@@ -57,9 +57,9 @@ class EgressDeniedError(SextantError, PermissionError):
 
 
 def parse_address(host: str) -> Address | None:
-    """Return the address that ``host`` spells, or None for a name.
+    """Parse ``host`` as an IP address literal, or return None if it is a host name.
 
-    The forms of ``inet_aton`` count (``127.1``, ``0x7f000001``), and IPv4 embedded in IPv6 is returned as IPv4.
+    The forms of ``inet_aton`` are accepted (``127.1``, ``0x7f000001``), and IPv4 embedded in IPv6 is returned as IPv4.
     """
     text = host.strip("[]").partition("%")[0].removesuffix(".")
     try:
@@ -83,19 +83,22 @@ def is_localhost_name(host: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class AllowList:
-    """Exceptions to the default rules. Pure.
+    """The egress allow-list: hosts, networks and paths that are permitted although the default rules deny them.
 
-    An entry is ``HOST``, ``HOST:PORT``, a CIDR, or an absolute path that stands for everything below it.
+    An entry is ``HOST``, ``HOST:PORT``, a CIDR, or an absolute path that includes everything below it. It does no I/O.
     """
 
     endpoints: tuple[tuple[str | IPv4Network | IPv6Network, int | None], ...] = ()
     paths: tuple[Path, ...] = ()
     invalid: tuple[str, ...] = ()
-    """The entries that were not understood, and allow nothing."""
+    """The entries that could not be parsed. They allow nothing."""
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read one entry per line. As in YAML, a comment begins with a ``#`` at the line's start or after a space."""
+        """Parse an allow-list with one entry per line.
+
+        As in YAML, ``#`` at line start or after a space starts a comment.
+        """
         lines = (_COMMENT.sub("", line).strip() for line in text.removeprefix("\ufeff").splitlines())
         return cls.of(filter(None, lines))
 
@@ -123,7 +126,7 @@ class AllowList:
 
 
 def allow_list_warnings(data: Mapping[str, str]) -> list[str]:
-    """Return a message for each part of the allow-list ConfigMap's ``data`` that allows nothing."""
+    """Return a warning for each unknown key and invalid entry in the allow-list ConfigMap's ``data``."""
     keys = [f"data[{key}]: ignored: the egress policy reads only the key allow" for key in data if key != "allow"]
     return keys + [
         f"data[allow]: {entry!a:.200} is ignored: it is not HOST, HOST:PORT, a CIDR or an absolute path"
@@ -147,7 +150,10 @@ def _parse_endpoint(entry: str) -> tuple[str | IPv4Network | IPv6Network, int | 
 
 @dataclass(frozen=True, slots=True)
 class Exemption:
-    """The allow-list entries for what an object named, at one generation, before the cluster had this policy."""
+    """An egress exemption: allow-list entries for destinations that an object used before the policy existed.
+
+    It applies to one generation of the object.
+    """
 
     object: str
     generation: int
@@ -179,17 +185,20 @@ async def _nothing_allowed() -> AllowList:
 
 @dataclass(frozen=True, slots=True)
 class EgressPolicy:
-    """The policy for one object. The lists are read only when a default rule would deny, and then anew each time."""
+    """The egress policy for one API object: checks the addresses and files accessed on its behalf, to prevent SSRF.
+
+    The allow-list and exemptions are read only when a default rule would deny access, and are never cached.
+    """
 
     allow_list: Callable[[], Awaitable[AllowList]] = _nothing_allowed
     exemptions: Callable[[], Awaitable[AllowList]] = _nothing_allowed
-    """What the object named before there was a policy; each use is passed to ``warn``."""
+    """Loads the destinations that the object used before the policy existed. Each use is reported to ``warn``."""
     warn: Callable[[str], None] | None = None
     trusted: AllowList = AllowList()
-    """What the system's own configuration names."""
+    """Destinations that are always allowed, because they come from the system's own configuration."""
 
     def trusting(self, *entries: str) -> Self:
-        """Return this policy with ``entries`` as what the system's own configuration names."""
+        """Return a copy of this policy that trusts ``entries``, which come from the system's own configuration."""
         return replace(self, trusted=AllowList.of(entries))
 
     async def resolve(self, host: str, port: int) -> list[str]:
@@ -213,10 +222,10 @@ class EgressPolicy:
         return permitted(await self._require(permitted, join_host_port(host, port), reason))
 
     async def check_proxied(self, host: str, port: int) -> None:
-        """Check a host that a proxy will resolve: no address that it has here may be denied.
+        """Check a host that will be reached through a proxy, by resolving it locally.
 
         Raises:
-            EgressDeniedError: one is.
+            EgressDeniedError: the policy denies any of its addresses.
 
         """
         try:
@@ -227,10 +236,10 @@ class EgressPolicy:
             await self._check_address(host, text, port)
 
     async def check_file(self, path: Path) -> Path:
-        """Return ``path`` with its symbolic links resolved, if that is below an allowed path.
+        """Check that a file may be accessed, and return its path with symbolic links resolved.
 
         Raises:
-            EgressDeniedError: it is not.
+            EgressDeniedError: the resolved path is not below an allowed path.
 
         """
         real = await asyncio.to_thread(_real_path, path)
@@ -248,7 +257,10 @@ class EgressPolicy:
             await self._require(lambda allowed: allowed.allows_address(host, address, port), destination, reason)
 
     async def _require(self, covers: Callable[[AllowList], object], destination: str, reason: str) -> AllowList:
-        """Return the first list that covers a destination; the exemptions come last, since their use is warned of."""
+        """Return the first allow-list that covers a destination, or raise ``EgressDeniedError``.
+
+        The exemptions are tried last, because using one causes a warning.
+        """
         if covers(allowed := self.trusted) or covers(allowed := await self.allow_list()):
             return allowed
         if not covers(allowed := await self.exemptions()):

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class TLSIdentity:
-    """The owner's names from a verified client certificate."""
+    """The identity of a TLS peer: the subject names in its verified client certificate."""
 
     common_name: str = ""
     organizations: tuple[str, ...] = ()

@@ -25,7 +25,7 @@ class H2Limits:
     """
 
     concurrent_streams: int = 250
-    """Streams that are open or whose handler has not ended; further ones are refused."""
+    """The maximum number of streams that are open or whose handler is still running. Further ones are refused."""
     stream_window: int = 1024 * 1024
     connection_window: int = 16 * 1024 * 1024
     """The connection-level flow control window: request bytes that may be buffered for handlers."""
@@ -63,14 +63,14 @@ class H2Limits:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds of one HTTP server; times are seconds."""
+    """The size, count and time limits of one HTTP server. Times are in seconds."""
 
     head: HeadLimits = HeadLimits()
     h2: H2Limits = H2Limits()
     http2: bool = True
-    """Whether HTTP/2 is spoken where the peer chooses it."""
+    """Whether the server accepts HTTP/2 from clients that choose it."""
     handshakes_per_second: float = 500.0
-    """TLS connections accepted per second, and at once; further ones wait in the backlog."""
+    """The rate limit and burst size for accepting TLS connections. Further ones wait in the listen backlog."""
     read_ahead_bytes: int = 64 * 1024
     """Unread input of one connection beyond which the server stops reading from it."""
     discarded_body_bytes: int = 256 * 1024
@@ -86,14 +86,14 @@ class Limits:
     """How long a peer may refuse to read pending output before it counts as stalled."""
     handshake_seconds: float = 10.0
     linger_seconds: float = 1.0
-    """How long input is thrown away after a final reply, so that the peer can read it before the reset."""
+    """How long input is discarded after a final response, so that the peer can read it before the TCP reset."""
     drain_seconds: float = 5.0
     resolution_seconds: float = 0.25
     """The timer resolution: how late a timeout may fire."""
     connections: int | None = None
-    """Connections of the whole server; None leaves 256 of the process's open files for other uses."""
+    """The server's connection limit. None uses the process's open file limit, less 256 for other uses."""
     connections_per_peer: int = 1000
-    """Connections of one remote address; unix and loopback peers count only towards ``connections``."""
+    """The connection limit per remote address. Unix and loopback peers count only towards ``connections``."""
 
     def max_connections(self) -> int:
         if self.connections is not None:
@@ -104,12 +104,12 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class ClientLimits:
-    """Bounds of one HTTP client; times are seconds."""
+    """The size, count and time limits of one HTTP client. Times are in seconds."""
 
     head: HeadLimits = HeadLimits(head_bytes=256 * 1024, fields=1024)
     h2: H2Limits = H2Limits(header_list_bytes=256 * 1024, header_fields=1024)
     connections: int = 256
-    """Connections open at once; further requests wait for one."""
+    """The maximum number of open connections. Further requests wait for one."""
     h2_connections: int = 8
     """The maximum number of HTTP/2 connections. Another is opened when the others have no free streams."""
     idle_connections: int = 32
@@ -117,7 +117,7 @@ class ClientLimits:
     connect_seconds: float = 30.0
     read_ahead_bytes: int = 256 * 1024
     response_bytes: int = 512 * 1024 * 1024
-    """The largest body ``request`` collects; ``stream`` has no bound."""
+    """The maximum size of a response body read by ``request``. ``stream`` has no limit."""
     websocket_message_bytes: int = 16 * 1024 * 1024
 
 

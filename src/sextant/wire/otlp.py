@@ -1,4 +1,4 @@
-"""Sends the process's own spans to a collector, as OTLP/HTTP with JSON: no system needs protobuf for that."""
+"""Exports the process's own trace spans to a collector over OTLP/HTTP. It uses JSON, so protobuf is not needed."""
 
 import asyncio
 import secrets
@@ -59,7 +59,7 @@ class SpanExporter:
             last_problem = problem
 
     async def _post(self, body: bytes) -> str:
-        """Return what went wrong, if anything."""
+        """Send one export request to the collector. Returns a description of the failure, or "" on success."""
         headers = [("content-type", "application/json")]
         try:
             reply = await self._client.request(

@@ -140,7 +140,7 @@ class ClientTLS:
 
 
 class ReloadingClientContext:
-    """A client's context for its next connection, made again when its certificate files or its source have changed."""
+    """A client TLS context that is rebuilt for new connections when its certificate files or their source change."""
 
     def __init__(self, tls: ClientTLS, alpn: Sequence[str] = ALPN) -> None:
         self._tls, self._alpn, self._source = tls, alpn, tls.source
@@ -150,7 +150,10 @@ class ReloadingClientContext:
         self._context = tls.context(alpn)
 
     def current(self) -> ssl.SSLContext:
-        """Files that cannot be loaded, as in the middle of their renewal, leave the last good context in use."""
+        """Return the TLS context for a new connection, reloading it if its files have changed.
+
+        If they cannot be loaded, such as during a renewal, the last good context stays in use.
+        """
         try:
             stamp, source_stamp = _stamp(self._files), _stamp([self._source.file] if self._source else [])
             tls = self._source.read() if self._source and source_stamp != self._source_stamp else self._tls
@@ -171,7 +174,7 @@ def _lowest(*, only_tls13: bool) -> ssl.TLSVersion:
 
 
 def _load_pair(context: ssl.SSLContext, cert: bytes, key: bytes | None) -> None:
-    """Load a certificate from memory; the ssl module reads files only, so they exist, mode 0600, for this call."""
+    """Load a certificate and key from memory. They go through a temporary 0600 file, since ``ssl`` reads only files."""
     with tempfile.TemporaryDirectory(prefix="sextant-tls-") as directory:
         path = Path(directory, "pair.pem")
         path.touch(mode=0o600)
@@ -181,7 +184,7 @@ def _load_pair(context: ssl.SSLContext, cert: bytes, key: bytes | None) -> None:
 
 @lru_cache(maxsize=1024)
 def identity_of(der: bytes) -> TLSIdentity:
-    """Read the owner's names from a certificate that OpenSSL has verified."""
+    """Extract the subject's names from a DER certificate that OpenSSL has verified."""
     certificate = x509.load_der_x509_certificate(der)
     names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     organizations = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)

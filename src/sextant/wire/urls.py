@@ -1,4 +1,4 @@
-"""URLs built from parts, each escaped so that it cannot become another part. No I/O."""
+"""URL construction from components, each escaped so that it cannot inject another component. No I/O."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -14,10 +14,10 @@ def join_host_port(host: str, port: int | str) -> str:
 
 
 def build_url(scheme: str, authority: str, path: str = "", query: Iterable[tuple[str, str]] = ()) -> str:
-    """Return the URL of unescaped parts, as Go's ``url.URL.String`` does; ``authority`` is ``HOST[:PORT]``.
+    """Build a URL from unescaped components, as Go's ``url.URL.String`` does. ``authority`` is ``HOST[:PORT]``.
 
-    Nothing in a part can add credentials, change the server or begin a query or fragment. A scheme or authority that
-    tries to gives a URL that every client refuses.
+    No component can inject credentials, another host, a query or a fragment. A scheme or authority that attempts it
+    produces a URL that every client rejects.
     """
     server = "".join(quote(char, safe=_HOST_SAFE) if char.isascii() else char for char in authority)
     slash = "/" if path and not path.startswith("/") else ""

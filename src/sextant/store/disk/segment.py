@@ -194,7 +194,10 @@ class Segment:
             start = frame.end
 
     def has_frame_after(self, place: int, number: int) -> bool:
-        """Whether a valid frame later than ``number`` exists after ``place``, the offset expected for that frame."""
+        """Whether a valid frame with a number above ``number`` exists after the offset ``place``.
+
+        ``place`` is where frame ``number`` was expected.
+        """
         salt, rest = self.header.salt.to_bytes(4, "little"), os.pread(self.file.descriptor, self.size - place, place)
         frames = intact_records(
             rest,

@@ -153,7 +153,7 @@ def _leader_of(fields: Fields) -> Fields:
 
 
 class _Waiter:
-    """A position in the wait queue, released if the block fails or is cancelled."""
+    """A context manager that removes a key from a lock or election queue if its block fails or is cancelled."""
 
     def __init__(self, api: Api, key: bytes, create_revision: int) -> None:
         self._api = api

@@ -4,8 +4,7 @@
 
     async with EtcdClient("10.0.0.1:2379,10.0.0.2:2379") as client:
         await client.put(b"key", b"value")
-        kv = await client.get(b"key")                                  # kv.value, kv.mod_revision; None if there is
-        none
+        kv = await client.get(b"key")                                  # kv.value, kv.mod_revision; None if absent
         if not await client.replace(kv, b"newer"): ...                 # somebody else has changed it meanwhile
         async with client.mirror(b"config/") as config:                # a mapping, kept up to date
             async for changes in config: ...

@@ -1,7 +1,7 @@
 """Runs Prometheus' PromQL test scripts: ``python -m sextant.testing.promqltest FILE...``.
 
-``load`` fills a storage in memory, ``eval`` asks the engine and compares. Every instant evaluation is repeated with the
-modifier ``@`` at other times, and as a range.
+``load`` fills an in-memory storage; ``eval`` runs a query and compares its result. Every instant query is also repeated
+at other times with the ``@`` modifier, and as a range query.
 """
 
 from sextant.testing.promqltest.runner import Failure, Outcome, run_script

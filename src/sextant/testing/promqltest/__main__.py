@@ -1,4 +1,4 @@
-"""``python -m sextant.testing.promqltest FILE...``: prints each failure, and last how many passed and failed."""
+"""``python -m sextant.testing.promqltest FILE...``: prints each failure, then the passed and failed counts."""
 
 import sys
 from collections.abc import Sequence

@@ -14,12 +14,12 @@ from sextant.prometheus.model.labels import Labels
 from sextant.testing.promqltest.script import Evaluation
 
 TOLERANCE = 1e-6
-"""Relative difference that is allowed."""
+"""The relative tolerance for comparing floats."""
 _SMALLEST = 2.2250738585072014e-308
 
 
 def is_close(left: float, right: float) -> bool:
-    """Whether two floats are equal enough; a stale marker is equal to itself alone, any other NaN to any."""
+    """Whether two floats are equal within the tolerance. NaNs are equal, but a stale marker equals only another one."""
     if math.isnan(left) or math.isnan(right):
         return math.isnan(left) and math.isnan(right) and _is_stale(left) == _is_stale(right)
     if left == right:
@@ -89,7 +89,10 @@ def _shown(result: Result) -> str:
 
 
 def vector_difference(evaluation: Evaluation, result: Result, column: int) -> str | None:
-    """Compare one step with the first value of each expected series."""
+    """Compare the result's step ``column`` with the first value of each expected series.
+
+    Returns the mismatch or None.
+    """
     if evaluation.scalar is not None:
         return _scalar_difference(evaluation, float(result.values[0, column]))
     found = {

@@ -35,7 +35,7 @@ def native_forms(series: list[Series], step: int) -> list[Sample]:
     """Convert the classic histograms among ``series`` to samples of native histograms with custom buckets.
 
     Raises:
-        ValueError: the counts of one contradict each other.
+        ValueError: a histogram's counts are inconsistent.
 
     """
     found: dict[Labels, dict[int, _Classic]] = {}

@@ -1,4 +1,4 @@
-"""Runs the commands of a test."""
+"""Runs the commands of a PromQL test script."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -52,10 +52,10 @@ class _MismatchError(Exception):
 
 
 def run_script(text: str, engine: Engine | None = None) -> Outcome:
-    """Run a test and count its evaluations.
+    """Run a PromQL test script and return the outcome of its evaluations.
 
     Raises:
-        ScriptError: the text is no test.
+        ScriptError: the script has a syntax error.
 
     """
     runner = _Runner(engine or Engine(OPTIONS, EVERYTHING))
@@ -109,7 +109,10 @@ class _Runner:
         return self._engine.range(command.query, self.storage, command.start, command.end, command.step)
 
     def _check(self, command: Evaluation, query: str, evaluate: Callable[[], Result]) -> Result | None:
-        """Evaluate and compare; return the result unless a failure was expected."""
+        """Evaluate a query and check it against the expectations.
+
+        Returns the result, or None for an expected failure.
+        """
         fails = command.expects.get("fail")
         try:
             result = evaluate()

@@ -40,7 +40,7 @@ class ScriptError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """Values at multiples of a step, and when the counter of each began."""
+    """An input series of a ``load`` command: its values, one per step, and their counter start times as offsets."""
 
     labels: Labels
     values: list[Value]
@@ -49,7 +49,10 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Fills the storage; with ``has_custom_buckets`` also with native forms of classic histograms."""
+    """The ``load`` command, which adds series to the test storage.
+
+    With ``has_custom_buckets``, classic histograms are also loaded as native histograms with custom buckets.
+    """
 
     line: int
     step: int
@@ -59,7 +62,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Clear:
-    """Empties the storage."""
+    """The ``clear`` command, which empties the test storage."""
 
     line: int
 
@@ -80,7 +83,7 @@ class Text:
 
 @dataclass(slots=True)
 class Evaluation:
-    """A query and its expected result. A ``step`` of 0 means an instant query."""
+    """The ``eval`` command: a query and its expected result. A ``step`` of 0 means an instant query."""
 
     line: int
     query: str
@@ -182,7 +185,7 @@ def _evaluation(line: int, block: list[str]) -> tuple[Evaluation, int]:
 
 
 def _expectation(line: int, text: str, evaluation: Evaluation) -> bool:
-    """Take in one line under an evaluation; return whether it is the last one."""
+    """Parse one expectation line of an ``eval`` command. Returns whether it ends the command."""
     if "fail" in evaluation.expects and text.startswith("expected_fail_"):
         form, _, wanted = text.removeprefix("expected_fail_").partition(" ")
         pattern = Regex(wanted.strip()) if form == "regexp" else None

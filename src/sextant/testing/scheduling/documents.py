@@ -29,6 +29,6 @@ def pod_document(
 
 
 async def register_node(client: RestClient, node: JSONObject) -> None:
-    """Create a node and lift the taint that it has until a kubelet reports it ready."""
+    """Create a Node and remove its not-ready taint, which otherwise stays until a kubelet reports it ready."""
     await client.create(NODES, node)
     await client.patch(NODES, node["metadata"]["name"], {"spec": {"taints": node["spec"].get("taints")}})

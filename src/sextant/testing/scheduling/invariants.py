@@ -16,13 +16,14 @@ from sextant.foundation.jsonio import JSONObject
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 Placed = Sequence[tuple[JSONObject, JSONObject]]
-"""Pods with their nodes."""
+"""Scheduled pods, as pairs of a pod and its node."""
 
 
 def violations(nodes: Iterable[JSONObject], pods: Iterable[JSONObject], *, undisturbed: bool = True) -> list[str]:
-    """Return the violated invariants.
+    """Return a message for each scheduling invariant that the pods' placement violates.
 
-    Affinity and spread are checked only if ``undisturbed``: the nodes came first, and nothing was deleted.
+    Affinity and topology spread are checked only if ``undisturbed``: all nodes existed before the pods, and nothing was
+    deleted.
     """
     by_name = {key_of(node): node for node in nodes}
     placed = [(pod, node) for pod in pods if (node := by_name.get(pod["spec"].get("nodeName")))]
@@ -95,7 +96,10 @@ def _skewed(placed: Placed, nodes: Collection[JSONObject]) -> Iterator[str]:
 def _with_counts(
     placed: Placed, rules_of: Callable[[JSONObject], Iterable[JSONObject]]
 ) -> Iterator[tuple[JSONObject, str | None, JSONObject, Counter[str | None], bool]]:
-    """Yield, per rule of each pod: the pod, its domain, the rule, matching pods per domain, and whether it matches."""
+    """Count the matching pods per topology domain, for each affinity or spread rule of each pod.
+
+    Yields the pod, its domain, the rule, the counts, and whether the pod itself matches the rule.
+    """
     counted: dict[Hashable, Counter[str | None]] = {}
     for pod, node in placed:
         for rule in rules_of(pod["spec"]):

@@ -38,7 +38,10 @@ def headers_of(fields: list[Field]) -> Headers:
 
 
 def status_of(error: Exception, method: str) -> GrpcError:
-    """Return the status for what a handler raised; anything but a ``GrpcError`` is logged and kept from the client."""
+    """Convert a handler's exception to a gRPC status.
+
+    Anything but a ``GrpcError`` is logged and hidden from the client.
+    """
     if isinstance(error, GrpcError):
         return error
     _logger.error("the handler of %s failed", method, exc_info=error)
@@ -136,11 +139,11 @@ class ServerCall:
         return None if self.deadline is None else self.deadline - self._host.clock.monotonic()
 
     def set_initial_metadata(self, metadata: Pairs) -> None:
-        """Send ``metadata`` ahead of the first message."""
+        """Add initial metadata, which is sent in the response headers before the first message."""
         self._initial = self._initial + framing.encode_metadata(metadata)
 
     def set_trailing_metadata(self, metadata: Pairs) -> None:
-        """Send ``metadata`` with the status."""
+        """Add trailing metadata, which is sent with the call's final status."""
         self._trailing = self._trailing + framing.encode_metadata(metadata)
 
     def fail(self, error: GrpcError) -> None:
@@ -186,7 +189,7 @@ class ServerCall:
             self._stream.release()
 
     def _messages_of(self, data: bytes) -> list[bytes]:
-        """Return the messages that are complete with ``data``."""
+        """Feed request body data to the message reader and return the gRPC messages that it completes."""
         reader = self._reader
         if reader is None:
             reader = self._reader = MessageReader(self._limit)
@@ -241,7 +244,7 @@ class ServerCall:
         return encode_plain([*HEAD_FIELDS, *encoding, *self._initial])
 
     def _send_reply(self, message: bytes) -> None:
-        """Send the only reply and OK."""
+        """Send the single response message and end the call with status OK."""
         if self._is_done:
             return
         self._close(Status.OK)
@@ -318,7 +321,7 @@ class UnaryCall(ServerCall):
             self._call(message)
 
     def _collect(self, data: bytes, *, is_end: bool) -> bytes | None:
-        """Take part of the body; return the call's message at its end."""
+        """Buffer request body data. At the end of the stream, return the call's single request message."""
         for message in self._messages_of(data):
             if self._message is not None:
                 raise GrpcError(Status.INTERNAL, "more than one message in a unary call")
@@ -405,7 +408,7 @@ class StreamCall(ServerCall):
         self.send_framed(self._frame(message))
 
     def send_framed(self, data: bytes) -> None:
-        """Send whole messages that ``framing.frame`` has made, perhaps for many calls."""
+        """Send messages that are already framed by ``framing.frame``, so that one encoding can serve many calls."""
         if not self._is_done:
             if not self._sent_head:
                 self.send_head()
@@ -521,7 +524,7 @@ class AsyncCall(StreamCall):
         return message
 
     async def receive(self) -> bytes | None:
-        """Return the client's next message, None when it has sent its last."""
+        """Return the client's next message, or None after the client has half-closed the call."""
         while not self._messages:
             if self.is_half_closed:
                 return None

@@ -98,7 +98,7 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> UnaryReply:
-        """Like ``unary``, with the metadata of the reply."""
+        """Make a unary call and return the response with its initial and trailing metadata."""
         call = await self._unary(method, request, timeout_seconds, metadata, wait_for_ready=wait_for_ready)
         return UnaryReply(call.message, call.initial_metadata, call.trailing_metadata)
 

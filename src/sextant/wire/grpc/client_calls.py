@@ -17,7 +17,7 @@ _DEADLINE_EXCEEDED = "deadline exceeded"
 
 
 class _Call:
-    """Reads status, messages and trailers of one stream."""
+    """The base class of client-side gRPC calls. It parses the status, messages and trailers of one HTTP/2 stream."""
 
     __slots__ = ("_connection", "_error", "_fields", "_is_done", "_limit", "_reader", "_stream", "_trailers")
 
@@ -117,7 +117,7 @@ class UnaryClientCall(_Call):
 
     @property
     def message(self) -> bytes:
-        """The reply, after ``wait``."""
+        """The response message, available after ``wait`` returns."""
         assert self._message is not None
         return self._message
 
@@ -187,10 +187,10 @@ class ClientCall(_Call):
         return message
 
     async def head(self) -> Metadata:
-        """Return the initial metadata when they have come.
+        """Wait for and return the response's initial metadata.
 
         Raises:
-            GrpcError: the call ended with an error before.
+            GrpcError: the call failed before the metadata arrived.
 
         """
         while self._fields is None and not self._is_done:
@@ -200,10 +200,10 @@ class ClientCall(_Call):
         return self.initial_metadata
 
     async def receive(self) -> bytes | None:
-        """Return the next message, None when the call has ended with OK.
+        """Return the next response message, or None if the call has ended with status OK.
 
         Raises:
-            GrpcError: it has ended otherwise.
+            GrpcError: the call ended with another status.
 
         """
         while not self._messages:

@@ -102,7 +102,7 @@ _CODECS: Final[dict[bytes, Codec]] = {GZIP: _Gzip(), SNAPPY: _Snappy(), ZSTD: _Z
 
 
 def codec(encoding: bytes) -> Codec | None:
-    """Return the coding of that name, None for ``identity`` and unknown ones."""
+    """Return the compression codec for a ``grpc-encoding`` name; None for ``identity`` and unknown names."""
     return _CODECS.get(encoding)
 
 

@@ -1,4 +1,4 @@
-"""Deadlines of many calls with one timer of the loop."""
+"""The deadlines of many gRPC calls, driven by a single event loop timer."""
 
 import asyncio
 import heapq
@@ -12,7 +12,7 @@ RESOLUTION: Final = 0.005
 """The maximum delay with which a deadline fires, in seconds."""
 
 _NEAR_SLOTS: Final = 2000
-"""Empty slots within this distance of the next one are kept, since they will soon be reused or expire."""
+"""Empty timer slots up to this many slots after the next due one are kept, since they are soon reused or expire."""
 
 Callback = Callable[[], None]
 

@@ -80,12 +80,15 @@ class GrpcError(Exception):
 
 
 def frame(message: bytes) -> bytes:
-    """Frame one message, uncompressed: the bytes may be sent to any number of streams."""
+    """Add the gRPC length prefix to an uncompressed message. The result can be sent on any number of streams."""
     return PREFIX.pack(0, len(message)) + message
 
 
 def only_message(data: bytes, limit: int) -> bytes | None:
-    """Return the message if ``data`` is one whole, uncompressed and within ``limit``: the body of most unary calls."""
+    """Return the message if ``data`` is exactly one uncompressed gRPC message within ``limit``, else None.
+
+    This is the fast path for the body of most unary calls.
+    """
     if len(data) < 5 or data[0]:
         return None
     size = len(data) - 5
@@ -107,7 +110,7 @@ class MessageReader:
 
     @property
     def buffered(self) -> int:
-        """Bytes of the message that is incomplete."""
+        """The number of buffered bytes of a partially received message."""
         return len(self._buffer)
 
     @property
@@ -116,7 +119,7 @@ class MessageReader:
         return not self._buffer
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Take a piece of the body and return the messages it completes."""
+        """Consume a chunk of body data and return the messages that it completes."""
         if not self._buffer:
             message = self._only(data)
             if message is not None:
@@ -202,10 +205,10 @@ def unquote_message(value: bytes) -> str:
 
 
 def encode_metadata(metadata: Pairs) -> list[Field]:
-    """Return header fields.
+    """Encode gRPC metadata as HTTP/2 header fields.
 
     Raises:
-        ValueError: a name or value cannot be sent.
+        ValueError: a name or value is not valid metadata.
 
     """
     fields: list[Field] = []
@@ -268,12 +271,12 @@ def error_of(fields: list[Field]) -> GrpcError | None:
 
 
 def error_of_http(status: int, content_type: bytes) -> GrpcError:
-    """Return the error for a reply that is not gRPC's."""
+    """Return the gRPC error for an HTTP response that is not a gRPC response, based on its HTTP status."""
     code = Status(_HTTP_CODES.get(status, Status.UNKNOWN))
     return GrpcError(code, f"unexpected HTTP status {status} with content-type {content_type.decode('latin-1')!r}")
 
 
 def error_of_reset(code: int, message: str, *, is_unprocessed: bool) -> GrpcError:
-    """Return the error for a stream that was reset."""
+    """Return the gRPC error for an HTTP/2 stream that was reset with the error ``code``."""
     status = Status.UNAVAILABLE if is_unprocessed else Status(_RESET_CODES.get(code, Status.INTERNAL))
     return GrpcError(status, message, is_unprocessed=is_unprocessed)

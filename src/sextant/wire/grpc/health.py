@@ -11,7 +11,7 @@ _PREFIX = "/grpc.health.v1.Health/"
 
 
 class Serving(IntEnum):
-    """A service's state, with the numbers of the protocol."""
+    """The serving status of a service in the gRPC health protocol, with the protocol's enum values."""
 
     UNKNOWN = 0
     SERVING = 1
@@ -57,7 +57,7 @@ class Health:
 
 
 class _Watch:
-    """One watcher: the state now, then each change."""
+    """One Health.Watch call. It sends the current serving status and then every change."""
 
     def __init__(self, health: Health, call: StreamCall) -> None:
         self._health = health
@@ -85,10 +85,10 @@ class _Watch:
 
 
 def service_of(request: bytes) -> str:
-    """Return the name in a HealthCheckRequest.
+    """Return the service name in an encoded HealthCheckRequest.
 
     Raises:
-        GrpcError: it is none.
+        GrpcError: the request is malformed.
 
     """
     name = b""

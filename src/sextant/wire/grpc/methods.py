@@ -13,22 +13,22 @@ _SPELLED: Final = {Status.OK: "OK", Status.CANCELLED: "Canceled"}
 
 
 class Method:
-    """One method and its counters since the server was made.
+    """A registered gRPC method and its call counters since the server was created.
 
-    ``shape`` is unary, client_stream, server_stream or bidi_stream.
+    ``shape`` is the RPC type: unary, client_stream, server_stream or bidi_stream.
     """
 
     def __init__(self, path: str, shape: str, message_bytes: int) -> None:
         self.path = path
         self.shape = shape
         self.message_bytes = message_bytes
-        """The largest request message."""
+        """The maximum size of a request message, in bytes."""
         self.budget: UploadBudget | None = None
         """The server-wide limit on partially received messages."""
         self.started = 0
         self.succeeded = 0
         self.failed: dict[int, int] = {}
-        """How many calls ended with each status but OK."""
+        """The number of failed calls, by gRPC status code."""
 
     def ended(self, code: int) -> None:
         if code:
@@ -48,7 +48,7 @@ class Method:
 
 
 def exposition(methods: Iterable[Method]) -> list[str]:
-    """Return the counters as lines of the Prometheus text format; every method has its lines from the start."""
+    """Return the call counters as lines of the Prometheus text format. Methods without calls are included."""
     known = sorted(methods, key=lambda method: method.path)
     lines = ["# HELP grpc_server_started_total RPCs begun.", "# TYPE grpc_server_started_total counter"]
     lines += [f"grpc_server_started_total{{{method.labels}}} {method.started}" for method in known]
@@ -63,6 +63,6 @@ def exposition(methods: Iterable[Method]) -> list[str]:
 
 
 def _code(code: int) -> str:
-    """Return a status as Go spells it."""
+    """Return the name that grpc-go uses for a status code, such as ``NotFound``."""
     status = Status(code)
     return _SPELLED.get(status, status.name.title().replace("_", ""))

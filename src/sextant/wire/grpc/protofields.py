@@ -9,7 +9,7 @@ _FIXED = {1: 8, 5: 4}
 
 
 class BrokenMessageError(ValueError):
-    """The bytes are no protobuf message."""
+    """The bytes are not a valid protobuf message."""
 
 
 def varint(value: int) -> bytes:
@@ -17,7 +17,7 @@ def varint(value: int) -> bytes:
 
 
 def field(number: int, value: bytes | str | int) -> bytes:
-    """Encode one field: a number as varint, text and bytes with their length."""
+    """Encode one protobuf field: an integer as a varint, a string or bytes as length-delimited."""
     if isinstance(value, int):
         return varint(number << 3) + varint(value)
     data = value.encode() if isinstance(value, str) else value
@@ -25,10 +25,10 @@ def field(number: int, value: bytes | str | int) -> bytes:
 
 
 def fields(message: bytes) -> Iterator[tuple[int, bytes | int]]:
-    """Decode to pairs of number and value, in order.
+    """Decode a protobuf message into pairs of field number and value, in order.
 
     Raises:
-        BrokenMessageError: the message is cut short or uses groups.
+        BrokenMessageError: the message is truncated or uses groups.
 
     """
     position = 0

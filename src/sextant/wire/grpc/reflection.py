@@ -20,7 +20,7 @@ _NAME, _PACKAGE, _DEPENDENCY, _MESSAGE, _ENUM, _SERVICE = 1, 2, 3, 4, 5, 6
 
 
 class Descriptors:
-    """Files by name, and the file of each symbol."""
+    """An index of protobuf file descriptors, by file name and by symbol, for gRPC reflection."""
 
     def __init__(self, files: Iterable[bytes]) -> None:
         self._files: dict[str, bytes] = {}
@@ -39,7 +39,7 @@ class Descriptors:
         return [self._files[found] for found in names]
 
     def file_of(self, symbol: str) -> list[bytes] | None:
-        """Return the files for a message, enum, service or method."""
+        """Return the file descriptor that defines a message, enum, service or method, and its transitive imports."""
         name = self._symbols.get(symbol) or self._symbols.get(symbol.rpartition(".")[0])
         return None if name is None else self.file(name)
 

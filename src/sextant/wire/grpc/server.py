@@ -1,4 +1,4 @@
-"""gRPC methods by path, and the server that serves them beside ordinary HTTP."""
+"""The gRPC method registry, and the server that serves gRPC alongside ordinary HTTP."""
 
 import asyncio
 import weakref
@@ -94,19 +94,25 @@ class Services:
         *,
         message_bytes: int | None = None,
     ) -> None:
-        """Serve ``path`` by an asynchronous generator of replies to one request."""
+        """Register a server-streaming method. ``handler`` is an async generator of the responses to one request."""
         self._add(path, "server_stream", _coroutine(partial(serve_unary_stream, handler)), message_bytes)
 
     def stream_unary(
         self, path: str, handler: Callable[[AsyncCall], Awaitable[bytes]], *, message_bytes: int | None = None
     ) -> None:
-        """Serve ``path`` by a coroutine that iterates over its call's messages and returns one."""
+        """Register a client-streaming method.
+
+        ``handler`` iterates over the call's messages and returns one response.
+        """
         self._add(path, "client_stream", _coroutine(partial(serve_stream_unary, handler)), message_bytes)
 
     def stream_stream(
         self, path: str, handler: Callable[[AsyncCall], AsyncIterator[bytes]], *, message_bytes: int | None = None
     ) -> None:
-        """Serve ``path`` by an asynchronous generator that iterates over its call's messages and yields replies."""
+        """Register a bidirectional streaming method.
+
+        ``handler`` iterates over the call's messages and yields responses.
+        """
         self._add(path, "bidi_stream", _coroutine(partial(serve_stream_stream, handler)), message_bytes)
 
     def _add(self, path: str, shape: str, maker: _Maker, message_bytes: int | None) -> None:

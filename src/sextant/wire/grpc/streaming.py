@@ -1,4 +1,4 @@
-"""Calls of the three streaming shapes, served by coroutines and asynchronous generators."""
+"""Adapters that serve client, server and bidirectional streaming calls with coroutines and async generators."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 

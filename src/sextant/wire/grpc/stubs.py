@@ -1,4 +1,4 @@
-"""Calling and serving the methods of a ``Schema`` with dictionaries instead of bytes."""
+"""gRPC client stubs and server bindings that use dictionaries instead of bytes, encoded by a protobuf ``Schema``."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
@@ -13,7 +13,7 @@ StreamMethod = Callable[[JSONObject], AsyncGenerator[JSONObject, None]]
 
 
 class Stub:
-    """The client of one service. Every failure is a ``GrpcError``."""
+    """A gRPC client stub for one service, with dictionaries as messages. Every failure is a ``GrpcError``."""
 
     def __init__(self, channel: GrpcChannel, schema: Schema, service: str) -> None:
         self._channel = channel

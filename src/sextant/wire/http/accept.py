@@ -23,9 +23,9 @@ _PACE_SECONDS = 0.01
 
 @dataclass(frozen=True, slots=True)
 class TCPListener:
-    """A TCP address to serve on; port 0 takes a free one, see ``HttpServer.addresses``.
+    """A TCP address to listen on. Port 0 picks a free port; see ``HttpServer.addresses``.
 
-    With ``sock``, a socket that listens already, the address is not bound; the server closes the socket at its end.
+    If ``sock``, an already listening socket, is given, it is used instead. The server closes it on shutdown.
     """
 
     host: str = "127.0.0.1"
@@ -154,7 +154,7 @@ def _counted_address(address: object) -> str:
 
 
 async def bind_tcp(listener: TCPListener) -> socket.socket:
-    """Bind the listener's address, the IPv4 one where its name has several."""
+    """Bind a socket to the listener's address, preferring IPv4 if the host name resolves to several."""
     if listener.sock is not None:
         return listener.sock
     loop = asyncio.get_running_loop()
@@ -177,10 +177,10 @@ async def bind_tcp(listener: TCPListener) -> socket.socket:
 
 
 def bind_unix(listener: UnixListener) -> socket.socket:
-    """Bind the listener's path with its mode set before anybody can connect.
+    """Bind a unix socket at the listener's path. Its file mode is set before any client can connect.
 
     Raises:
-        FileExistsError: the path is no socket, or a server is alive behind it.
+        FileExistsError: the path exists and is not a socket, or another server is listening on it.
 
     """
     path = Path(listener.path)

@@ -1,4 +1,4 @@
-"""The bodies of HTTP/1.1 messages: how many bytes belong to one, and the chunked coding. No I/O."""
+"""Sans-I/O framing of HTTP/1.1 message bodies: Content-Length, chunked transfer coding and close-delimited."""
 
 import re
 from enum import Enum
@@ -42,12 +42,12 @@ class Body(Protocol):
         ...
 
     def at_eof(self) -> bool:
-        """Whether the end of the connection is the body's proper end."""
+        """Whether closing the connection is a valid end of this body, rather than a truncation."""
         ...
 
 
 class FixedBody:
-    """A body of a declared length, 0 included."""
+    """The decoder of a body with a declared Content-Length, which may be 0."""
 
     __slots__ = ("remaining",)
 
@@ -68,7 +68,7 @@ class FixedBody:
 
 
 class UntilCloseBody:
-    """A reply without a length: it ends with the connection."""
+    """The decoder of a response body without a declared length, which ends when the connection closes."""
 
     __slots__ = ()
 
@@ -80,9 +80,10 @@ class UntilCloseBody:
 
 
 class ChunkedBody:
-    """The chunked coding, strict: CRLF only, no signs or blanks around sizes, bounded extensions and trailers.
+    """A strict decoder of the chunked transfer coding.
 
-    Extensions and trailer fields are checked and dropped.
+    Lines must end in CRLF, and chunk sizes may have no sign or whitespace. Extensions and trailer fields are limited in
+    size, validated and discarded.
     """
 
     __slots__ = ("_extension_bytes", "_in_trailers", "_needs_crlf", "_remaining", "_trailer_bytes")
@@ -154,5 +155,8 @@ class ChunkedBody:
 
 
 def frame(payload: bytes) -> bytes:
-    """``payload`` as one chunk; empty stays empty, since a chunk of size 0 would end the body."""
+    """Encode ``payload`` as one HTTP/1.1 chunk.
+
+    An empty payload gives no bytes, since a zero-size chunk ends the body.
+    """
     return b"%x\r\n%b\r\n" % (len(payload), payload) if payload else b""

@@ -229,7 +229,7 @@ class _H1Reply:
 
 
 class _Stream:
-    """A ``messages.ClientStream`` that holds its reply until it is read to the end or closed."""
+    """A streamed response body (``messages.ClientStream``). It holds its response until fully read or closed."""
 
     def __init__(self, reply: "_H1Reply | H2ClientReply", read_idle_seconds: float | None, clock: Clock) -> None:
         self._clock = clock

@@ -16,7 +16,7 @@ class BrokenConnectionError(Exception):
 
 
 class ClientConnection(asyncio.Protocol):
-    """Sends one request at a time and reads its reply at the caller's pace."""
+    """A client's HTTP/1.1 connection. It sends one request at a time and reads the response with backpressure."""
 
     def __init__(self, limits: ClientLimits, on_lost: Callable[["ClientConnection"], None]) -> None:
         self._limits = limits
@@ -33,11 +33,11 @@ class ClientConnection(asyncio.Protocol):
         self._outbound: WriteBuffer
         self.idle_since = 0.0
         self.has_received = False
-        """Whether anything of the reply to the last request has arrived."""
+        """Whether any bytes of the response to the last request have arrived."""
 
     @property
     def is_reusable(self) -> bool:
-        """Whether the reply was read to its end and both sides would take another request."""
+        """Whether the connection can be reused: the response was fully read and both sides allow keep-alive."""
         return (
             self._keep_alive
             and self._is_at_end
@@ -68,7 +68,7 @@ class ClientConnection(asyncio.Protocol):
         return head
 
     async def piece(self) -> bytes:
-        """Return the next piece of the body, empty at its end."""
+        """Return the next chunk of the response body, or ``b""`` at its end."""
         if self._is_at_end:
             return b""
         event = await self._event()

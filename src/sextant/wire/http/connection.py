@@ -20,7 +20,7 @@ from sextant.wire.http.state import ServerState
 
 BODY_BYTES_PER_SECOND: Final = 1024
 REQUESTS_PER_TURN: Final = 16
-"""Pipelined requests answered before other connections get their turn."""
+"""The maximum number of pipelined requests answered before yielding to other connections."""
 
 
 class Phase(Enum):

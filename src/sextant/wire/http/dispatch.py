@@ -31,7 +31,7 @@ def plain(status: int, text: str, headers: Pairs = ()) -> Response:
 
 
 async def call(handler: Handler, request: Request, failed: Callable[[str, BaseException], None]) -> Reply:
-    """Call ``handler``; whatever it raises becomes a reply."""
+    """Call an HTTP handler and return its response. An exception is converted to an error response."""
     try:
         return await handler(request)
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - `failed` logs it
@@ -60,7 +60,7 @@ def reply_to_failure(error: BaseException, failed: Callable[[str, BaseException]
 
 
 def failure_log(logger: logging.Logger, request: Request) -> Callable[[str, BaseException], None]:
-    """Return what logs a failure of ``request`` with its traceback."""
+    """Return a callback that logs a handler failure for ``request``, with its traceback."""
 
     def failed(message: str, error: BaseException) -> None:
         logger.error(message, request.method, request.path, exc_info=error)
@@ -69,10 +69,10 @@ def failure_log(logger: logging.Logger, request: Request) -> Callable[[str, Base
 
 
 def accept_websocket(reply: WebSocketResponse, request: Request) -> list[tuple[str, str]]:
-    """Return the fields of the 101.
+    """Return the headers of the 101 response that accepts a WebSocket upgrade.
 
     Raises:
-        HandshakeError: the request is no WebSocket handshake.
+        HandshakeError: the request is not a valid WebSocket handshake.
 
     """
     token = ws.check_request(request.method, request.headers)
@@ -83,10 +83,10 @@ def accept_websocket(reply: WebSocketResponse, request: Request) -> list[tuple[s
 
 
 async def send_pieces(body: AsyncIterator[bytes], length: int | None, send: Callable[[bytes], Awaitable[None]]) -> None:
-    """Hand the pieces of ``body`` to ``send``, and never more than ``length`` bytes if that is known.
+    """Pass each chunk of a response body to ``send``, never exceeding the Content-Length ``length`` if it is known.
 
     Raises:
-        ValueError: the body does not have ``length`` bytes.
+        ValueError: the body's size differs from ``length``.
 
     """
     sent = 0
@@ -103,7 +103,7 @@ async def send_pieces(body: AsyncIterator[bytes], length: int | None, send: Call
 async def serve_websocket(
     reply: WebSocketResponse, raw: RawStream, message_limit: int, failed: Callable[[str, BaseException], None]
 ) -> None:
-    """Run the server's side of an open WebSocket and close it with the code that fits how ``serve`` ended."""
+    """Run the handler of an accepted WebSocket, then close it with a close code that reflects how the handler ended."""
     core = ws.WebSocketCore(is_client=False, message_limit=message_limit)
     socket = WebSocketStream(raw, core, reply.subprotocol)
     try:
@@ -121,7 +121,7 @@ async def serve_websocket(
 async def open_websocket(
     upgrade: Upgrade, subprotocols: Iterable[str], headers: Pairs, message_limit: int
 ) -> WebSocket:
-    """Run the client's side of the opening handshake over ``upgrade``."""
+    """Open a WebSocket as a client, performing the opening handshake with the ``upgrade`` function."""
     key = ws.new_key()
     offered = list(subprotocols)
     fields = [
@@ -143,7 +143,7 @@ async def open_websocket(
 
 
 async def closable(pieces: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """Iterate over ``pieces``; their ``aclose``, where they have one, runs when this iterator is closed."""
+    """Wrap ``pieces`` in an async generator that calls their ``aclose``, if they have one, when it is closed."""
     close = getattr(pieces, "aclose", None)
     try:
         async for piece in pieces:

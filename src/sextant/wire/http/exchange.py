@@ -1,4 +1,4 @@
-"""One request and its reply on a server's HTTP/1.1 connection."""
+"""One request-response exchange on a server's HTTP/1.1 connection."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -57,7 +57,7 @@ class ExchangeConnection(Protocol):
 
 
 class Exchange:
-    """Runs the handler for one request and sends what it returns."""
+    """One HTTP/1.1 request-response exchange on the server. It runs the handler and writes its response."""
 
     __slots__ = (
         "_connection",
@@ -156,7 +156,7 @@ class Exchange:
         failure_log(state.logger, self.request)(message, error)
 
     async def next_piece(self) -> bytes | None:
-        """Return what comes next of the request's body, None at its end."""
+        """Return the next chunk of the request body, or None at its end."""
         while not self.body_ended:
             try:
                 event = self._connection.next_body_event()
@@ -275,7 +275,10 @@ class Exchange:
         return has_body, is_chunked, given
 
     def _lines(self, status: int, headers: list[tuple[str, str]]) -> tuple[list[bytes], int | None]:
-        """Encode the head of a reply but for its length and end; return its lines and the length the handler gave."""
+        """Encode a response's status line and headers, without Content-Length and the final blank line.
+
+        Returns the lines and the Content-Length that the handler set, if any.
+        """
         if status < 200:
             raise ValueError(f"{status} is no status for a reply: return an UpgradeResponse")
         self._status = status

@@ -54,7 +54,7 @@ class FailoverTransport:
         await asyncio.gather(*(server.close() for server in self._transports))
 
     async def _ask(self, ask: Callable[[Transport], Awaitable[T]]) -> T:
-        """Ask the server that served last, then the others in turn, until one is reached."""
+        """Run ``ask`` on the last used server, failing over to the others in turn until one is reachable."""
         count = len(self._transports)
         numbers = [(self._current + step) % count for step in range(count)]
         for number in numbers:

@@ -30,7 +30,7 @@ _NO_BODY: Final = FixedBody(0)
 
 @dataclass(slots=True, init=False)
 class RequestHead:
-    """A request without its body. ``target`` is in origin form: a path, or ``*``."""
+    """The request line and headers of an HTTP/1.1 request. ``target`` is in origin form (a path), or ``*``."""
 
     method: str
     target: str
@@ -65,7 +65,7 @@ class RequestHead:
 
 @dataclass(slots=True)
 class ResponseHead:
-    """A reply without its body."""
+    """The status and headers of an HTTP/1.1 response."""
 
     status: int
     headers: Headers
@@ -105,7 +105,7 @@ class _Collector:
 
 
 class _Framing:
-    """The header fields that decide where a message ends and what follows it."""
+    """The header fields that determine an HTTP/1.1 message's body length and what follows it on the connection."""
 
     __slots__ = ("_values",)
 
@@ -132,10 +132,10 @@ class _Framing:
         return "upgrade" in self._values and "upgrade" in self.tokens("connection")
 
     def length(self) -> int | None:
-        """Return the declared length.
+        """Return the Content-Length, or None if there is none.
 
         Raises:
-            ProtocolError: it is no number, is given twice, or contradicts the transfer coding.
+            ProtocolError: it is not a number, is repeated, or conflicts with Transfer-Encoding.
 
         """
         values = self._values.get("content-length")
@@ -151,7 +151,7 @@ class _Framing:
 
 
 class _Parser:
-    """Input buffer, head cutting and body events, common to both directions."""
+    """The base class of the request and response parsers. It buffers input, delimits headers and emits body events."""
 
     _parser: httptools.HttpRequestParser | httptools.HttpResponseParser
 
@@ -203,7 +203,7 @@ class _Parser:
         return piece
 
     def _next_collected(self) -> _Collector | None:
-        """Return the fields of the next head once all of it has arrived."""
+        """Parse the next message's header section. Returns the collected fields, or None while it is incomplete."""
         if self._collector is None and not self._begin_head():
             return None
         assert self._collector is not None
@@ -224,7 +224,7 @@ class _Parser:
         return collector
 
     def _begin_head(self) -> bool:
-        """Skip empty lines before a head; False when nothing else has arrived."""
+        """Skip the empty lines before a message's start line. Returns False if no other input has arrived."""
         while self._data.startswith(b"\r\n", self._position):
             self._position += 2
             self._fed += 2
@@ -260,7 +260,7 @@ class _Parser:
             raise ProtocolError(f"head is larger than {self._limits.head_bytes} bytes", 431)
 
     def _may_ignore(self, collector: _Collector) -> bool:
-        """Whether an error after the last byte of a head concerns only the body, which is not cut by httptools."""
+        """Whether an httptools error after the headers can be ignored, since httptools does not parse the body."""
         del collector
         return False
 
@@ -270,7 +270,7 @@ def _decode(fields: list[tuple[bytes, bytes]]) -> Headers:
 
 
 class RequestParser(_Parser):
-    """The server's side: ``RequestHead``, pieces of its body, ``END``, and so on."""
+    """The HTTP/1.1 request parser. For each request it emits a ``RequestHead``, chunks of the body, and ``END``."""
 
     __slots__ = ("_kept", "_line")
     _parser: httptools.HttpRequestParser
@@ -281,10 +281,10 @@ class RequestParser(_Parser):
         self._kept: CachedHead | None = None
 
     def next_event(self) -> RequestHead | bytes | End | None:
-        """Return the next event, or None if more input is needed.
+        """Return the next parser event, or None if more input is needed.
 
         Raises:
-            ProtocolError: answer its status and close the connection.
+            ProtocolError: the request is malformed; respond with the error's status and close the connection.
 
         """
         if self._body is not None:
@@ -353,9 +353,9 @@ class RequestParser(_Parser):
 
 
 class ResponseParser(_Parser):
-    """The client's side: ``ResponseHead``, pieces of its body, ``END``; call ``expect`` once per request.
+    """The HTTP/1.1 response parser. For each response it emits a ``ResponseHead``, chunks of the body, and ``END``.
 
-    Interim replies (1xx other than 101) are skipped.
+    Call ``expect`` once per request. Interim responses (1xx other than 101) are skipped.
     """
 
     __slots__ = ("_interim", "_method")
@@ -367,7 +367,7 @@ class ResponseParser(_Parser):
         self._interim = 0
 
     def expect(self, method: str) -> None:
-        """Announce that the next reply answers a ``method`` request: that decides whether it has a body."""
+        """Tell the parser the method of the request just sent, which determines whether the response has a body."""
         self._method = method
         self._interim = 0
 
@@ -427,7 +427,7 @@ def _check_host(framing: _Framing, *, is_http10: bool) -> None:
 
 
 def _origin_form(method: str, target: str, hosts: Sequence[str]) -> str:
-    """Return the path and query of a request target in any of the forms a server must accept."""
+    """Convert a request target, in any form that a server must accept, to origin form: its path and query."""
     if method == "CONNECT":
         raise ProtocolError("CONNECT is not supported", 501)
     if "#" in target:

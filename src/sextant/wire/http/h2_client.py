@@ -1,4 +1,4 @@
-"""One HTTP/2 connection of a client: many requests at once."""
+"""A client's HTTP/2 connection, which multiplexes concurrent requests."""
 
 import asyncio
 from collections import deque
@@ -22,9 +22,9 @@ TICK_SECONDS: Final = 5.0
 
 
 class H2ClientConnection(H2Protocol):
-    """Opens streams and hands what arrives on them to their sinks.
+    """A client's HTTP/2 connection. It opens streams and delivers their events to each stream's sink.
 
-    ``on_change`` runs when capacity may have changed.
+    ``on_change`` is called when the capacity for new streams may have changed.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class H2ClientConnection(H2Protocol):
         return self._transport.get_extra_info("ssl_object") is not None
 
     def open(self, fields: list[Field], *, end: bool) -> Stream:
-        """Send a header list; call only while ``can_open``."""
+        """Open a stream by sending request headers. Call it only while ``can_open`` is true."""
         return self.core.open(self.core.sender.encoder.encode(fields), end=end, now=self.clock.monotonic())
 
     def done(self, stream: Stream) -> None:
@@ -73,10 +73,10 @@ class H2ClientConnection(H2Protocol):
         self._on_change(self)
 
     async def settled(self) -> None:
-        """Return when the server has shown that it speaks HTTP/2.
+        """Wait for the server's HTTP/2 connection preface.
 
         Raises:
-            BrokenConnectionError: it does not.
+            BrokenConnectionError: the server does not speak HTTP/2.
 
         """
         await asyncio.shield(self._settled)
@@ -159,7 +159,7 @@ class H2ClientConnection(H2Protocol):
 
 
 class H2Reply:
-    """The sink of one request of an ``HttpClient``: its reply, read at the caller's pace."""
+    """Receives the response to one ``HttpClient`` request on an HTTP/2 stream. Its body is read with backpressure."""
 
     __slots__ = ("_connection", "_error", "_head", "_is_end", "_pieces", "_stream", "_waiter", "is_unprocessed")
 
@@ -180,7 +180,7 @@ class H2Reply:
         return self._head
 
     async def piece(self) -> bytes:
-        """Return the next piece of the body, empty at its end."""
+        """Return the next chunk of the response body, or ``b""`` at its end."""
         while not self._pieces:
             if self._is_end:
                 return b""

@@ -1,4 +1,4 @@
-"""One request and its reply on a server's HTTP/2 stream: the ordinary handlers, as over HTTP/1.1."""
+"""One request-response exchange on a server's HTTP/2 stream, served by the same handlers as HTTP/1.1."""
 
 import asyncio
 import math
@@ -44,7 +44,7 @@ class H2ExchangeConnection(Protocol):
 
 
 class H2Exchange:
-    """Runs the handler for one stream and sends what it returns."""
+    """One HTTP/2 request-response exchange on the server. It runs the handler and sends its response on the stream."""
 
     __slots__ = (
         "_body_received",
@@ -136,7 +136,7 @@ class H2Exchange:
     # body
 
     async def next_piece(self) -> bytes | None:
-        """Return what comes next of the request's body, None at its end."""
+        """Return the next chunk of the request body, or None at its end."""
         while True:
             if self._pieces:
                 data = self._pieces.popleft()
@@ -248,7 +248,7 @@ class H2Exchange:
             self.body_stream.close()
 
     async def drain(self) -> None:
-        """Return when little waits to be sent on this stream, or it has ended."""
+        """Wait until the stream's send queue has drained to the low-water mark, or the stream has ended."""
         stream = self._stream
         while stream.queued > LOW_WATER:
             stream.is_watched = True
@@ -266,7 +266,7 @@ class H2Exchange:
         return has_body, given
 
     def _fields(self, status: int, headers: list[tuple[str, str]]) -> tuple[list[Field], int | None]:
-        """Return the header list of a reply, without its length, and the length the handler gave."""
+        """Return a response's header list without Content-Length, and the length that the handler set, if any."""
         if status < 200:
             raise ValueError(f"{status} is no status for a reply: an upgrade is not possible over HTTP/2")
         self._status = status
@@ -287,7 +287,7 @@ class H2Exchange:
 
 
 class H2BodyStream:
-    """A ``messages.BodyStream`` over an HTTP/2 stream; one that is aborted leaves the connection to the others."""
+    """A streaming response body (``messages.BodyStream``) on an HTTP/2 stream. Aborting it affects no other stream."""
 
     __slots__ = ("_callbacks", "_drain", "_has_ended", "_is_closed", "_state", "_stream")
 
@@ -366,7 +366,7 @@ class H2BodyStream:
 
 
 def _headers(head: RequestHead) -> Headers:
-    """Return the fields as HTTP/1.1 would have them: with a host, and one cookie field."""
+    """Convert HTTP/2 request headers to their HTTP/1.1 form, with a Host header and a single Cookie header."""
     pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in head.fields if name != b"host"]
     if head.authority:
         pairs.insert(0, ("host", head.authority.decode("latin-1")))

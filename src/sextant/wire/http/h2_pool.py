@@ -58,18 +58,18 @@ class H2Pool:
         return self.ready() is None and not self._is_full and not self._is_closed
 
     def ready(self) -> H2ClientConnection | None:
-        """Return a connection with room, if there is one."""
+        """Return a connection that can open another stream, or None if there is none."""
         for connection in self._connections:
             if connection.can_open:
                 return connection
         return None
 
     async def take(self) -> H2ClientConnection:
-        """Return a connection with room; connect, or wait for room, if there is none.
+        """Return a connection that can open another stream, connecting or waiting for capacity if necessary.
 
         Raises:
             TransportError: no connection can be made.
-            SpeaksHttp1Error: the server does not want HTTP/2.
+            SpeaksHttp1Error: the server chose HTTP/1.1.
 
         """
         while True:

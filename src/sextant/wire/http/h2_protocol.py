@@ -274,7 +274,7 @@ class H2Protocol(asyncio.Protocol):
         """Hook for counting this timeout in metrics."""
 
     def _is_stalled(self, now: float, seconds: float) -> bool:
-        """Whether the peer has taken next to nothing for ``seconds`` though there is something to take."""
+        """Whether output has been pending for ``seconds`` while the peer accepted almost none of it."""
         waiting = self._transport.get_write_buffer_size()
         sender = self.core.sender
         is_behind = waiting > 0 or (sender.window <= 0 and sender.has_waiting())

@@ -20,7 +20,7 @@ _WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 
 
 class H2ClientReply:
-    """A reply whose head has arrived."""
+    """An HTTP/2 response whose status and headers have arrived."""
 
     def __init__(self, reply: H2Reply, status: int, headers: Headers) -> None:
         self._reply = reply
@@ -35,7 +35,10 @@ class H2ClientReply:
 
 
 class H2Requests:
-    """Sends requests as streams. One that the server has provably not acted on is sent again, whatever its method."""
+    """Sends client requests as HTTP/2 streams.
+
+    A request that the server certainly did not process is retried, even if its method is not idempotent.
+    """
 
     def __init__(self, pool: H2Pool, limits: ClientLimits) -> None:
         self._pool = pool
@@ -44,11 +47,11 @@ class H2Requests:
     async def exchange(
         self, method: str, origin: Origin, target: str, headers: Iterable[tuple[str, str]], body: bytes
     ) -> H2ClientReply:
-        """Send a request and return when the head of its reply has arrived.
+        """Send a request and return once the response headers have arrived.
 
         Raises:
-            TransportError: there is no reply.
-            SpeaksHttp1Error: the server does not want HTTP/2.
+            TransportError: no response was received.
+            SpeaksHttp1Error: the server chose HTTP/1.1.
 
         """
         fields = request_fields(method, origin, target, headers, body)
@@ -81,10 +84,10 @@ class H2Requests:
 def request_fields(
     method: str, origin: Origin, target: str, headers: Iterable[tuple[str, str]], body: bytes
 ) -> list[Field]:
-    """Return the header list of a request.
+    """Build a request's HTTP/2 header list.
 
     Raises:
-        ValueError: something in it cannot be sent.
+        ValueError: the method, target or a header is invalid.
 
     """
     given = [(name.lower(), value) for name, value in headers if name.lower() not in _OWN_FIELDS]

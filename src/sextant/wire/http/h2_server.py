@@ -23,7 +23,11 @@ _TOO_LARGE: Final = encode_plain([(b":status", b"431"), (b"content-length", b"0"
 
 
 class H2ServerConnection(H2Protocol):
-    """Serves each stream by the server's stream handler if that takes it, else by its ordinary handler."""
+    """A server's HTTP/2 connection.
+
+    Each request is offered to the server's ``StreamHandler`` (such as gRPC) first, and otherwise goes to the ordinary
+    HTTP handler.
+    """
 
     peer: Peer
 

@@ -38,7 +38,10 @@ class CachedHead:
         return cls(head[line.end() :], headers, keep_alive=keep_alive)
 
     def match(self, data: bytes, position: int) -> tuple[str, str, int] | None:
-        """Return method, target and end of the head at ``position`` if it has the same fields."""
+        """Match the request at ``position`` against the cached headers.
+
+        Returns its method, target and the offset at which its headers end, or None if they differ.
+        """
         head = self._head
         if head is not None and data.startswith(head, position):
             method, target = self._line

@@ -1,4 +1,4 @@
-"""Request and reply heads as bytes; a value that would break the framing is refused, never sent. No I/O."""
+"""Sans-I/O encoding of HTTP/1.1 start lines and headers. Values that would break the framing are rejected."""
 
 import re
 from collections.abc import Iterable
@@ -23,15 +23,15 @@ def is_token(name: str) -> bool:
 
 
 def may_have_body(method: str, status: int) -> bool:
-    """Whether a reply with ``status`` to ``method`` carries bytes after its head."""
+    """Whether a response with ``status`` to a ``method`` request may have a body."""
     return method != "HEAD" and status >= 200 and status not in _BODILESS
 
 
 def check_fields(headers: HeaderPairs) -> None:
-    """Refuse names and values that would break the framing, as ``reply_head`` does.
+    """Reject header names and values that would break HTTP framing.
 
     Raises:
-        ValueError: with the field's text.
+        ValueError: a header is invalid; the message quotes it.
 
     """
     for name, value in headers:
@@ -42,7 +42,7 @@ def check_fields(headers: HeaderPairs) -> None:
 
 
 def status_line(status: int) -> bytes:
-    """Return the first line of a reply with its end."""
+    """Return the HTTP/1.1 status line for ``status``, including its CRLF."""
     line = _STATUS_LINES.get(status)
     if line is None:
         if not 100 <= status <= 999:
@@ -78,7 +78,7 @@ def request_head(method: str, target: str, headers: HeaderPairs) -> bytes:
 
 
 def encode_fields(headers: HeaderPairs) -> bytes:
-    """Encode fields as lines, each with its end."""
+    """Encode headers as HTTP/1.1 lines, each ending in CRLF."""
     lines = []
     for name, value in headers:
         if not is_token(name):

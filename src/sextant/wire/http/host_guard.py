@@ -18,7 +18,10 @@ from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Handler, Reply, Request
 
 ALLOWED_HOSTS_VARIABLE: Final = "SEXTANT_ALLOWED_HOSTS"
-"""Comma-separated names under which a reverse proxy or a tunnel passes requests on; ``*`` stands for all."""
+"""The environment variable with extra allowed Host names, for requests through a reverse proxy or a tunnel.
+
+Names are comma-separated; ``*`` allows all.
+"""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 _AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::[0-9]*)?")
@@ -32,7 +35,7 @@ def _host_of(authority: str) -> str:
 
 
 def _allowed_names(text: str) -> frozenset[str]:
-    """Return the host names in the variable's value, without schemes and ports, and warn of entries that have none."""
+    """Parse ``SEXTANT_ALLOWED_HOSTS`` into host names without schemes or ports. Warns about entries without a name."""
     names = set()
     for entry in text.replace(",", " ").split():
         name = entry if entry == "*" else _host_of(entry.rpartition("://")[2].removesuffix("/"))
@@ -55,7 +58,7 @@ def _is_loopback(host: str) -> bool:
 
 @lru_cache(maxsize=16)
 def is_local_host(authority: str) -> bool:
-    """Whether a Host field cannot come from DNS rebinding: it is an IP address, ``localhost`` or a name below that."""
+    """Whether a Host header is safe from DNS rebinding: an IP address, ``localhost`` or a subdomain of it."""
     host = _host_of(authority)
     try:
         ip_address(host)
@@ -72,19 +75,20 @@ def is_local_origin(origin: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class HostGuard:
-    """Answers 403 to a foreign Host, to a foreign Origin, and to a write that a browser marks as cross-origin.
+    """Middleware that protects a loopback server from DNS rebinding and cross-site requests.
 
-    It guards a server whose TCP listeners are all on loopback. The Host is not checked over TLS, where the certificate
-    binds the name. Unix sockets and gRPC calls, which browsers cannot reach, are not checked at all.
+    It responds with 403 to a non-local Host or Origin, and to a write that a browser marks as cross-origin. It applies
+    to a server whose TCP listeners are all on loopback. The Host is not checked over TLS, where the certificate binds
+    the name. Unix sockets and gRPC calls, which browsers cannot reach, are not checked at all.
     """
 
     allows_origin: Callable[[str], object] | None = None
-    """The server's CORS setting: an origin for which it returns something true passes."""
+    """The server's CORS check. An origin is allowed if this returns a truthy value for it."""
     guards_writes_everywhere: bool = False
     """Whether cross-origin writes are refused also when the server listens beyond loopback."""
 
     def protect(self, handler: Handler, listen_hosts: Collection[str]) -> Handler:
-        """Return the handler for a server that is bound to the IP addresses ``listen_hosts``."""
+        """Wrap ``handler`` in the Host and Origin checks for a server bound to the IP addresses ``listen_hosts``."""
         on_loopback = all(map(_is_loopback, listen_hosts))
         names = _allowed_names(os.environ.get(ALLOWED_HOSTS_VARIABLE, ""))
         if not listen_hosts or not (on_loopback or self.guards_writes_everywhere):
@@ -98,7 +102,7 @@ class HostGuard:
         return guarded
 
     def refusal(self, request: Request, names: Collection[str] = (), *, checks_host: bool = True) -> str:
-        """Return why ``request`` is refused, or "". ``names`` count as local."""
+        """Return the reason for rejecting ``request``, or "" if it is allowed. The host ``names`` count as local."""
         host, origin = request.headers.get("host"), request.headers.get("origin")
         is_any_host = not checks_host or request.peer.is_tls or "*" in names
         if host and not (is_any_host or is_local_host(host) or _host_of(host) in names):

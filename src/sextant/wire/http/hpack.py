@@ -39,10 +39,10 @@ class HeaderListTooLargeError(Exception):
 
 
 def huffman_decode(data: bytes) -> bytes:
-    """Return the string that ``data`` codes.
+    """Decode a Huffman-coded HPACK string.
 
     Raises:
-        HpackError: it contains the end-of-string code, or ends in anything but up to seven ones.
+        HpackError: it contains the EOS symbol, or its padding is not at most seven 1 bits.
 
     """
     steps = _STEPS
@@ -74,7 +74,7 @@ def huffman_encode(data: bytes) -> bytes:
 
 
 def _read_integer(block: bytes, position: int, mask: int) -> tuple[int, int]:
-    """Return the integer whose prefix is under ``mask`` at ``position``, and where it ends."""
+    """Decode the HPACK integer at ``position``, whose prefix bits are ``mask``. Returns it and its end offset."""
     value = block[position] & mask
     position += 1
     if value < mask:
@@ -268,7 +268,7 @@ class Decoder:
         del self._entries[:gone], self._costs[:gone]
 
     def _resize(self, block: bytes) -> int:
-        """Apply the size updates a block may begin with and return where its fields begin."""
+        """Apply the dynamic table size updates at the start of a header block; return the offset of its first field."""
         self._is_same_table = False
         position = 0
         while position < len(block) and block[position] & 0xE0 == 0x20:
@@ -349,7 +349,10 @@ class Encoder:
         self._lowest: int | None = None
 
     def resize(self, setting: int) -> None:
-        """Follow the peer's HEADER_TABLE_SIZE; the next block begins by saying so."""
+        """Apply the peer's SETTINGS_HEADER_TABLE_SIZE.
+
+        The next header block starts with a dynamic table size update.
+        """
         capacity = min(setting, DEFAULT_TABLE_BYTES)
         if capacity == self._capacity and self._lowest is None:
             return
@@ -399,7 +402,7 @@ class Encoder:
             self._size += size
 
     def _evict(self, room: int) -> None:
-        """Drop the oldest entries until the rest takes at most ``room``."""
+        """Evict the oldest dynamic table entries until the table's size is at most ``room``."""
         while self._entries and self._size > room:
             field = self._entries.popleft()
             self._size -= len(field[0]) + len(field[1]) + ENTRY_OVERHEAD

@@ -1,6 +1,6 @@
 """The HPACK tables of RFC 7541: the static table (appendix A) and the Huffman code (appendix B).
 
-Data, and the tables made of it.
+It also holds the lookup tables derived from them.
 """
 
 from typing import Final
@@ -99,7 +99,7 @@ HUFFMAN_CODES: Final = tuple(_canonical_codes())
 
 
 class HuffmanError(ValueError):
-    """The bytes are no Huffman-coded string."""
+    """The bytes are not a valid Huffman-coded string."""
 
 
 def _code_tree() -> list[list[int]]:
@@ -129,9 +129,10 @@ def _padding_states() -> frozenset[int]:
 
 
 class HuffmanSteps(dict[int, tuple[int, bytes]]):
-    """``state | octet`` to the next state and the symbols completed; each step is worked out when first met.
+    """The Huffman decoder's transition table, filled lazily.
 
-    A state is a node of the tree, shifted by eight bits, so there are at most 65,536 steps.
+    It maps ``state | octet`` to the next state and the decoded symbols. A state is a node of the code tree, shifted by
+    eight bits, so there are at most 65,536 entries.
     """
 
     final: Final = _padding_states()

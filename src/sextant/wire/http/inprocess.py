@@ -41,7 +41,7 @@ Pairs = Iterable[tuple[str, str]]
 
 
 class _Source(Protocol):
-    """Where the pieces of a reply's body come from."""
+    """The source of the body chunks of an in-process response."""
 
     async def read(self) -> bytes: ...
 
@@ -98,7 +98,7 @@ class _Pieces:
 
 
 class _Streamed:
-    """A body that callbacks write."""
+    """A streaming response body that the handler writes through callbacks."""
 
     def __init__(self, stream: MemoryBodyStream) -> None:
         self._stream = stream
@@ -135,10 +135,10 @@ class _MemoryReply:
 
 
 class InProcessTransport:
-    """Carries requests to ``handler`` as if ``peer`` had sent them.
+    """An HTTP client transport that calls ``handler`` directly, without a socket, as if ``peer`` had sent the request.
 
-    The handler runs in the caller's task and is cancelled with it; an upgraded connection is served by a task of the
-    transport, cancelled by ``close``. Heads are checked as over a socket, bodies pass as they are.
+    The handler runs in the caller's task and is cancelled with it. An upgraded connection is served by a task of the
+    transport, which ``close`` cancels. Headers are validated as over a socket; bodies are passed unchanged.
     """
 
     def __init__(
@@ -209,7 +209,7 @@ class InProcessTransport:
         return Headers(fields), ours
 
     async def close(self) -> None:
-        """Cancel what serves upgraded connections and end open streams."""
+        """Cancel the tasks that serve upgraded connections, and abort open streams."""
         self._is_closed = True
         for stream in list(self._streams):
             stream.abort()
@@ -235,7 +235,7 @@ class InProcessTransport:
         return await call(self._handler, request, failure_log(self._logger, request))
 
     def _answer(self, request: Request, reply: Reply) -> _MemoryReply:
-        """Turn a handler's reply into the client's; an upgrade not asked for is refused, as over a socket."""
+        """Convert a handler's response to a client response. An unrequested upgrade gets 400, as over a socket."""
         if isinstance(reply, WebSocketResponse | UpgradeResponse):
             reply = plain(400, "upgrade request required")
         headers = Headers(reply.headers)

@@ -1,4 +1,4 @@
-"""Streams without sockets: the body of a streaming reply, and a duplex pair."""
+"""In-memory streams for the in-process transport: a streaming response body and a duplex pipe."""
 
 import asyncio
 import logging
@@ -87,7 +87,7 @@ class MemoryBodyStream:
             self._callbacks.append(callback)
 
     async def read(self) -> bytes:
-        """Return what has been written, at least a byte, or empty at the end of the body."""
+        """Wait for written data and return at least one byte, or ``b""`` at the end of the body."""
         while not self._pieces:
             if self._is_aborted:
                 raise TransportError("the stream was aborted", sent=True)
@@ -123,7 +123,7 @@ class MemoryBodyStream:
 
 
 class _Pipe:
-    """One direction of a pair."""
+    """One direction of an in-memory duplex stream."""
 
     def __init__(self) -> None:
         self.buffer = bytearray()
@@ -177,6 +177,6 @@ class MemoryRawStream:
 
 
 def raw_pair() -> tuple[MemoryRawStream, MemoryRawStream]:
-    """Make two ends of a duplex stream."""
+    """Create an in-memory duplex stream and return its two ends, like ``socketpair``."""
     there, back = _Pipe(), _Pipe()
     return MemoryRawStream(back, there), MemoryRawStream(there, back)

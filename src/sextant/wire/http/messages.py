@@ -76,7 +76,7 @@ class RawStream(Protocol):
     """A duplex byte stream after an upgrade; bytes the peer sent early are delivered first."""
 
     async def read(self, limit: int = 65536) -> bytes:
-        """At least one byte, or ``b""`` at the end of the stream."""
+        """Read between one and ``limit`` bytes, or return ``b""`` at the end of the stream."""
         ...
 
     async def write(self, data: bytes) -> None:
@@ -117,7 +117,7 @@ class BodyStream(Protocol):
     def write(self, data: bytes) -> None: ...
 
     def write_shared(self, chunk: "SharedChunk") -> None:
-        """Write a payload framed once for many streams."""
+        """Write a chunk that was framed once and is broadcast to many streams."""
         ...
 
     async def drain(self) -> None: ...
@@ -137,7 +137,10 @@ class BodyStream(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SharedChunk:
-    """A payload with its HTTP/1.1 chunk framing made once; ``payload`` serves transports that frame otherwise."""
+    """A body chunk for broadcast to many streams, with its HTTP/1.1 chunked framing computed only once.
+
+    Transports with other framing use the unframed ``payload``.
+    """
 
     payload: bytes
     h1: bytes
@@ -149,7 +152,7 @@ class SharedChunk:
 
 @dataclass(slots=True)
 class Response:
-    """A reply. ``body`` is whole bytes, or an async iterator of pieces (chunked, back-pressured)."""
+    """An HTTP response. ``body`` is bytes, or an async iterator of chunks that is streamed with backpressure."""
 
     status: int = 200
     headers: list[tuple[str, str]] = field(default_factory=list)
@@ -158,7 +161,7 @@ class Response:
 
 @dataclass(slots=True)
 class StreamingResponse:
-    """A reply whose body is written by callbacks: ``start`` runs once after the head has been sent."""
+    """An HTTP response whose body is written by callbacks. ``start`` is called once, after the headers are sent."""
 
     start: Callable[[BodyStream], None]
     status: int = 200
@@ -316,7 +319,7 @@ Handler = Callable[[Request], Awaitable[Reply]]
 
 @dataclass(slots=True)
 class ClientResponse:
-    """A whole reply as a client sees it."""
+    """A complete HTTP response received by a client, including its body."""
 
     status: int
     headers: Headers
@@ -324,7 +327,7 @@ class ClientResponse:
 
 
 class ClientStream(Protocol):
-    """A reply whose body is read piece by piece."""
+    """An HTTP response received by a client, whose body is read incrementally."""
 
     @property
     def status(self) -> int: ...
@@ -347,7 +350,7 @@ class ClientStream(Protocol):
 
 
 class TransportError(Exception):
-    """The request could not be carried out. ``sent`` tells whether the server may have seen it."""
+    """An HTTP request failed at the transport level. ``sent`` is true if the server may have received it."""
 
     def __init__(self, message: str, *, sent: bool) -> None:
         super().__init__(message)
@@ -384,7 +387,10 @@ class Transport(Protocol):
         body: bytes = b"",
         timeout_seconds: float | None = None,
     ) -> ClientStream:
-        """Like ``request``, but returns when the head has arrived; ``timeout_seconds`` covers only the head."""
+        """Send a request and return once the response headers have arrived, leaving the body to be streamed.
+
+        ``timeout_seconds`` covers only the wait for the headers.
+        """
         ...
 
     async def websocket(
@@ -401,7 +407,10 @@ class Transport(Protocol):
     async def upgrade(
         self, method: str, target: str, *, headers: Iterable[tuple[str, str]] = ()
     ) -> tuple[Headers, RawStream]:
-        """Ask for a raw upgrade (``headers`` name it) and return the 101's headers and the stream."""
+        """Request a protocol upgrade, specified in ``headers``.
+
+        Returns the 101 response's headers and the raw stream.
+        """
         ...
 
     async def close(self) -> None: ...

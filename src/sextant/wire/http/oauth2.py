@@ -42,7 +42,10 @@ async def request_token(post: PostForm, form: Mapping[str, Any], *headers: tuple
 async def client_credentials_grant(
     post: PostForm, form: Mapping[str, Any], client_id: str, secret: str, *, refusal: type[Exception]
 ) -> Token:
-    """Request a token with the secret in a header, and again with it in the form if ``post`` raises ``refusal``."""
+    """Request a token with the OAuth 2.0 client credentials grant.
+
+    The secret is sent in the Authorization header. If ``post`` raises ``refusal``, it is sent again in the form.
+    """
     form = {"grant_type": "client_credentials", **form}
     try:
         return await request_token(
@@ -53,7 +56,7 @@ async def client_credentials_grant(
 
 
 class TokenCache:
-    """Shares one token between requests. ``fetch`` returns a token with the time for which it is to be used."""
+    """Caches an OAuth 2.0 access token across requests. ``fetch`` returns a new token and how long to use it."""
 
     def __init__(self, fetch: Callable[[], Awaitable[Token]], clock: Clock) -> None:
         self._fetch = fetch

@@ -11,7 +11,7 @@ LOW_WATER: Final = 64 * 1024
 STALL_BYTES: Final = 1024
 """A peer that accepts fewer bytes than this within the stall timeout is stalled."""
 TURN_BYTES: Final = 1024 * 1024
-"""Written to one peer before other connections get their turn."""
+"""The maximum bytes written to one peer before yielding to other connections."""
 
 Callback = Callable[[], None]
 
@@ -57,7 +57,7 @@ class WriteBuffer:
 
     @property
     def pending(self) -> int:
-        """Bytes the kernel has not taken yet."""
+        """The buffered bytes that have not been written to the socket yet."""
         return self.queued if self.is_lost else self.queued + self._transport.get_write_buffer_size()
 
     @property
@@ -106,7 +106,7 @@ class WriteBuffer:
         self.flush()
 
     def lose(self) -> None:
-        """Drop everything: the connection is gone."""
+        """Discard all buffered output after the connection is lost."""
         self.is_lost = True
         self._pieces.clear()
         self.queued = 0
@@ -130,11 +130,11 @@ class WriteBuffer:
         return now - self._progress_at >= seconds
 
     def note_time(self, now: float) -> None:
-        """Start the stall clock: nothing waits at ``now``."""
+        """Reset the stall timer to ``now``, a time at which no output is pending."""
         self._progress_at = now
 
     def _take(self) -> bytes | memoryview:
-        """Cut the next slice off the queue: small pieces joined, a big one as a view."""
+        """Dequeue the next slice to write. Small pieces are joined; a large one is sliced without copying."""
         first = self._pieces.popleft()
         if len(first) > SLICE_BYTES:
             view = memoryview(first)

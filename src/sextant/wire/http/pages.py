@@ -20,13 +20,16 @@ def not_found() -> Response:
 
 
 def metrics_page(lines: Iterable[str]) -> Response:
-    """Return lines of the Prometheus text format."""
+    """Return a ``/metrics`` response whose body is ``lines``, in the Prometheus text format."""
     body = "".join(f"{line}\n" for line in lines).encode()
     return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], body)
 
 
 def health_page(path: str, query: Mapping[str, Sequence[str]], checks: Mapping[str, Check]) -> Response:
-    """Answer ``/PAGE`` or ``/PAGE/CHECK`` as Kubernetes' servers do, with ``?verbose`` and ``?exclude=CHECK``."""
+    """Serve a Kubernetes-style health endpoint, such as ``/readyz`` or ``/readyz/CHECK``.
+
+    ``?verbose`` and ``?exclude=CHECK`` are supported.
+    """
     page, _, single = path.strip("/").partition("/")
     if single:
         if single not in checks:

@@ -28,7 +28,7 @@ Dialer = Callable[
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where a client connects: ``path`` for a unix socket, else ``host`` and ``port``."""
+    """The server address that a client connects to: ``path`` for a unix socket, otherwise ``host`` and ``port``."""
 
     host: str
     port: int
@@ -144,7 +144,7 @@ class Pool:
             raise
 
     def give_back(self, connection: ClientConnection) -> None:
-        """Take a lent connection back, to lend it again if its reply was read to the end."""
+        """Return a connection to the pool. It is reused only if its response was fully read."""
         self._slots.release()
         if self._is_closed or not connection.is_reusable or len(self._idle) >= self._limits.idle_connections:
             connection.abort()
@@ -153,10 +153,10 @@ class Pool:
         self._idle.append(connection)
 
     async def connect(self) -> ClientConnection:
-        """Open a connection that does not count against the pool's limit, for an upgrade.
+        """Open a connection for a protocol upgrade. It does not count against the pool's limit.
 
         Raises:
-            TransportError: there is no server, or no agreement on TLS.
+            TransportError: the server is unreachable, or the TLS handshake failed.
 
         """
         self._check_open()

@@ -27,7 +27,10 @@ def is_loopback(host: str) -> bool:
 
 
 def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
-    """The proxy's URL, "" for none: as Go reads ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY`` in either case."""
+    """Return the proxy URL for an origin, or "" for a direct connection.
+
+    As in Go, it comes from ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``, in upper or lower case.
+    """
     kind = "https_proxy" if origin.is_tls else "http_proxy"
     url = environment.get(kind.upper()) or environment.get(kind) or ""
     excepted = environment.get("NO_PROXY") or environment.get("no_proxy") or ""
@@ -62,16 +65,16 @@ def _covers(exception: str, origin: Origin) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The route to an origin. ``proxy`` is None for a direct connection."""
+    """How a client reaches an origin server: through ``proxy``, or directly if that is None."""
 
     origin: Origin
     proxy: Origin | None = None
     proxy_fields: tuple[tuple[str, str], ...] = ()
     """The headers sent to the proxy itself, including its credentials."""
     socks_login: tuple[str, str] | None = field(default=None, repr=False)
-    """User and password, perhaps empty, where the proxy speaks SOCKS5."""
+    """The user name and password for a SOCKS5 proxy, possibly empty. None if the proxy is not SOCKS5."""
     egress: EgressPolicy | None = field(default=None, repr=False, compare=False)
-    """Applies to the origin where a tenant has named it; the proxy is the administrator's choice."""
+    """The egress policy for an origin that a tenant specified. It does not apply to the administrator's proxy."""
 
     @property
     def is_absolute(self) -> bool:
@@ -80,7 +83,7 @@ class Route:
 
     @classmethod
     def through(cls, url: str, origin: Origin, fields: Sequence[tuple[str, str]] = ()) -> Self:
-        """The route through the proxy at ``url``; ValueError if that is no HTTP or SOCKS5 proxy."""
+        """Return the route through the proxy at ``url``. Raises ValueError if it is not an HTTP or SOCKS5 proxy."""
         parts = urlsplit(url if "://" in url else f"http://{url}")
         if parts.scheme in {"socks5", "socks5h"} and parts.hostname:
             login = (unquote(parts.username or ""), unquote(parts.password or ""))
@@ -97,7 +100,7 @@ class Route:
         return cls(origin, Origin.parse(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"), tuple(fields))
 
     def request_head(self, method: str, url: str, headers: Sequence[tuple[str, str]], length: int) -> bytes:
-        """The head of a request to ``url``; ValueError if a header has characters that it must not have."""
+        """Encode the request line and headers for ``url``. Raises ValueError if a header has invalid characters."""
         parts = urlsplit(url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         if self.is_absolute:
@@ -111,7 +114,7 @@ class Route:
     async def connect(
         self, tls: Callable[[], ssl.SSLContext], server_name: str, limits: ClientLimits
     ) -> ClientConnection:
-        """A connection on which requests to the origin can be sent; ``tls`` is called only if the origin needs it."""
+        """Open an HTTP connection to the origin over this route. ``tls`` is called only if the origin uses TLS."""
         context = tls() if self.origin.is_tls else None
         names = ClientTLS(server_name=server_name or None)
         return await self.dial(context, names, lambda: ClientConnection(limits, lambda _: None))
@@ -119,7 +122,7 @@ class Route:
     async def dial(
         self, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], ClientConnection]
     ) -> ClientConnection:
-        """Like ``pool.dial``, by this route."""
+        """Connect to the origin like ``pool.dial``, but through this route's proxy if it has one."""
         if self.proxy is None:
             if self.egress is not None:
                 return await dial_permitted(self.egress, self.origin, context, tls, make)

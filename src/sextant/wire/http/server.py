@@ -54,7 +54,7 @@ class HttpServer:
         self._is_stopped = False
         self._logger = logging.getLogger("sextant.wire.http")
         self.addresses: list[tuple[str, int] | str] = []
-        """Where each listener serves, in their order, once started."""
+        """The bound address of each listener, in order. Set when the server starts."""
         self.stats = Stats()
 
     async def start(self, host: Host) -> None:

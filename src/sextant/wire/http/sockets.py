@@ -21,7 +21,7 @@ def keep_alive(transport: asyncio.BaseTransport) -> None:
 
 
 def peer_address(transport: asyncio.BaseTransport) -> str:
-    """Return "host:port" of a TCP peer, "unix" of another."""
+    """Return the peer's address: "host:port" for TCP, otherwise "unix"."""
     name = transport.get_extra_info("peername")
     if not isinstance(name, tuple):
         return "unix"
@@ -30,7 +30,7 @@ def peer_address(transport: asyncio.BaseTransport) -> str:
 
 
 def peer_of(transport: asyncio.BaseTransport) -> Peer:
-    """Describe the other end once per connection."""
+    """Return the peer's address and TLS identity. It is called once per connection."""
     address = peer_address(transport)
     tls = transport.get_extra_info("ssl_object")
     if tls is None:
@@ -40,6 +40,6 @@ def peer_of(transport: asyncio.BaseTransport) -> Peer:
 
 
 def chosen_protocol(transport: asyncio.BaseTransport) -> str | None:
-    """Return what ALPN agreed on, None without TLS, "" without an agreement."""
+    """Return the protocol negotiated by ALPN: "" if none was negotiated, None without TLS."""
     tls = transport.get_extra_info("ssl_object")
     return None if tls is None else tls.selected_alpn_protocol() or ""

@@ -1,8 +1,8 @@
-"""SPDY/3.1 framing, the server's side, as far as Kubernetes clients use it: bytes in, events and bytes out. No I/O.
+"""Sans-I/O server-side SPDY/3.1 framing, limited to the subset that Kubernetes clients use.
 
-kubectl forwards ports through it, tunnelled in a WebSocket, and older kubectls run exec and attach on it. There is no
-flow control in these clients' library, so none here; sizes are bounded instead. Source: SPDY protocol draft 3.1;
-upstream counterpart: moby/spdystream.
+kubectl uses it for port forwarding, tunnelled in a WebSocket, and older versions for exec and attach. Their SPDY
+library has no flow control, so neither does this; sizes are bounded instead. Source: SPDY protocol draft 3.1; upstream
+counterpart: moby/spdystream.
 """
 
 import struct
@@ -96,10 +96,10 @@ class SpdyServer:
         return data
 
     def receive(self, data: bytes) -> list[Event]:
-        """Take in bytes, cut anywhere.
+        """Consume received bytes, which may be split anywhere, and return the resulting events.
 
         Raises:
-            SpdyError: a frame is malformed or over a limit.
+            SpdyError: a frame is malformed or exceeds a limit.
 
         """
         self._buffer += data
@@ -119,7 +119,7 @@ class SpdyServer:
         return events
 
     def reply(self, stream: int) -> None:
-        """Accept a stream."""
+        """Accept a stream by sending SYN_REPLY."""
         self._frame(_SYN_REPLY, 0, struct.pack("!I", stream) + self._encode({}))
 
     def send(self, stream: int, data: bytes, *, end: bool = False) -> None:
@@ -178,7 +178,10 @@ class SpdyServer:
         return StreamOpened(stream, self._decode(payload[10:]), bool(flags & _FIN))
 
     def _decode(self, block: bytes) -> dict[str, str]:
-        """A header block; the compression context spans the connection, so every block must be decoded."""
+        """Decompress and parse a header block.
+
+        Every block must be decoded, since the zlib context spans the connection.
+        """
         try:
             raw = self._inflate.decompress(block, MAX_HEADERS)
         except zlib.error as error:
@@ -196,7 +199,7 @@ class SpdyServer:
 
 
 def _words(raw: bytes) -> list[str]:
-    """The names and values of a header block, in turn."""
+    """Split a decompressed header block into alternating names and values."""
     if len(raw) < 4:
         raise SpdyError("header block is cut short")
     count, offset = int.from_bytes(raw[:4], "big") * 2, 4

@@ -17,7 +17,7 @@ from sextant.wire.http.timers import TimerWheel
 from sextant.wire.limits import Limits
 
 FLUSHES_PER_TURN: Final = 200
-"""Connections written to before reads, timers and other tasks get their turn (about 3 ms)."""
+"""The maximum number of connections flushed before yielding to the event loop (about 3 ms)."""
 
 _LAST_SECONDS: Final = 1.0
 """How long to wait for aborted connections to report that they are closed; usually one loop iteration."""
@@ -25,7 +25,7 @@ _LAST_SECONDS: Final = 1.0
 
 @dataclass(slots=True)
 class Stats:
-    """Counters since the server was made."""
+    """An HTTP server's counters since it was created."""
 
     accepted: int = 0
     refused: int = 0
@@ -49,7 +49,7 @@ class Stats:
         self.abuses[name] = self.abuses.get(name, 0) + 1
 
     def exposition(self) -> list[str]:
-        """Return every counter as lines of the Prometheus text format, limits that were hit by their names."""
+        """Return the counters as lines of the Prometheus text format. Exceeded limits are labelled by name."""
         counts = {item.name: getattr(self, item.name) for item in fields(self) if item.type is int}
         events = [f'{{event="{name}"}} {count}' for name, count in counts.items()]
         abuses = [f'{{limit="{name}"}} {count}' for name, count in self.abuses.items()]
@@ -60,7 +60,7 @@ class Stats:
 
 
 class Closable(Protocol):
-    """A connection as its server sees it."""
+    """The interface through which a server shuts down one of its connections."""
 
     def drain(self) -> None:
         """Drain the server: finish the requests in flight and accept no new ones."""
@@ -70,7 +70,7 @@ class Closable(Protocol):
 
 
 class Flushable(Protocol):
-    """Something that collects output during a turn of the loop."""
+    """An output buffer that is flushed once per event loop iteration."""
 
     is_dirty: bool
 
@@ -111,7 +111,7 @@ class ConnectionLimiter:
 
 @dataclass(slots=True)
 class ServerState:
-    """Handler, limits and the loop's services for every connection of one server."""
+    """The state shared by all connections of one HTTP server: its handler, limits and event loop services."""
 
     handler: Handler
     limits: Limits
@@ -137,7 +137,7 @@ class ServerState:
         self.tasks = WorkerTasks(self.loop, self._note_end)
 
     def mark_dirty(self, outbound: Flushable) -> None:
-        """Flush ``outbound`` once, after everything of this turn of the loop has been written to it."""
+        """Schedule a single flush of ``outbound``, after all writes of this event loop iteration."""
         if outbound.is_dirty:
             return
         outbound.is_dirty = True
@@ -185,7 +185,7 @@ class ServerState:
         self._note_end()
 
     async def abort_all(self) -> None:
-        """Drop every connection and wait for the handlers to take their cancellation."""
+        """Abort every connection, cancel the handlers and wait for them to end."""
         for connection in list(self.connections):
             connection.abort()
         await self.tasks.close()
@@ -205,7 +205,7 @@ class ServerState:
             self.logger.error("%d connections could not be dropped", len(self.connections))  # noqa: TRY400 - no trace to tell
 
     def date(self) -> str:
-        """Return the Date field's value, made once per second."""
+        """Return the value of the Date header, cached per second."""
         self.date_line()
         return self._date
 

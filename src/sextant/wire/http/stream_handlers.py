@@ -15,11 +15,11 @@ class StreamSink(Protocol):
     """The callbacks of one stream. They run on the connection's read path, so they must be quick and must not raise."""
 
     def received(self, data: bytes, *, is_end: bool) -> None:
-        """Part of the body. The receiver calls ``stream.consumed`` when it has room for more."""
+        """Called with a chunk of the body. The receiver calls ``stream.consumed`` when it has room for more."""
         ...
 
     def trailers_received(self, fields: list[Field]) -> None:
-        """The body's end, with trailers."""
+        """Called when trailers arrive, which ends the body."""
         ...
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
@@ -63,9 +63,9 @@ class StreamHandler(Protocol):
     """A handler that serves HTTP/2 requests as raw streams."""
 
     def open_stream(self, stream: Stream, head: RequestHead, host: StreamHost) -> StreamSink | None:
-        """Take a stream and return its sink, or None to leave it to the ordinary handler.
+        """Accept a stream and return its callbacks, or return None to leave it to the ordinary HTTP handler.
 
-        Who takes it calls ``stream.release()`` once, when its handler has ended.
+        A handler that accepts a stream must call ``stream.release()`` once, when it has finished.
         """
         ...
 

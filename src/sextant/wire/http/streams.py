@@ -1,4 +1,4 @@
-"""The body of a streaming reply over HTTP/1.1: callbacks write, no task waits."""
+"""Streaming response bodies over HTTP/1.1, written by callbacks without a task per stream."""
 
 from collections.abc import Callable
 
@@ -9,10 +9,10 @@ from sextant.wire.http.state import ServerState
 
 
 class H1BodyStream:
-    """A ``messages.BodyStream``.
+    """A streaming response body (``messages.BodyStream``) on an HTTP/1.1 connection.
 
-    Everything written in one turn of the loop leaves in one write. Writing to a stream that has ended does nothing, so
-    one dead subscriber cannot break a loop over many.
+    Writes within one event loop iteration are coalesced. Writing to a stream that has ended does nothing, so one dead
+    subscriber cannot break a broadcast loop.
     """
 
     __slots__ = ("_abort", "_callbacks", "_finish", "_has_ended", "_is_chunked", "_is_closed", "_outbound", "_state")

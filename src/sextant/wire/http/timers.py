@@ -13,7 +13,7 @@ class Timed(Protocol):
     slot: int | None
 
     def check(self, now: float) -> float:
-        """Act on every limit that has passed and return when to look again (infinity for never)."""
+        """Enforce the timeouts that have expired. Returns the time of the next check, or infinity for none."""
         ...
 
 

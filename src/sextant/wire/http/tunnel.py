@@ -16,7 +16,7 @@ _SOCKS_FAILURES: Final = {2: "not allowed", 3: "network unreachable", 4: "host u
 
 
 class Tunnel(asyncio.Protocol):
-    """A connection to a proxy, until it is handed over. Every refusal is an OSError."""
+    """A connection to a proxy while a CONNECT or SOCKS5 tunnel is negotiated. Any refusal raises OSError."""
 
     def __init__(self) -> None:
         self._reader = asyncio.StreamReader(_LARGEST_REPLY)
@@ -69,7 +69,10 @@ class Tunnel(asyncio.Protocol):
     async def hand_over(
         self, protocol: asyncio.Protocol, context: ssl.SSLContext | None, name: str
     ) -> asyncio.BaseTransport:
-        """Give the open tunnel to ``protocol``; with a context, after a handshake with the server ``name``."""
+        """Hand the established tunnel to ``protocol``.
+
+        If ``context`` is given, first start TLS with the server ``name``.
+        """
         if self._transport.is_closing():
             raise ConnectionResetError("the proxy closed the connection")
         transport: asyncio.Transport | None = self._transport

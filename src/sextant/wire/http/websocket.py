@@ -31,7 +31,7 @@ class WebSocketStream:
 
     @property
     def close_code(self) -> int | None:
-        """Why the peer closed (RFC 6455 codes; 1006 for a lost connection), None while it has not."""
+        """The peer's RFC 6455 close code, 1006 for a lost connection, or None if the peer has not closed."""
         return None if self._closed is None else self._closed.code
 
     async def receive(self) -> bytes | str | None:

@@ -39,10 +39,10 @@ def accept_token(key: str) -> str:
 
 
 def check_request(method: str, headers: Headers) -> str:
-    """Return the accept token for an upgrade request.
+    """Validate a WebSocket upgrade request and return the ``Sec-WebSocket-Accept`` value.
 
     Raises:
-        HandshakeError: it is no valid WebSocket handshake.
+        HandshakeError: it is not a valid WebSocket handshake.
 
     """
     key = headers.get("sec-websocket-key")
@@ -60,10 +60,10 @@ def check_request(method: str, headers: Headers) -> str:
 
 
 def check_reply(key: str, offered: Sequence[str], headers: Headers) -> str:
-    """Return the subprotocol of an accepted handshake.
+    """Validate the server's WebSocket handshake response and return the chosen subprotocol.
 
     Raises:
-        HandshakeError: the reply does not answer this request.
+        HandshakeError: the response does not match the request.
 
     """
     if headers.get("sec-websocket-accept") != accept_token(key):
@@ -78,14 +78,14 @@ def check_reply(key: str, offered: Sequence[str], headers: Headers) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """The peer ended the WebSocket, in order or by breaking the protocol."""
+    """The event for a WebSocket that the peer ended, by a close frame or a protocol violation."""
 
     code: int
     reason: str
 
 
 class WebSocketCore:
-    """One side of an open WebSocket: feed bytes, take events and the bytes they call for."""
+    """The sans-I/O state machine of an open WebSocket. It turns received bytes into messages and replies to send."""
 
     __slots__ = ("_buffer", "_connection", "_limit")
 
@@ -104,7 +104,10 @@ class WebSocketCore:
         return self._connection.state is ConnectionState.CLOSED
 
     def receive(self, data: bytes) -> tuple[list[bytes | str | Closed], bytes]:
-        """Messages that are now complete, and what must be sent at once (pongs, the answer to a close)."""
+        """Consume received bytes.
+
+        Returns the completed messages, and the bytes to send at once (pongs, a close reply).
+        """
         events: list[bytes | str | Closed] = []
         replies: list[bytes] = []
         if self._connection.state not in {ConnectionState.OPEN, ConnectionState.LOCAL_CLOSING}:
@@ -149,7 +152,10 @@ class WebSocketCore:
         return self.close(1000 if code in {1005, 1006} else code, "")
 
     def _collect(self, event: Message[Any], events: list[bytes | str | Closed]) -> None:
-        """Join fragments as they come: any number of them costs no more than their bytes."""
+        """Append a fragment to the current message.
+
+        Memory use depends on the total size, not the number of fragments.
+        """
         is_text = isinstance(event, TextMessage)
         self._buffer += event.data.encode() if is_text else event.data
         if event.message_finished and len(self._buffer) <= self._limit:

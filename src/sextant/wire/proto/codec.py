@@ -1,9 +1,9 @@
-"""The binary form: a table of fields in, dictionaries out and back.
+"""The protobuf binary encoding, driven by a schema table, with dictionaries as messages.
 
-A schema is text, one message a line: ``Name: number name type, …``. A type is a scalar, the name of a message, or of an
-enum; ``*`` before it means repeated, ``?`` a member of the message's one oneof, whose presence counts though its value
-is zero. A message is a dictionary with the fields that are present; a zero value outside a oneof is the same as
-absence.
+A schema is text with one message per line: ``Name: number name type, …``. A type is a scalar, or the name of a message
+or an enum. The prefix ``*`` marks a repeated field. The prefix ``?`` marks a member of the message's only oneof, which
+is present even if its value is zero. A message is a dictionary of the fields that are present; outside a oneof, a zero
+value is the same as absence.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -64,7 +64,7 @@ class Field:
 
 
 class Message:
-    """One message type."""
+    """A protobuf message type, which encodes and decodes dictionaries of its fields."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -90,7 +90,7 @@ class Message:
         return out
 
     def encode(self, fields: Mapping[str, Any]) -> bytes:
-        """Return the bytes of a message; fields that its type does not have are an error of the caller."""
+        """Encode a dictionary as a protobuf message. The caller must pass only fields that the message type has."""
         pieces: list[bytes] = []
         for field in self.fields:
             value = fields.get(field.name)
@@ -158,7 +158,7 @@ class Message:
 
 
 class Schema:
-    """The messages of one API, by name."""
+    """The protobuf message types of one API, by name."""
 
     def __init__(self, table: str, enums: Mapping[str, Mapping[str, int]] | None = None) -> None:
         self._enums = enums or {}
@@ -190,7 +190,7 @@ class Schema:
 
 
 def encode_varint(number: int) -> bytes:
-    """Return a number of 64 bits as 1 to 10 bytes; a negative one as its two's complement."""
+    """Encode a 64-bit integer as a varint of 1 to 10 bytes. A negative one is encoded as its two's complement."""
     if 0 <= number < 0x80:
         return _ONE_BYTE[number]
     # most lengths and revisions; a loop takes three times as long
@@ -214,7 +214,7 @@ _MORE: Final = [bytes([number | 0x80]) for number in range(0x80)]
 
 
 def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
-    """Return the unsigned number at ``at``, and where it ends."""
+    """Decode the unsigned varint at offset ``at``. Returns its value and end offset."""
     number = shift = 0
     while at < end:
         byte = data[at]
@@ -229,14 +229,14 @@ def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
 
 
 def read_varint(data: bytes | memoryview, at: int) -> tuple[int, int]:
-    """Like ``decode_varint`` for a view too, which that hot path does not accept when it is compiled."""
+    """Like ``decode_varint``, but also accepts a memoryview, which the compiled ``decode_varint`` does not."""
     head = bytes(data[at : at + 10])
     number, size = decode_varint(head, 0, len(head))
     return number, at + size
 
 
 def length_delimited(tag: bytes, body: bytes) -> bytes:
-    """Return ``body`` as a field: its tag, its length, itself."""
+    """Encode ``body`` as a length-delimited protobuf field: the tag, the length, then the bytes."""
     return b"%b%b%b" % (tag, encode_varint(len(body)), body)
 
 
@@ -279,7 +279,7 @@ _NUMBERS: Final[dict[Kind, Callable[[int], object]]] = {
 
 
 def _skip(data: bytes, at: int, end: int, tag: int, depth: int) -> int:
-    """Return where the unknown field after ``tag`` ends."""
+    """Skip the value of an unknown field with this ``tag`` and return its end offset."""
     wire_type = tag & 7
     if tag >> 3 == 0 or depth > MAX_DEPTH:
         raise ProtoError(f"invalid tag {tag}" if tag >> 3 == 0 else "groups nested too deeply")

@@ -1,7 +1,8 @@
-"""The JSON form of messages, by proto3's JSON mapping as grpc-gateway writes it.
+"""Converts protobuf messages to and from JSON, using the proto3 JSON mapping as grpc-gateway does.
 
-Out: proto field names, 64-bit integers as strings, bytes as base64, enums by name, zero values left out.
-In: proto or camelCase names, integers as numbers or strings, enums by name or number; unknown fields are ignored.
+Output has proto field names, 64-bit integers as strings, bytes as base64 and enums by name, and omits zero values.
+Input may have proto or camelCase names, integers as numbers or strings, and enums by name or number; unknown fields are
+ignored.
 """
 
 import base64
@@ -23,7 +24,7 @@ _KINDS = {dict: "object", list: "array", str: "string", bool: "bool", int: "numb
 
 
 def from_json(message: Message, document: object, depth: int = 0) -> Fields:
-    """Return the fields that ``document`` gives.
+    """Convert a parsed JSON document to the fields of a protobuf ``message``.
 
     Raises:
         ProtoError: it is not an object, or a field has the wrong type.
@@ -87,7 +88,7 @@ def _read(field: Field, value: object, depth: int) -> Any:
 
 
 def _from_base64(text: str) -> bytes:
-    """Decode both alphabets, with or without padding."""
+    """Decode standard or URL-safe base64, with or without padding."""
     if "-" in text or "_" in text:
         text = text.translate(_URL_SAFE)
     if len(text) % 4:

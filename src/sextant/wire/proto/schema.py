@@ -1,7 +1,8 @@
-"""Messages of a compiled descriptor set, as dictionaries.
+"""Encodes and decodes protobuf messages as dictionaries, using a compiled ``FileDescriptorSet``.
 
-The form is proto3's JSON mapping, except that 64-bit numbers stay numbers, well-known types stay plain messages, and a
-decoded message has every field that has no presence, so that an enum's zero is named like its other values.
+The dictionaries follow the proto3 JSON mapping, with three exceptions. 64-bit integers stay numbers. Well-known types
+stay plain messages. A decoded message includes every field without presence tracking, so an enum's zero value is named
+like its other values.
 """
 
 import base64
@@ -24,7 +25,7 @@ _Convert = Callable[[Any], Any]
 
 
 class Signature(NamedTuple):
-    """The full names of a method's messages, and whether it answers with a stream."""
+    """A gRPC method's signature: the full names of its request and response types, and whether it streams responses."""
 
     request: str
     reply: str
@@ -39,9 +40,9 @@ class _Field(NamedTuple):
 
 
 class Schema:
-    """A zlib-compressed ``FileDescriptorSet``, read at first use.
+    """A protobuf schema, loaded on first use from a zlib-compressed ``FileDescriptorSet``.
 
-    Bytes fields named in ``texts`` are UTF-8, not base64.
+    Bytes fields named in ``texts`` are represented as UTF-8 text instead of base64.
     """
 
     def __init__(self, asset: Path, texts: Collection[str] = ()) -> None:
@@ -69,7 +70,7 @@ class Schema:
         return self._services[service]
 
     def encode(self, name: str, message: JSONMapping) -> bytes:
-        """Encode a message; keys that it has no field for are left out.
+        """Encode a dictionary as the protobuf message type ``name``. Unknown keys are ignored.
 
         Raises:
             ProtoError: a value does not fit its field.
@@ -82,10 +83,10 @@ class Schema:
         return data
 
     def decode(self, name: str, data: bytes) -> JSONObject:
-        """Decode a message.
+        """Decode a protobuf message of the type ``name`` to a dictionary.
 
         Raises:
-            ProtoError: the bytes are no such message.
+            ProtoError: the bytes are not a valid message of that type.
 
         """
         try:
@@ -122,7 +123,7 @@ class Schema:
         return self._plans[name]
 
     def _field(self, field: Any) -> tuple[_Convert, _Convert]:
-        """How a whole field is read and written."""
+        """Return the converters that decode and encode a field's entire value, including repeated and map fields."""
         if field.message_type and field.message_type.GetOptions().map_entry:
             read, write = self._value(field.message_type.fields_by_name["value"])
             return _each_value(read), _each_value(write)

@@ -72,10 +72,10 @@ def _opening(limits: H2Limits, *, is_client: bool) -> bytes:
 
 
 class Connection(FrameReader):
-    """One side of an HTTP/2 connection.
+    """The sans-I/O state machine of an HTTP/2 connection, for a client or a server.
 
-    ``receive`` takes what the peer sent and returns what happened; ``sender.take`` returns what to send it. Streams in
-    ``streams`` are open, or not yet released by their user.
+    ``receive`` consumes the peer's bytes and returns events; ``sender.take`` returns the bytes to send. ``streams``
+    holds the streams that are open or not yet released by their user.
     """
 
     __slots__ = (
@@ -145,7 +145,7 @@ class Connection(FrameReader):
 
     @property
     def is_finished(self) -> bool:
-        """Whether nothing more will happen once the output is taken."""
+        """Whether the connection is finished and can be closed once its remaining output is sent."""
         if self.failure is not None:
             return True
         is_last = self.goaway_received is not None or self.goaway_sent not in {None, LAST_ID}
@@ -168,7 +168,7 @@ class Connection(FrameReader):
         return events
 
     def open(self, block: bytes, *, end: bool, now: float) -> Stream:
-        """Open a stream as a client, with a block that ``sender.encoder`` has just made."""
+        """Open a client stream by sending the header ``block``, which ``sender.encoder`` must have just encoded."""
         assert self.is_client
         assert self.can_open
         stream = Stream(self, self._next_id, self.sender.initial_window, self._limits.stream_window, now)
@@ -195,7 +195,7 @@ class Connection(FrameReader):
             self.sender.put(frames.goaway(self._last_peer_id, code, debug))
 
     def fail(self, code: ErrorCode, message: str, abuse: str = "") -> None:
-        """End the connection with an error: every stream is reset, GOAWAY goes out last."""
+        """Fail the connection with a connection error: reset every stream, then send GOAWAY as the last frame."""
         if self.failure is not None:
             return
         self.failure = ConnectionFailed(code, message, abuse)
@@ -274,7 +274,7 @@ class Connection(FrameReader):
         self._events.append(DataReceived(stream, data, is_end))
 
     def _stray_data(self, number: int, size: int, stream: Stream | None) -> None:
-        """Charge and immediately credit back the connection window for DATA that no stream wants."""
+        """Discard a DATA frame that no stream accepts, charging and crediting back the connection window."""
         self._check_not_idle(number)
         self.credit(size)
         was_reset = self._was_reset_here(number)

@@ -9,7 +9,10 @@ from sextant.wire.http.hpack import Field
 
 @dataclass(slots=True, init=False)
 class RequestReceived:
-    """A peer has opened a stream. Whoever takes it calls ``stream.release()`` once, when its handler has ended."""
+    """The peer opened a stream with a request.
+
+    The receiver must call ``stream.release()`` once its handler has ended.
+    """
 
     stream: Stream
     head: RequestHead
@@ -55,7 +58,7 @@ class DataReceived:
 
 @dataclass(slots=True)
 class TrailersReceived:
-    """The end of a body that has trailers."""
+    """Trailers were received, which ends the message body."""
 
     stream: Stream
     fields: list[Field]
@@ -94,7 +97,10 @@ class PingAcknowledged:
 
 @dataclass(slots=True)
 class GoAwayReceived:
-    """The peer takes no new streams. Those above ``last_id`` have been reset, safe to open elsewhere."""
+    """The peer sent GOAWAY and accepts no new streams.
+
+    Streams above ``last_id`` have been reset and can safely be retried on another connection.
+    """
 
     last_id: int
     code: int
@@ -103,7 +109,10 @@ class GoAwayReceived:
 
 @dataclass(slots=True)
 class ConnectionFailed:
-    """The peer broke the protocol or a limit (``abuse`` names it); GOAWAY is sent and nothing more is read."""
+    """A connection error: the peer violated the protocol or the limit named by ``abuse``.
+
+    GOAWAY is sent and no more input is read.
+    """
 
     code: int
     message: str

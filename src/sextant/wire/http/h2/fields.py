@@ -23,12 +23,12 @@ _REMEMBERED_FIELDS: Final = 8192
 
 
 class MalformedError(Exception):
-    """The header list breaks the rules: the stream ends with PROTOCOL_ERROR."""
+    """An HTTP/2 header list is malformed. The stream is reset with PROTOCOL_ERROR."""
 
 
 @dataclass(slots=True)
 class RequestHead:
-    """A request's header list, checked. ``fields`` are the ordinary ones, in order."""
+    """The validated headers of an HTTP/2 request. ``fields`` holds the regular (non-pseudo) headers, in order."""
 
     method: bytes
     scheme: bytes
@@ -36,7 +36,7 @@ class RequestHead:
     path: bytes
     fields: list[Field]
     values: dict[bytes, bytes]
-    """The last value of each ordinary field."""
+    """The last value of each regular (non-pseudo) header, by name."""
     length: int | None
 
     @property
@@ -70,7 +70,7 @@ def _check_and_remember(field: Field) -> None:
 
 
 def _split(fields: list[Field], allowed: frozenset[bytes]) -> tuple[dict[bytes, bytes], list[Field]]:
-    """Take the pseudo-header fields off the front and check the others."""
+    """Split a header list into its leading pseudo-headers and its regular headers, and validate the latter."""
     pseudo: dict[bytes, bytes] = {}
     count = 0
     for field in fields:
@@ -146,10 +146,10 @@ def _length(value: bytes, before: int | None) -> int:
 
 
 def response_head(fields: list[Field]) -> tuple[int, list[Field], int | None]:
-    """Return status, ordinary fields and declared length of a reply.
+    """Validate a response's header list; return its status, regular headers and Content-Length.
 
     Raises:
-        MalformedError: ``fields`` are no reply's.
+        MalformedError: it is not a valid response.
 
     """
     pseudo, others = _split(fields, frozenset({b":status"}))
@@ -164,10 +164,10 @@ def response_head(fields: list[Field]) -> tuple[int, list[Field], int | None]:
 
 
 def check_trailers(fields: list[Field]) -> None:
-    """Check a header list after a body.
+    """Validate a trailer section.
 
     Raises:
-        MalformedError: it has pseudo-headers or broken fields.
+        MalformedError: it has pseudo-headers or invalid fields.
 
     """
     _split(fields, frozenset())

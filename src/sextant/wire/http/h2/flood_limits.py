@@ -12,7 +12,7 @@ _MAX_SAVED_UPDATES: Final = 2**17
 
 
 class Bucket:
-    """``burst`` tokens at once, ``rate`` per second after that."""
+    """A token bucket that holds up to ``burst`` tokens and refills at ``rate`` tokens per second."""
 
     __slots__ = ("_burst", "_rate", "_since", "_tokens")
 

@@ -1,4 +1,4 @@
-"""Frames as bytes: layout, codes, and the errors that end a stream or a connection."""
+"""The HTTP/2 frame encoding, error codes, and stream and connection errors."""
 
 import struct
 from enum import IntEnum
@@ -36,7 +36,7 @@ MAX_FRAME_SIZE: Final = 5
 MAX_HEADER_LIST_SIZE: Final = 6
 
 HEAD: Final = struct.Struct(">LBL")
-"""A frame's nine octets: length and type share the first word, as ``length << 8 | type``."""
+"""The 9-byte HTTP/2 frame header. Length and type share the first word, as ``length << 8 | type``."""
 SETTING: Final = struct.Struct(">HL")
 WORD: Final = struct.Struct(">L")
 TWO_WORDS: Final = struct.Struct(">LL")
@@ -72,7 +72,7 @@ def code_name(code: int) -> str:
 
 
 class ConnectionFailure(Exception):  # noqa: N818 - "connection error" is the RFC's word for what the peer did
-    """The peer broke a rule that concerns the whole connection. ``abuse`` names the limit, where it was one."""
+    """An HTTP/2 connection error caused by the peer. ``abuse`` names the exceeded limit, if that was the cause."""
 
     def __init__(self, code: ErrorCode, message: str, abuse: str = "") -> None:
         super().__init__(message)
@@ -81,7 +81,7 @@ class ConnectionFailure(Exception):  # noqa: N818 - "connection error" is the RF
 
 
 class StreamFailure(Exception):  # noqa: N818 - as above
-    """The peer broke a rule that concerns one stream."""
+    """An HTTP/2 stream error caused by the peer. It affects only that stream."""
 
     def __init__(self, stream_id: int, code: ErrorCode, message: str) -> None:
         super().__init__(message)
@@ -122,7 +122,7 @@ def goaway(last_id: int, code: int, debug: bytes = b"") -> bytes:
 
 
 def headers(stream_id: int, block: bytes, *, end: bool) -> bytes:
-    """Frame a header block, in as many frames as it takes."""
+    """Encode a header block as a HEADERS frame, followed by CONTINUATION frames if needed."""
     flags = END_STREAM if end else 0
     if len(block) <= FRAME_BYTES:
         return HEAD.pack(len(block) << 8 | HEADERS, flags | END_HEADERS, stream_id) + block

@@ -28,7 +28,7 @@ DEPENDS_ON_ITSELF: Final = 0x100
 SHARE: Final = 64
 """The maximum number of frames processed per ``receive`` call, for fairness between connections."""
 REQUEST_SHARE: Final = 3
-"""The extra frames that a request counts as against that maximum, since it may start a handler."""
+"""The extra frames that each request counts as against ``SHARE``, since it may start a handler."""
 
 
 class FrameReader:
@@ -68,7 +68,7 @@ class FrameReader:
 
     @property
     def header_block_since(self) -> float | None:
-        """When the header block that is still incomplete began."""
+        """The time at which the incomplete header block began to arrive, or None if there is none."""
         return None if self._block is None else self._block_at
 
     @property

@@ -136,7 +136,7 @@ class Stream(SendQueue):
         return self.state == CLOSED
 
     def send_headers(self, block: bytes, *, end: bool = False) -> None:
-        """Send an encoded header list: the reply's head, an interim one, or a request's."""
+        """Send an HPACK-encoded header block: a request's, a response's or an interim (1xx) response's."""
         if self.can_send:
             self.has_answered = True
             self._owner.sender.headers(self.id, block, end=end)
@@ -163,7 +163,7 @@ class Stream(SendQueue):
             self._sent_end_stream()
 
     def send_trailers(self, block: bytes) -> None:
-        """End the stream with an encoded header list after the body."""
+        """Send HPACK-encoded trailers after any queued body data, ending the stream."""
         if not self.can_send:
             return
         if self.queued:
@@ -229,7 +229,7 @@ class Stream(SendQueue):
             self._owner.released(self)
 
     def drop_queue(self) -> None:
-        """Forget what waits to be sent."""
+        """Discard the stream's queued body data and trailers."""
         self._owner.sender.waiting -= self.queued
         self.queue = None
         self.queued = 0

@@ -9,7 +9,7 @@ from sextant.wire.http.h2.frames import DATA, DEFAULT_WINDOW, END_STREAM, FRAME_
 from sextant.wire.http.hpack import Encoder
 
 LOW_WATER: Final = 64 * 1024
-"""With no more than this queued, a stream counts as drained."""
+"""The low-water mark: a stream with at most this many queued bytes counts as drained."""
 QUANTUM: Final = 2 * FRAME_BYTES
 """The round-robin quantum: the most bytes that one stream sends before the next stream is served."""
 ROOM_BYTES: Final = 64 * 1024
@@ -54,14 +54,14 @@ class SendQueue:
         self.is_watched = False
 
     def finish_queue(self) -> None:
-        """Note that the last byte and END_STREAM have left."""
+        """Clear the queue after its last byte and END_STREAM have been sent."""
         self.queue = None
 
 
 class Sender:
-    """The send side of one connection.
+    """The send side of an HTTP/2 connection, which schedules outgoing frames under flow control.
 
-    ``take`` hands out what may be sent. ``wake`` is called whenever there is something new to take.
+    ``take`` returns the frames that can be sent now. ``wake`` is called whenever new output is available.
     """
 
     __slots__ = (
@@ -88,7 +88,7 @@ class Sender:
         self.initial_window = DEFAULT_WINDOW
         self.unsent_answers = 0
         self.waiting = 0
-        """Bytes of bodies that wait for their turn or their windows."""
+        """The body bytes queued in streams, waiting for their round-robin turn or for flow control."""
         self.uses = 0
         """The number of HEADERS and DATA frames sent, which entitles the peer to PINGs and WINDOW_UPDATEs."""
         self.wake: Callable[[], None] = _nobody_listens
@@ -108,7 +108,7 @@ class Sender:
         return self._out_bytes + sum(stream.queued for stream in self._ring or ())
 
     def put(self, data: bytes) -> None:
-        """Send ``data``, whole frames, ahead of every queued body."""
+        """Queue complete encoded frames, to be sent before any queued body data."""
         self._out.append(data)
         self._out_bytes += len(data)
         self.uses += 1
@@ -122,7 +122,7 @@ class Sender:
         self.wake()
 
     def headers(self, stream_id: int, block: bytes, *, end: bool) -> None:
-        """Send a block that ``encoder`` has just made, or one made without a table."""
+        """Queue a header block. It must have just been encoded by ``encoder``, or not use the HPACK dynamic table."""
         self.put(frames.headers(stream_id, self.encoder.take_updates() + block, end=end))
 
     def ready(self, stream: SendQueue) -> None:
