@@ -1,1 +1,1 @@
-"""Runs a cluster on this machine: the data directory, the process supervisor, rootless mode and component wiring."""
+"""Runs a cluster on this machine: the data directory, the process supervisor, rootless mode and system wiring."""

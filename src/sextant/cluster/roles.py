@@ -1,4 +1,4 @@
-"""The RBAC rules of each component's ClusterRole.
+"""The RBAC rules of each system's ClusterRole.
 
 The syntax is that of ``sextant.api.bootstrap.rules``: verbs | groups | resources | names.
 """
@@ -85,5 +85,5 @@ PIPELINES: Final = (
 
 
 def credentials_directory(layout: Layout, system: str) -> Path:
-    """Return the directory with a component's own API credentials."""
+    """Return the directory with a system's own API credentials."""
     return layout.run / "credentials" / system

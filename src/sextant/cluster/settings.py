@@ -39,11 +39,11 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     node_ip: str = ""
     """The node's IP. "" means its pod bridge address, which pods and this host can reach."""
     without: tuple[str, ...] = ()
-    """The components that the user disabled. The ``node`` field also requires that this host can run a node."""
+    """The systems that the user disabled. The ``node`` field also requires that this host can run a node."""
     displaced: tuple[str, ...] = ()
-    """The components that were not started this time because their ports are in use."""
+    """The systems that were not started this time because their ports are in use."""
     added: tuple[str, ...] = ()
-    """The optional components that the user enabled with ``--with``."""
+    """The optional systems that the user enabled with ``--with``."""
     advertise_address: str = ""
     """The address at which other nodes reach this machine; "" in a single-machine cluster."""
     joined: str = ""

@@ -1,4 +1,4 @@
-"""The table of a cluster's components ("systems"), each of which runs as one process.
+"""The table of a cluster's systems ("systems"), each of which runs as one process.
 
 Used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs.
 """
@@ -17,36 +17,36 @@ from sextant.cluster.settings import GATEWAY, ClusterSettings, load_settings
 CONTROL_PLANE = "control-plane"
 NODE = "node"
 CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
-"""The environment variable that tells a supervised process which component's sandbox to enter."""
+"""The environment variable that tells a supervised process which system's sandbox to enter."""
 
 
 @dataclass(frozen=True, slots=True)
 class Confinement:
-    """Declares what a component may access from its sandbox when ``sextant up`` runs as root.
+    """Declares what a system may access from its sandbox when ``sextant up`` runs as root.
 
     Installed software and the files named in its configuration are always accessible. Paths are relative to the data
     directory.
     """
 
     directories: tuple[str, ...] = ()
-    """The directories that the component may write to."""
+    """The directories that the system may write to."""
     configuration: str = ""
-    """The name of the component's configuration file, if it is not ``NAME.yaml``."""
+    """The name of the system's configuration file, if it is not ``NAME.yaml``."""
     paths_start_at_file: bool = False
     """Whether relative paths in the configuration are resolved against its file rather than the working directory."""
     reads_if_enabled: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Extra readable paths, keyed by the boolean setting that must be enabled for them."""
     pulls_artifacts: bool = False
-    """Whether the component needs the host's registry credentials and mirror configuration."""
+    """Whether the system needs the host's registry credentials and mirror configuration."""
     uses_registry_hosts: bool = False
-    """Whether the component needs the host's registry mirror configuration, but not its credentials."""
+    """Whether the system needs the host's registry mirror configuration, but not its credentials."""
     named_by_objects: Literal["", "models", "modules"] = ""
-    """Which host files referenced by API objects the component reads: inference models or policy modules."""
+    """Which host files referenced by API objects the system reads: inference models or policy modules."""
 
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A cluster component that runs as one supervised process.
+    """A cluster system that runs as one supervised process.
 
     Its log is ``logs/NAME.log``, and ``sextant run NAME`` runs it alone.
     """
@@ -62,7 +62,7 @@ class System:
     after: tuple[str, ...] = ()
     """The systems that must start before it."""
     factory: tuple[str, str] = ("", "")
-    """The kind and type of the factory that must be registered for this component to be available.
+    """The kind and type of the factory that must be registered for this system to be available.
 
     Empty if it is always available.
     """
@@ -71,26 +71,26 @@ class System:
     is_optional: bool = False
     """Whether it starts only where ``up`` was given ``--with NAME``."""
     extra: str = ""
-    """The Python package extra that must be installed for this component."""
+    """The Python package extra that must be installed for this system."""
     confinement: Confinement | None = None
-    """The component's sandbox declaration. None means that it runs with the privileges of its parent process."""
+    """The system's sandbox declaration. None means that it runs with the privileges of its parent process."""
     api_rules: tuple[str, ...] = ()
-    """The RBAC rules of the component's ClusterRole. If there are any, it gets its own kubeconfig."""
+    """The RBAC rules of the system's ClusterRole. If there are any, it gets its own kubeconfig."""
 
     @property
     def user(self) -> str:
-        """The component's Kubernetes user name, which also names its ClusterRole and ClusterRoleBinding."""
+        """The system's Kubernetes user name, which also names its ClusterRole and ClusterRoleBinding."""
         return f"system:sextant:{self.name}"
 
     def credentials(self, layout: Layout) -> Path:
-        """Return the directory with the component's ``kubeconfig``, ``ca.crt``, ``client.crt`` and ``client.key``."""
+        """Return the directory with the system's ``kubeconfig``, ``ca.crt``, ``client.crt`` and ``client.key``."""
         return roles.credentials_directory(layout, self.name)
 
     def kubeconfig(self, layout: Layout) -> Path:
         return _kubeconfig(self.name, layout)
 
     def scratch(self, layout: Layout) -> Path:
-        """Return the directory for the component's temporary files and caches when it is sandboxed."""
+        """Return the directory for the system's temporary files and caches when it is sandboxed."""
         return layout.run / "scratch" / self.name
 
     def log_file(self, layout: Layout) -> Path:
@@ -166,7 +166,7 @@ def _elected(name: str, layout: Layout) -> list[str]:
 
 
 def _election(layout: Layout) -> list[str]:
-    """Return ``--leader-elect`` if the cluster uses external etcd, as other machines may run the same component."""
+    """Return ``--leader-elect`` if the cluster uses external etcd, as other machines may run the same system."""
     settings = load_settings(layout)
     return ["--leader-elect"] if settings and settings.store else []
 
@@ -278,7 +278,7 @@ _PROVIDED = frozenset(
         "bundled-objects",
     }
 )
-"""Registered components that run inside another component's process instead of their own."""
+"""Registered systems that run inside another system's process instead of their own."""
 
 
 def systems() -> list[System]:
@@ -303,7 +303,7 @@ def _registered(name: str) -> Callable[[Layout], list[str]]:
 
 
 def chosen(settings: ClusterSettings) -> list[System]:
-    """Return the components that are enabled by these cluster settings, in start order."""
+    """Return the systems that are enabled by these cluster settings, in start order."""
     left_out = {*settings.without, *settings.displaced, *([] if settings.node else [NODE])}
     left_out |= {system.name for system in SYSTEMS if system.is_optional} - set(settings.added)
     return [

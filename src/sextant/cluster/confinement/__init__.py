@@ -1,1 +1,1 @@
-"""Sandboxing of the components that do not need root privileges, when ``sextant up`` runs as root."""
+"""Sandboxing of the systems that do not need root privileges, when ``sextant up`` runs as root."""

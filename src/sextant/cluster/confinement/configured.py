@@ -1,6 +1,6 @@
-"""Derives the host files and privileges that a sandboxed component needs from its configuration file.
+"""Derives the host files and privileges that a sandboxed system needs from its configuration file.
 
-File paths are recognised by their key names, which follow the same conventions in all components.
+File paths are recognised by their key names, which follow the same conventions in all systems.
 """
 
 import glob
@@ -37,7 +37,7 @@ _MAX_VALUES = 100_000
 
 @dataclass(slots=True)
 class Needs:
-    """The host paths and privileges that a component's configuration requires inside its sandbox.
+    """The host paths and privileges that a system's configuration requires inside its sandbox.
 
     Paths are absolute; those in ``read`` may be glob patterns.
     """
@@ -51,14 +51,14 @@ class Needs:
     names_artifacts: bool = False
     has_privileged_port: bool = False
     obstacle: str = ""
-    """The reason why the component cannot run in a sandbox at all, or ""."""
+    """The reason why the system cannot run in a sandbox at all, or ""."""
 
 
 def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_") -> Needs:
     """Compute the host paths and privileges that a configuration file requires.
 
     Included files and overriding environment variables are read too. Relative paths are resolved against ``base``.
-    Included files at or below ``untrusted`` are not read: the component may write there, and must not widen its own
+    Included files at or below ``untrusted`` are not read: the system may write there, and must not widen its own
     access.
     """
     needs, pending = Needs(), [(file, base)]
@@ -86,7 +86,7 @@ def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_
 def _default_kubeconfigs(values: list[tuple[str, str]]) -> list[tuple[str, str]]:
     """Return the user's default kubeconfig paths as extra configuration entries, if they are needed.
 
-    They are when a Collector component has ``auth_type: kubeConfig`` without ``kube_config_path``.
+    They are when a Collector system has ``auth_type: kubeConfig`` without ``kube_config_path``.
     """
     asking = {
         key.removesuffix("auth_type") for key, value in values if key.endswith(".auth_type") and value == "kubeConfig"

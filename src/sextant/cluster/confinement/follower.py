@@ -1,7 +1,7 @@
-"""Updates the bind mounts of a running sandboxed component from the supervisor, without a restart.
+"""Updates the bind mounts of a running sandboxed system from the supervisor, without a restart.
 
 A bind mount pins one inode, but editors replace files and configurations gain new paths. A mounted path stays until the
-component restarts or the path is deleted, since the component may still use its previous configuration.
+system restarts or the path is deleted, since the system may still use its previous configuration.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 class Follower:
-    """Keeps the bind mounts in one component's sandbox up to date with the host."""
+    """Keeps the bind mounts in one system's sandbox up to date with the host."""
 
     def __init__(self, system: System, layout: Layout, clock: Clock) -> None:
         self._system = system

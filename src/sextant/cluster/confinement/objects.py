@@ -1,6 +1,6 @@
-"""Finds the host paths that API objects refer to, for mounting into a component's sandbox.
+"""Finds the host paths that API objects refer to, for mounting into a system's sandbox.
 
-The supervisor looks them up, not the sandboxed component.
+The supervisor looks them up, not the sandboxed system.
 """
 
 import logging

@@ -1,4 +1,4 @@
-"""Sandboxes a component's process at startup, before it reads any input."""
+"""Sandboxes a system's process at startup, before it reads any input."""
 
 import os
 import shutil
@@ -13,7 +13,7 @@ from sextant.cluster.systems import CONFINE_VARIABLE, SYSTEMS, System
 
 
 def confine_as_told() -> None:
-    """Enter the sandbox of the component whose name the supervisor passed in an environment variable."""
+    """Enter the sandbox of the system whose name the supervisor passed in an environment variable."""
     name = os.environ.pop(CONFINE_VARIABLE)
     confine({system.name: system for system in SYSTEMS}[name], Layout(default_data_dir()))
 

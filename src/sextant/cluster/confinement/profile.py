@@ -1,4 +1,4 @@
-"""Sandbox profiles: the host paths that each component can access, resolved for one data directory."""
+"""Sandbox profiles: the host paths that each system can access, resolved for one data directory."""
 
 import os
 import re
@@ -32,7 +32,7 @@ _REGISTRY_HOSTS = ("/etc/containerd/certs.d", "/etc/docker/certs.d")
 
 
 class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One component's entry in ``confinement.yaml``: grants it extra host paths, or disables its sandbox."""
+    """One system's entry in ``confinement.yaml``: grants it extra host paths, or disables its sandbox."""
 
     enabled: bool = True
     read: tuple[str, ...] = ()
@@ -41,10 +41,10 @@ class Override(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """A component's sandbox profile: the host paths and Linux capabilities that it keeps.
+    """A system's sandbox profile: the host paths and Linux capabilities that it keeps.
 
     ``capabilities`` maps each capability to the reason for keeping it. If ``obstacle`` is set, it says why the
-    component cannot be sandboxed.
+    system cannot be sandboxed.
     """
 
     grants: frozenset[Grant]
@@ -78,7 +78,7 @@ def load_overrides(layout: Layout) -> dict[str, Override]:
 def profile_of(
     system: System, layout: Layout, named_by_objects: Iterable[Path] = (), *, is_update: bool = False
 ) -> Profile:
-    """Compute a component's current sandbox profile, and create the missing files and directories that it will write.
+    """Compute a system's current sandbox profile, and create the missing files and directories that it will write.
 
     With ``is_update``, installed software is left out, except for files that get replaced on a running machine.
     """
@@ -123,7 +123,7 @@ def _registry_hosts() -> set[Path]:
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...], problems: list[str]) -> Iterator[Grant]:
     """Yield the sandbox mounts for paths named in the configuration.
 
-    Paths in writable directories are skipped, as the component could plant symlinks there.
+    Paths in writable directories are skipped, as the system could plant symlinks there.
     """
     written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 

@@ -107,7 +107,7 @@ async def _run(keeper: int, layout: Layout, settings: ClusterSettings, arguments
 
 
 def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterator[PortForwarder]:
-    """Yield the port forwarders through which a rootless node and its pods reach the components on the host."""
+    """Yield the port forwarders through which a rootless node and its pods reach the systems on the host."""
 
     def before_the_bridge() -> socket.socket:
         sock = inside()

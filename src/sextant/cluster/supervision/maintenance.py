@@ -1,4 +1,4 @@
-"""The supervisor's periodic maintenance: managing the reserved disk space and rotating component logs."""
+"""The supervisor's periodic maintenance: managing the reserved disk space and rotating system logs."""
 
 import asyncio
 import logging

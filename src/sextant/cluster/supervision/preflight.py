@@ -103,7 +103,7 @@ def require_node_files(layout: Layout) -> None:
 
 
 def require_confinement_file(layout: Layout) -> None:
-    """Validate ``confinement.yaml`` before startup, as an invalid one would crash every sandboxed component."""
+    """Validate ``confinement.yaml`` before startup, as an invalid one would crash every sandboxed system."""
     if (layout.root / "confinement.yaml").exists():
         resolve_name("sextant.cluster.confinement.profile:load_overrides")(layout)
 
@@ -121,7 +121,7 @@ def require_room(layout: Layout) -> None:
 
 
 def require_extras(settings: ClusterSettings) -> None:
-    """Raise if an enabled component needs a Python package extra that is not installed.
+    """Raise if an enabled system needs a Python package extra that is not installed.
 
     This runs before the settings are saved.
     """

@@ -36,9 +36,9 @@ A rootless node forwards those requests to the Collector's loopback port.
 """
 
 CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
-"""``oom_score_adj`` values for the core processes and for the other components.
+"""``oom_score_adj`` values for the core processes and for the other systems.
 
-The supervisor, control plane and node are killed last of all; other components are killed before Guaranteed pods.
+The supervisor, control plane and node are killed last of all; other systems are killed before Guaranteed pods.
 """
 
 
@@ -138,7 +138,7 @@ def _is_to_be_confined(system: System) -> bool:
 
 
 async def _follow_files(layout: Layout, settings: ClusterSettings, parts: list[ProcessSpec]) -> None:
-    """Keep the bind mounts of all sandboxed components up to date with the host's files, until cancelled."""
+    """Keep the bind mounts of all sandboxed systems up to date with the host's files, until cancelled."""
     from sextant.cluster.confinement.follower import Follower
 
     def pid_of(part: ProcessSpec) -> int:

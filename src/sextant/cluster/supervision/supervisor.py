@@ -1,4 +1,4 @@
-"""The supervisor of ``sextant up``: one child process per component, started in order and restarted on exit.
+"""The supervisor of ``sextant up``: one child process per system, started in order and restarted on exit.
 
 A child that exits unexpectedly is restarted with back-off. Children are stopped in reverse order within a deadline.
 Containers are not affected: they belong to their pod monitors and keep running until ``sextant down``.

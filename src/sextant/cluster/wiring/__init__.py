@@ -1,1 +1,1 @@
-"""Derives each component's configuration and credentials from the cluster's settings and flags."""
+"""Derives each system's configuration and credentials from the cluster's settings and flags."""

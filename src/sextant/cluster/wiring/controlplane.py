@@ -59,7 +59,7 @@ def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chor
 
 
 def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
-    """Return the configuration of the component that creates the built-in API objects.
+    """Return the configuration of the system that creates the built-in API objects.
 
     It is empty unless the cluster was started by ``sextant up`` and has a node.
     """
