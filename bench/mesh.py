@@ -24,7 +24,7 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.model.world import SERVICE_NAME, World
 from sextant.mesh.server.control import PushController
-from sextant.mesh.xds.discovery import server_limits
+from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.limits import RESERVED_FILES, raise_open_files

@@ -2,12 +2,12 @@
 
 import pytest
 
-from sextant.store.disk import appender, defragmentation, segmentlog
+from sextant.store.disk import appender, defragmentation, wal
 
 
 @pytest.fixture(autouse=True)
 def _small_log_files(monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 1500)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 1500)
     # a page more than half a file: the system writes the first commits of each by itself, the thread the others
     monkeypatch.setattr(appender, "ROOM_BYTES", 5500)
     monkeypatch.setattr(defragmentation, "BATCH_BYTES", 500)

@@ -17,7 +17,7 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core.options import HOUR, MINUTE
 from sextant.prometheus.model.batch import Batch
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
 from tests.support.effort import scaled
 
@@ -75,7 +75,7 @@ def plain(storage, wanted, start, end):
             bits = group.values[row].view(np.uint64).tolist()
             absent = is_absent(group.values[row]).tolist()
             found[labels] = {
-                time: dataclasses.replace(histograms[at], reset_hint=ResetHint.UNKNOWN)
+                time: dataclasses.replace(histograms[at], reset_hint=CounterResetHint.UNKNOWN)
                 if at in histograms
                 else bits[at]
                 for at, time in enumerate(group.times.tolist())

@@ -15,7 +15,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, segmentlog
+from sextant.store.disk import appender, wal
 from sextant.store.disk.segment import HEADER_BYTES, open_segment
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from sextant.store.errors import CorruptLogError
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(60, FLIPS))]
 
 @pytest.fixture(autouse=True)
 def _small_files(monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 6000)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 6000)
     monkeypatch.setattr(appender, "ROOM_BYTES", 3000)
 
 

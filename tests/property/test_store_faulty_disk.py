@@ -18,8 +18,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, segmentlog
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk import appender, wal
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
 from sextant.store.errors import CorruptLogError, LogFailedError, Reason, RefusedError
@@ -43,7 +43,7 @@ OPTIONS = EngineOptions(reopen_seconds=0.01, history=HistoryLimits(max_events=10
 @pytest.fixture(autouse=True)
 def _system_writes(monkeypatch):
     """Have the system write by itself wherever these tests run: the faulty disk needs nothing of the file system."""
-    monkeypatch.setattr(segmentlog, "supports_async_overwrite", lambda _: True)
+    monkeypatch.setattr(wal, "supports_async_overwrite", lambda _: True)
 
 
 @dataclass
@@ -193,7 +193,7 @@ async def test_power_may_fail_at_any_point(tmp_path):
     assert run.refusals == []
     assert all(call.response is not None for call in run.calls)
     await read_and_judge(directory, run.calls, run.ticks)
-    assert disk.begun or segmentlog.durable_writer() is None
+    assert disk.begun or wal.durable_writer() is None
     steps = len(disk.trace)
     assert {step.step for step in disk.trace} >= set(Step) - {Step.FAILED_SYNC}
     rng = random.Random(5)

@@ -10,8 +10,8 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import segmentlog
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk import wal
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.local import local_engine
@@ -69,7 +69,7 @@ async def test_every_revision_reads_as_it_was(tmp_path, monkeypatch):
     rng = random.Random(12)
     revisions = 0
     for number in range(ROUNDS):
-        monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", rng.choice([600, 1500, 5000, 20_000]))
+        monkeypatch.setattr(wal, "SEGMENT_BYTES", rng.choice([600, 1500, 5000, 20_000]))
         told = {1: []}
         for _ in range(LIVES):
             options = EngineOptions(history=HistoryLimits(max_events=rng.choice([3, 50])))

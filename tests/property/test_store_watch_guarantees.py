@@ -11,7 +11,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store import watch as watch_module
+from sextant.store import watchable_store as watch_module
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import (
     CompactedError,

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
-from sextant.mesh.xds.discovery import Discovery
+from sextant.mesh.xds.discovery_server import Discovery
 from sextant.mesh.xds.exchange import Exchange
 from sextant.mesh.xds.messages import SCHEMA, decode_delta_request, decode_request
 from sextant.mesh.xds.planning import Planner

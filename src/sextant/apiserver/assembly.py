@@ -25,7 +25,7 @@ from sextant.apiserver.authn.oidc import OIDCTokens
 from sextant.apiserver.authn.serviceaccount import ISSUER, ServiceAccountTokens, TokenIssuer
 from sextant.apiserver.authn.tokens import BootstrapTokens, StaticTokens, TokenAuthenticator
 from sextant.apiserver.authz.admission import NodeRestriction, RBACEscalation
-from sextant.apiserver.authz.aggregation import RoleAggregation
+from sextant.apiserver.authz.aggregation import ClusterRoleAggregationController
 from sextant.apiserver.authz.index import (
     CLUSTER_ROLE_BINDINGS,
     CLUSTER_ROLES,
@@ -55,7 +55,7 @@ from sextant.apiserver.policies.checks import ExpressionChecks
 from sextant.apiserver.policies.dispatcher import PolicyDispatcher
 from sextant.apiserver.policies.mutating import MutatingPolicies
 from sextant.apiserver.policies.parameters import ParamResolver
-from sextant.apiserver.policies.typechecking import TypeChecking
+from sextant.apiserver.policies.typechecking import TypeCheckingController
 from sextant.apiserver.policies.validating import ValidatingPolicies
 from sextant.apiserver.proxy.kubelets import KubeletClients
 from sextant.apiserver.request.authorization import Authorizer
@@ -143,7 +143,7 @@ class ControlPlaneFeatures:
         await custom.start()
         await RemoteAvailabilityController(server, services, self._credentials.front_proxy).start()
         await AutoRegisterController(server).start()
-        await TypeChecking(server.registry, custom.openapi).start(server.spawn)
+        await TypeCheckingController(server.registry, custom.openapi).start(server.spawn)
         if self.config.seats:
             await FlowControl(server, self.config.seats).start()
         if self.config.audit is not None:
@@ -192,7 +192,7 @@ class ControlPlaneFeatures:
     async def _follow(self, server: ApiServer) -> None:
         """Start the watches that keep the RBAC and node authorizers' indexes up to date."""
         registry = server.registry
-        aggregation = RoleAggregation(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
+        aggregation = ClusterRoleAggregationController(self.roles, registry.store_of(GROUP, CLUSTER_ROLES))
 
         def cluster_role(event: WatchEvent) -> None:
             self.roles.observe_cluster_role(event)

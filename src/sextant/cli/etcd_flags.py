@@ -18,7 +18,7 @@ from sextant.cli.durations import parse_duration
 from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
-from sextant.store.disk.segmentlog import Durability
+from sextant.store.disk.wal import Durability
 from sextant.store.embedded import VERSION
 from sextant.store.factory import StoreServerConfig
 from sextant.store.validation import RequestLimits

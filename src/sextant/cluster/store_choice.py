@@ -25,7 +25,7 @@ def require_usable_store(layout: Layout, store: str) -> None:
     require_current_store(layout, store)
     if not store:
         return
-    from sextant.store.disk.segmentlog import holds_store
+    from sextant.store.disk.wal import holds_store
     from sextant.store.factory import cluster_at
 
     if holds_store(layout.store) and not migrated_to(layout.store):

@@ -29,10 +29,10 @@ from sextant.controllers.servicelb import ServiceLoadBalancer
 from sextant.controllers.statefulset.controller import StatefulSetController
 from sextant.controllers.trustbundles import PodCertificateRequestCleaner, TrustBundlePublisher
 from sextant.controllers.ttl import TTLAfterFinishedController
-from sextant.controllers.volumes.attachments import VolumeAttacher
+from sextant.controllers.volumes.attachments import AttachDetachController
 from sextant.controllers.volumes.binder import VolumeBinder
-from sextant.controllers.volumes.ephemeral import EphemeralVolumes
-from sextant.controllers.volumes.protection import ClaimProtection, VolumeProtection
+from sextant.controllers.volumes.ephemeral import EphemeralVolumeController
+from sextant.controllers.volumes.protection import PVCProtectionController, PVProtectionController
 from sextant.controllers.volumes.provisioner import LocalProvisioner
 
 CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
@@ -60,12 +60,12 @@ CONTROLLERS: dict[str, Callable[[ControllerContext], Controller]] = {
     "disruption-controller": DisruptionController,
     "resourcequota-controller": ResourceQuotaController,
     "persistentvolume-binder-controller": VolumeBinder,
-    "persistentvolumeclaim-protection-controller": ClaimProtection,
-    "persistentvolume-protection-controller": VolumeProtection,
+    "persistentvolumeclaim-protection-controller": PVCProtectionController,
+    "persistentvolume-protection-controller": PVProtectionController,
     "node-ipam-controller": RangeAllocator,
     "node-gateway-approving-controller": GatewayApprover,
-    "persistentvolume-attach-detach-controller": VolumeAttacher,
-    "ephemeral-volume-controller": EphemeralVolumes,
+    "persistentvolume-attach-detach-controller": AttachDetachController,
+    "ephemeral-volume-controller": EphemeralVolumeController,
     "local-volume-provisioner": LocalProvisioner,
     "certificatesigningrequest-signing-controller": CertificateSigner,
     "certificatesigningrequest-approving-controller": KubeletApprover,

@@ -9,7 +9,7 @@ from pathlib import Path
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
 from sextant.metrics.flags import Flags
-from sextant.metrics.promql import Dialect
+from sextant.metrics.promql import ParserOptions
 from sextant.metrics.promql.syntax.functions import Function
 from sextant.metrics.querycost import Budget
 from sextant.metrics.rules.evaluation import AlertContext
@@ -34,8 +34,8 @@ class LoadedConfig:
         return self.config.global_.external_labels
 
 
-def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> Dialect:
-    return Dialect(
+def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> ParserOptions:
+    return ParserOptions(
         experimental_functions=flags.has_feature("promql-experimental-functions"),
         fill_modifiers=flags.has_feature("promql-binop-fill-modifiers"),
         unquoted_names=flags.has_feature("promql-unquoted-utf8-names"),

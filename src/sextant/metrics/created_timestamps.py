@@ -6,7 +6,7 @@ from typing import Final
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.remote.fanout import Storage
 from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, TargetSink
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
 
 _MOST_KNOWN: Final = 1_000_000
@@ -49,7 +49,7 @@ class ZeroingStorage:
             value.schema,
             zero_threshold=value.zero_threshold,
             custom_values=value.custom_values,
-            reset_hint=ResetHint.RESET,
+            reset_hint=CounterResetHint.RESET,
         )
         return [Sample(labels, start, empty)]
 

@@ -11,8 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.functions import UserFunction
-from sextant.metrics.promql import Dialect, Engine, Limits, Result, parse_selector
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.promql import Engine, Limits, ParserOptions, Result, parse_selector
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
@@ -97,10 +97,10 @@ class Database:
     """A read-only view of a data directory as of when it is opened, whether or not its server is running."""
 
     def __init__(self, path: str | PathLike[str], *, functions: Iterable[UserFunction] = ()) -> None:
-        self.damages: list[Damage] = []
+        self.damages: list[Corruption] = []
         """Corrupt regions that were skipped. All other data is readable."""
         self._view = ReadOnlyStorage(Path(path), self.damages.append)
-        self._engine = Engine(dialect=Dialect(functions=tuple(function.in_process() for function in functions)))
+        self._engine = Engine(dialect=ParserOptions(functions=tuple(function.in_process() for function in functions)))
 
     def query(self, query: str, time: Time | None = None, *, max_samples: int = 50_000_000) -> Answer:
         """Run an instant query, by default at the time of the newest sample."""

@@ -11,7 +11,7 @@ from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.core.counter_resets import continues
 from sextant.prometheus.model.batch import Metadata
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, matches_all
 
 
@@ -94,7 +94,7 @@ def _append(series: _Series, sample: Sample) -> Refusal | None:
         if sample.time < series.times[-1]:
             return Refusal.OUT_OF_ORDER
         return None if _is_same(series.values[-1], value) else Refusal.DUPLICATE
-    if isinstance(value, Histogram) and value.reset_hint is not ResetHint.GAUGE:
+    if isinstance(value, Histogram) and value.reset_hint is not CounterResetHint.GAUGE:
         value = _with_hint(value, series.values[-1] if series.values else None)
     series.times.append(sample.time)
     series.values.append(value)
@@ -111,7 +111,7 @@ def _is_same(old: float | Histogram, new: float | Histogram) -> bool:
 def _with_hint(histogram: Histogram, before: float | Histogram | None) -> Histogram:
     """Set a counter histogram's reset hint from the previous sample. Only "no reset" is set; readers detect resets."""
     is_next = isinstance(before, Histogram) and continues(before, histogram)
-    return replace(histogram, reset_hint=ResetHint.NO_RESET if is_next else ResetHint.UNKNOWN)
+    return replace(histogram, reset_hint=CounterResetHint.NO_RESET if is_next else CounterResetHint.UNKNOWN)
 
 
 def _group(times: tuple[int, ...], members: list[tuple[_Series, int]]) -> SeriesGroup:

@@ -30,7 +30,7 @@ from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
 from sextant.node.lifecycle.shared import PodServices
-from sextant.node.lifecycle.status_manager import StatusWriter
+from sextant.node.lifecycle.status_manager import StatusManager
 from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.machine.capacity import NodeCapacity
@@ -45,7 +45,7 @@ from sextant.node.plugins.drivers import CSIDrivers
 from sextant.node.plugins.watcher import PluginWatcher
 from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
 from sextant.node.pod.dns import DNSSettings
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.usage.summary import StatsProvider
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.manager import VolumeManager
@@ -78,7 +78,7 @@ class NodeAgent:
         self._tree = tree if tree is not None and tree.version else None
         self._capacity = NodeCapacity(config.kubelet, config.data_dir, self._tree)
         self._channel = channel_to(config.cri_socket)
-        self._counts = OperationCounts(client.clock)
+        self._counts = RuntimeOperationMetrics(client.clock)
         self._cri = CRIClient(self._channel, self._counts)
         self._registration = NodeRegistration(client, client.clock, self._facts)
         self._workers: dict[str, PodWorker] = {}
@@ -204,7 +204,7 @@ class NodeAgent:
             volumes=VolumeManager(config.data_dir / "pods", self._drivers.registered),
             images=ImageManager(self._cri, host.clock),
             objects=ObjectStore(self._client, host.clock),
-            statuses=StatusWriter(self._client, host.clock),
+            statuses=StatusManager(self._client, host.clock),
             cgroups=PodCgroups(self._tree, config.kubelet.pods_cgroup, config.kubelet.pod_pids_limit),
             dns_settings=self._dns_settings,
             log_root=config.log_root,

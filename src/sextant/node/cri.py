@@ -14,7 +14,7 @@ import orjson
 from sextant.cri.api import IMAGES, MESSAGE_BYTES, RUNTIME, SCHEMA, code_name
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 from sextant.wire.grpc import GrpcChannel, GrpcError, Status
 from sextant.wire.grpc.stubs import Stub
@@ -67,7 +67,7 @@ class CRIClient:
     A gRPC channel works with any runtime. An HTTP transport works only with Sextant's, and adds its non-CRI methods.
     """
 
-    def __init__(self, transport: GrpcChannel | Transport, counts: OperationCounts | None = None) -> None:
+    def __init__(self, transport: GrpcChannel | Transport, counts: RuntimeOperationMetrics | None = None) -> None:
         self._transport = transport
         self._counts = counts
 

@@ -10,7 +10,7 @@ from sextant.foundation.exposition import Histogram
 _BOUNDS = (0.005, 0.0125, 0.03125, 0.078125, 0.1953125, 0.48828125, 1.220703125, 3.0517578125, 7.62939453125)
 
 
-class OperationCounts:
+class RuntimeOperationMetrics:
     """Metrics of CRI calls by operation type: counts, errors and durations."""
 
     def __init__(self, clock: Clock) -> None:

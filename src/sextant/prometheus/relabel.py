@@ -15,7 +15,7 @@ from sextant.foundation.go.casing import to_lower, to_upper
 from sextant.foundation.regex import PatternError, Regex
 from sextant.prometheus.config.fields import ALWAYS, HIDDEN, KNOWN, Settings, SettingsError, Unsigned
 from sextant.prometheus.config.scalars import quoted
-from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.model.names import ValidationScheme
 
 _LEGACY_TEMPLATE: Final = re.compile(r"(?:[a-zA-Z_]|\$(?:\{\w+\}|\w+))(?:\w|\$(?:\{\w+\}|\w+))*", re.ASCII)
 
@@ -90,10 +90,10 @@ class Rule(Settings):
     target_label: str = ""
     replacement: str = field(default=DEFAULT_REPLACEMENT, metadata=ALWAYS)
     action: Action = Action.REPLACE
-    names: NameScheme | None = field(default=None, metadata=HIDDEN)
+    names: ValidationScheme | None = field(default=None, metadata=HIDDEN)
     """The name validation scheme (UTF-8 or legacy) that applies to this rule. Set by ``validate``."""
 
-    def validate(self, names: NameScheme) -> None:
+    def validate(self, names: ValidationScheme) -> None:
         """Check that the rule's fields are valid for its action.
 
         Raises:
@@ -105,7 +105,7 @@ class Rule(Settings):
         if problem:
             raise SettingsError(problem, self.line)
 
-    def _problem(self, names: NameScheme) -> str:
+    def _problem(self, names: ValidationScheme) -> str:
         action, target = self.action, self.target_label
         if action is Action.NONE:
             return "relabel action cannot be empty"
@@ -136,8 +136,8 @@ class Rule(Settings):
         return ""
 
 
-def _takes_template(names: NameScheme, template: str) -> bool:
-    if names is NameScheme.UTF8:
+def _takes_template(names: ValidationScheme, template: str) -> bool:
+    if names is ValidationScheme.UTF8:
         return names.takes_label(template)
     return _LEGACY_TEMPLATE.fullmatch(template) is not None
 
@@ -199,7 +199,7 @@ def _replace(rule: Rule, value: str, labels: dict[str, str]) -> None:
     result = regex.expand(value, rule.replacement)
     if result is None or target is None:
         return
-    if target is not rule.target_label and not (rule.names or NameScheme.UTF8).takes_label(target):
+    if target is not rule.target_label and not (rule.names or ValidationScheme.UTF8).takes_label(target):
         return
     _set(labels, target, result)
 

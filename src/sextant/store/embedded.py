@@ -50,7 +50,7 @@ from sextant.store.snapshot import Snapshot
 from sextant.store.stats import StoreStats
 from sextant.store.transaction import Evaluation, Pending, delete_all, ranges_before, writes_of
 from sextant.store.validation import RequestLimits, check_put, check_range, check_txn, check_watch, request_size
-from sextant.store.watch import StoreWatch, WatchRegistry
+from sextant.store.watchable_store import StoreWatch, WatchRegistry
 
 # clients turn features on by this: it says which etcd this behaves like
 VERSION = "3.6.0"

@@ -20,7 +20,7 @@ from sextant.foundation.files import LockHeldError, fsync_dir
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.bbolt import Database, DatabaseError
 from sextant.store.disk.segment import SCRATCH_PREFIX, open_segment
-from sextant.store.disk.segmentlog import Durability, FileOptions, SegmentLog
+from sextant.store.disk.wal import Durability, FileOptions, SegmentLog
 from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions
 from sextant.store.engine import Alarm
 from sextant.store.etcd_backup import read_backup

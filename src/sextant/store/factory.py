@@ -11,7 +11,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory
 from sextant.store.auth.access import TOKEN_SECONDS
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import PROGRESS_SECONDS, QUOTA_BYTES, EmbeddedEngine, EngineOptions
 from sextant.store.local import local_engine
 from sextant.store.maintenance import AutoCompaction

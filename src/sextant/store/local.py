@@ -5,7 +5,7 @@ from pathlib import Path
 
 from sextant.foundation.clock import Clock
 from sextant.store.disk.segment import OLDER_STORE
-from sextant.store.disk.segmentlog import FileOptions, SegmentLog
+from sextant.store.disk.wal import FileOptions, SegmentLog
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.snapshot import ETCD_MEMBER
 

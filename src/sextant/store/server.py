@@ -9,7 +9,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.exposition import family
 from sextant.store.auth.access import TOKEN_SECONDS
 from sextant.store.embedded import EmbeddedEngine
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.grpc_services import GrpcServices
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.gateway import Gateway
@@ -74,7 +74,7 @@ class StoreServer:
         return HostGuard(is_local_origin if origins is None else lambda origin: "*" in origins or origin in origins)
 
     async def _serve(self, host: Host) -> None:
-        api = Api.over(self._engine, host, self._token_seconds)
+        api = ApiContext.over(self._engine, host, self._token_seconds)
         api.name = self._name
         methods = Methods(api)
         api.peer_urls += self._peers

@@ -15,7 +15,7 @@ from typing import Any, BinaryIO
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.store.disk.defragmentation import SealedFile
+from sextant.store.disk.defragmentation import SealedSegmentWriter
 from sextant.store.disk.ledger import LedgerChange, encode_change
 from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX, Header, new_salt
 from sextant.store.log import FILLER_KEY, TOMBSTONE, Contents, Log, LogBatch, Row
@@ -149,7 +149,7 @@ def make_log(contents: Contents, path: Path) -> None:
         CorruptLogError: changes are missing from ``contents``.
 
     """
-    target = SealedFile(path, Header(new_salt(), secrets.randbits(32), 0, 1))
+    target = SealedSegmentWriter(path, Header(new_salt(), secrets.randbits(32), 0, 1))
     leases = list(contents.leases.items())
     target.flush(encode_change(LedgerChange(leases, [], {**contents.meta}, {**contents.documents}, is_whole=True)))
 

@@ -4,7 +4,7 @@ import orjson
 
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, Watch, WatchBatch, WatchClosedError
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.watches import refusal
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.messages import SCHEMA
@@ -18,7 +18,7 @@ NO_ID = -1
 class JsonWatchStream:
     """The watches of one JSON API watch request, by id. Each has its own reader task, which ends with the response."""
 
-    def __init__(self, api: Api, caller: Caller) -> None:
+    def __init__(self, api: ApiContext, caller: Caller) -> None:
         self._api = api
         self._caller = caller
         self._watches: dict[int, Watch] = {}

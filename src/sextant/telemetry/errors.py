@@ -3,7 +3,7 @@
 from sextant.foundation.errors import SextantError
 
 
-class NotTakenError(SextantError):
+class ConsumerError(SextantError):
     """Base class of consumer errors.
 
     ``code`` is the backend's gRPC status, if any, which is passed on to the sender.
@@ -12,7 +12,7 @@ class NotTakenError(SextantError):
     code: int | None = None
 
 
-class RefusedError(NotTakenError):
+class RefusedError(ConsumerError):
     """A retryable error: the payload was not accepted, and the sender may try again."""
 
 
@@ -24,7 +24,7 @@ class ThrottledError(RefusedError):
         self.retry_after = retry_after
 
 
-class PermanentError(NotTakenError):
+class PermanentError(ConsumerError):
     """A permanent error: the payload must not be retried."""
 
 

@@ -35,7 +35,7 @@ from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.server import Scheduler
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeRuntime
 from sextant.wire.http.server import TCPListener

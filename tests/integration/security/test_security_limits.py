@@ -14,7 +14,7 @@ from sextant.mesh.kubernetes import webhooks
 from sextant.mesh.server import load_reports, monitoring
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.pilot import Pilot
-from sextant.mesh.xds import discovery
+from sextant.mesh.xds import discovery_server
 from sextant.mesh.xds.documents import message
 from sextant.mesh.xds.resources import CLUSTER, LISTENER
 from sextant.testing.ports import free_port
@@ -115,9 +115,13 @@ async def test_bodies_past_the_limits_of_the_mesh(mesh):
 
 
 async def test_a_large_discovery_request_is_decoded_off_the_event_loop_and_keeps_its_place(monkeypatch):
-    server, port, threads = discovery.Discovery(), free_port(), threads_of(monkeypatch, discovery, "decode_request")
+    server, port, threads = (
+        discovery_server.Discovery(),
+        free_port(),
+        threads_of(monkeypatch, discovery_server, "decode_request"),
+    )
     server.set([])
-    padding = length_delimited(1, b"v" * discovery.LARGE_REQUEST_BYTES)
+    padding = length_delimited(1, b"v" * discovery_server.LARGE_REQUEST_BYTES)
     async with server.listening("127.0.0.1", port):
         channel = GrpcChannel(f"127.0.0.1:{port}")
         try:
@@ -136,7 +140,7 @@ async def test_a_large_load_report_without_credentials_is_decoded_off_the_event_
     channel, threads = GrpcChannel(mesh.secure_grpc_address, INSECURE), threads_of(monkeypatch, load_reports, "_decode")
     try:
         async with channel.stream(load_reports.STREAM_LOAD_STATS) as call:
-            await call.send(length_delimited(2, b"") * discovery.LARGE_REQUEST_BYTES + tail)
+            await call.send(length_delimited(2, b"") * discovery_server.LARGE_REQUEST_BYTES + tail)
             with pytest.raises(GrpcError) as caught:
                 await call.receive()
     finally:

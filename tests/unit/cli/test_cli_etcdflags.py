@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 
 from sextant.cli import etcd_flags
 from sextant.foundation.config import ConfigError
-from sextant.store.disk.segmentlog import Durability
+from sextant.store.disk.wal import Durability
 
 
 def config(*flags, **environment):

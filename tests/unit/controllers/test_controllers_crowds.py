@@ -6,7 +6,7 @@ from sextant.apimachinery.labels import Selector, parse_selector
 from sextant.client.cache.indexer import Indexer
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.controllers.autoscaling.targets import TargetSelectors
-from sextant.controllers.volumes.protection import FINALIZER, ClaimProtection
+from sextant.controllers.volumes.protection import FINALIZER, PVCProtectionController
 from sextant.foundation.clock import SystemClock
 
 
@@ -38,7 +38,7 @@ async def test_claims_that_are_deleted_together_share_one_list_of_pods():
         return SimpleNamespace(store=stores[resource], add_handler=lambda _handler: None)
 
     client, informers = SimpleNamespace(list=list_pods, update=update), SimpleNamespace(informer=informer)
-    protection = ClaimProtection(SimpleNamespace(client=client, informers=informers, clock=SystemClock()))
+    protection = PVCProtectionController(SimpleNamespace(client=client, informers=informers, clock=SystemClock()))
     held = {"namespace": "a", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [FINALIZER]}
     for batch in (["used", "one", "two"], ["later"]):
         for name in batch:

@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from sextant.client import resources as r
 from sextant.client.rest import DeleteOptions
 from sextant.controllers.nodes.ipam import is_own_gateway
-from sextant.node.machine.tls_bootstrap import EnrolmentError, certificate_request, claim_range
+from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, claim_range
 
 
 async def test_joined_nodes_get_ranges_of_their_own(world):
@@ -15,7 +15,7 @@ async def test_joined_nodes_get_ranges_of_their_own(world):
         "10.89.1.0/24",
         "10.89.0.0/24",
     ]
-    with pytest.raises(EnrolmentError, match="another machine"):
+    with pytest.raises(BootstrapError, match="another machine"):
         await claim_range(world.client, "a", "192.0.2.8")
 
 

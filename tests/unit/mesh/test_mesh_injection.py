@@ -4,7 +4,7 @@ import pytest
 
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.gateways import classic_gateway, managed_gateway
-from sextant.mesh.inject.pods import Installation, idle_annotations, inject
+from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject
 from sextant.mesh.model.ingress import topology
 from sextant.mesh.model.workloads import pod_workload
 from tests.support.meshes import obj, settings, world_of
@@ -13,7 +13,7 @@ from tests.support.meshes import obj, settings, world_of
 def injected(**options):
     annotations = {f"sidecar.istio.io/{name}": value for name, value in options.items()}
     return inject(
-        world_of(), Installation(), obj("Pod", "containers: [{name: app}]", annotations=annotations), "default"
+        world_of(), InjectionConfig(), obj("Pod", "containers: [{name: app}]", annotations=annotations), "default"
     )
 
 
@@ -32,7 +32,7 @@ def test_proxy_configs_add_up_around_the_annotation():
     )
     annotations = {"proxy.istio.io/config": "proxyMetadata: {B: pod, C: pod}"}
     pod = obj("Pod", "containers: [{name: app}]", labels={"a": "b"}, annotations=annotations)
-    variables = inject(world, Installation(), pod, "default")["spec"]["initContainers"][-1]["env"]
+    variables = inject(world, InjectionConfig(), pod, "default")["spec"]["initContainers"][-1]["env"]
     assert [one["value"] for one in variables if len(one["name"]) == 1] == ["namespace", "pod", "workload"]
 
 
@@ -51,7 +51,7 @@ def test_a_gateways_annotations_reach_its_pod_and_override_the_mesh():
             annotations=annotations,
         )
     )
-    template = managed_gateway(world, world.all("KubernetesGateway")[0], Installation())[1]["spec"]["template"]
+    template = managed_gateway(world, world.all("KubernetesGateway")[0], InjectionConfig())[1]["spec"]["template"]
     world = world_of(
         obj("Pod", **template["metadata"]), settings("defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}")
     )

@@ -4,7 +4,7 @@ import pytest
 
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.inject.capture import InjectionError
-from sextant.mesh.inject.pods import Installation, inject_manifest
+from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
 from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.world import World
 from sextant.mesh.sources.files import DirectorySource, apply, configs_of
@@ -271,7 +271,7 @@ def injected(annotations):
         ),
         annotations=annotations,
     )
-    return inject_manifest(World(), Installation(), pod, "default")
+    return inject_manifest(World(), InjectionConfig(), pod, "default")
 
 
 def test_the_proxy_comes_first_takes_over_probes_and_is_added_once():
@@ -279,7 +279,7 @@ def test_the_proxy_comes_first_takes_over_probes_and_is_added_once():
     assert [one["name"] for one in pod["spec"]["initContainers"]] == ["istio-init", "istio-proxy", "setup"]
     assert "output tcp dport 26 return" in pod["spec"]["initContainers"][0]["command"][1]
     assert pod["spec"]["containers"][0]["livenessProbe"]["httpGet"]["path"] == "/app-health/app/livez"
-    assert inject_manifest(World(), Installation(), pod, "default") == pod
+    assert inject_manifest(World(), InjectionConfig(), pod, "default") == pod
 
 
 def test_annotations_cannot_write_rules():

@@ -12,7 +12,7 @@ from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.server.control import PushController
 from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.xds.discovery import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
+from sextant.mesh.xds.discovery_server import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.resources import CLUSTER, LISTENER
 from sextant.mesh.xds.types import message_class

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, closing
 import pytest
 
 from sextant.foundation.clock import SystemClock
-from sextant.mesh.xds.discovery import STALL_SECONDS, Discovery, server_limits
+from sextant.mesh.xds.discovery_server import STALL_SECONDS, Discovery, server_limits
 from sextant.mesh.xds.exchange import WARMING_SECONDS, Exchange
 from sextant.mesh.xds.messages import SCHEMA, Request
 from sextant.mesh.xds.planning import Planner

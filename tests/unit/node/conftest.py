@@ -22,7 +22,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.agent import NodeAgent, NodeConfig
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.net.network import NodeNetworkConfig
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.local import local_engine
 from sextant.testing.fake_cri import FakeContainer, FakeRuntime
 from sextant.wire.http.inprocess import InProcessTransport

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.node.pod.actions import NO_PROBES, Plan, Probes, backoff_seconds, compute, has_ended
+from sextant.node.pod.actions import NO_PROBES, PodActions, Probes, backoff_seconds, compute, has_ended
 from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
 
 BOX = Sandbox("s0", 0, is_ready=True)
@@ -34,7 +34,7 @@ def seen(*runs: Container, sandbox: Sandbox | None = BOX) -> RuntimePodStatus:
     return RuntimePodStatus((sandbox,) if sandbox else (), by_name)
 
 
-def names(plan: Plan) -> list[tuple[str, int]]:
+def names(plan: PodActions) -> list[tuple[str, int]]:
     return [(start.name, start.attempt) for start in plan.start]
 
 
@@ -154,7 +154,7 @@ def test_the_agent_restarted_on_a_finished_pod_does_nothing_new() -> None:
     assert compute(pod("a", policy="Never"), seen(run("a", State.EXITED), sandbox=None), NO_PROBES, 0).finish
 
 
-def apply(plan: Plan, observed: RuntimePodStatus, now: float, outcome: dict[str, int]) -> RuntimePodStatus:
+def apply(plan: PodActions, observed: RuntimePodStatus, now: float, outcome: dict[str, int]) -> RuntimePodStatus:
     """A world that obeys: kills end, sandboxes come up, init containers end, app containers end as told."""
     sandboxes = observed.sandboxes
     if plan.create_sandbox:

@@ -11,7 +11,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cri import CRIClient
 from sextant.node.kubeletapi.podlogs import PodLogs, log_options, why
 from sextant.node.kubeletapi.requesterror import RequestError
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.usage.cadvisor import container_metrics
 from sextant.node.usage.kubeletmetrics import kubelet_metrics
 from sextant.node.usage.stats import NodeUsage, read_node_usage, resource_metrics, summary
@@ -205,7 +205,7 @@ def test_container_metrics_by_their_usual_names(tmp_path: Path) -> None:
 
 
 async def test_the_nodes_own_metrics(tmp_path: Path) -> None:
-    counts = OperationCounts(SystemClock())
+    counts = RuntimeOperationMetrics(SystemClock())
     with counts.counted("ListPodSandbox"):
         pass
     with pytest.raises(OSError, match="no"), counts.counted("StartContainer"):

@@ -12,7 +12,7 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.cleanup.sweep import orphan_pods, remove_strange_logs
 from sextant.node.lifecycle.cgroup import PodCgroups
-from sextant.node.lifecycle.status_manager import StatusWriter
+from sextant.node.lifecycle.status_manager import StatusManager
 from sextant.node.logs.termination import MAX_FILE_BYTES, TerminationMessages, message_file
 from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
 from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
@@ -139,7 +139,7 @@ async def test_a_pod_that_comes_during_the_search_is_no_orphan(world: World, mon
 async def test_a_status_that_is_refused_holds_up_no_other() -> None:
     client, clock = AsyncMock(), VirtualClock()
     client.patch.side_effect = [bad_request("a policy says no"), {}]
-    writer = StatusWriter(client, clock)
+    writer = StatusManager(client, clock)
     for name in "ab":
         writer.set({"metadata": {"uid": name, "name": name, "namespace": "d"}}, {"phase": "Running"})
     async with StandaloneHost("node", clock) as host:

@@ -6,7 +6,7 @@ import pytest
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.node.lifecycle.status_manager import status_patch
-from sextant.node.pod.actions import Plan, Probes, compute, garbage
+from sextant.node.pod.actions import PodActions, Probes, compute, garbage
 from sextant.node.pod.containerstatus import StatusInputs, WaitingReason, go_duration
 from sextant.node.pod.status import merge_conditions, pod_status
 from sextant.node.runtime_status import Container, RuntimePodStatus, Sandbox, State
@@ -109,7 +109,7 @@ def test_the_end_of_a_deleted_pod_is_final() -> None:
 
 
 def test_a_pod_that_the_node_ended_says_why() -> None:
-    plan = Plan(finish=True, failure=("DeadlineExceeded", "too long"))
+    plan = PodActions(finish=True, failure=("DeadlineExceeded", "too long"))
     before = pod_status(pod("a"), view(run("a"), plan=plan), NOW)
     assert (before["phase"], before["reason"]) == ("Running", "DeadlineExceeded")
     after = pod_status(pod("a"), view(run("a", END, 0), plan=plan), NOW)
@@ -163,7 +163,7 @@ def test_states_of_a_container() -> None:
 
 def test_the_end_of_a_run_and_the_one_before() -> None:
     crashed = run("a", END, 2, attempt=1, streak=1, started_at=NOW, finished_at=NOW, message="why")
-    waiting = container(pod("a"), view(crashed, run("a", END, 1), plan=Plan(waiting={"a": 7.3})))
+    waiting = container(pod("a"), view(crashed, run("a", END, 1), plan=PodActions(waiting={"a": 7.3})))
     assert waiting["state"]["waiting"] == {
         "reason": "CrashLoopBackOff",
         "message": "back-off 10s restarting failed container=a pod=p_d(u)",
@@ -183,8 +183,8 @@ def test_the_end_of_a_run_and_the_one_before() -> None:
 def test_the_status_does_not_move_while_a_container_waits() -> None:
     """The time that is left is not told: it would be another status at every look."""
     crashed = run("a", END, 1, attempt=3, streak=3)
-    first = container(pod("a"), view(crashed, plan=Plan(waiting={"a": 39.0})))
-    second = container(pod("a"), view(crashed, plan=Plan(waiting={"a": 12.0})))
+    first = container(pod("a"), view(crashed, plan=PodActions(waiting={"a": 39.0})))
+    second = container(pod("a"), view(crashed, plan=PodActions(waiting={"a": 12.0})))
     assert first == second
 
 

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant.foundation.clock import VirtualClock
-from sextant.node.cleanup.imagegc import ImageCollector
+from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cleanup.localstorage import disk_usage, excess
 from sextant.node.machine.registration import is_disk_full
 
@@ -89,7 +89,7 @@ async def test_images_stay_while_gigabytes_are_free(tmp_path, monkeypatch, free,
     cri, clock = AsyncMock(), VirtualClock()
     cri.images.return_value, cri.containers.return_value = [{"id": "unused"}], []
     cri.image_file_system.return_value = {"fsId": {"mountpoint": str(tmp_path)}}
-    collector = ImageCollector(cri, clock)
+    collector = ImageGCManager(cri, clock)
     for _ in range(2):
         await collector.collect()
         await clock.advance(600)

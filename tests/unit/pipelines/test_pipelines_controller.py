@@ -14,7 +14,7 @@ from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.runs import condition_of, is_done
-from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
+from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import LEASES, PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation import yamlio
@@ -155,7 +155,7 @@ async def play_node(cluster, resource, name, last_code=0):
 
 def log_result(monkeypatch, name, text):
     log = f"@/tekton/results/{name}\n{base64.b64encode(text.encode()).decode()}\n@end\n"
-    monkeypatch.setattr(TaskRuns, "_results_log", AsyncMock(return_value=log.encode()))
+    monkeypatch.setattr(TaskRunReconciler, "_results_log", AsyncMock(return_value=log.encode()))
 
 
 async def test_a_lost_failure_a_huge_result_and_an_early_cancellation(cluster, monkeypatch):

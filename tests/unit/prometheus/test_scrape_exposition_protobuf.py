@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint
 from sextant.prometheus.model.labels import labels_of
 from sextant.prometheus.textparse.classic import Grouping
 from sextant.prometheus.textparse.columns import Columns, ExpositionError, SampleLimitError, read
@@ -100,7 +100,7 @@ def test_all_types_are_read_and_native_histograms_stay_whole() -> None:
     histogram = columns.histograms[5]
     assert (histogram.schema, histogram.count, histogram.sum, histogram.zero_count) == (3, 7, 12.5, 1)
     assert dict(histogram.positive) == {-2: 1, -1: 3, 3: 2}
-    assert histogram.reset_hint is ResetHint.UNKNOWN
+    assert histogram.reset_hint is CounterResetHint.UNKNOWN
     assert columns.exemplars == {5: (Exemplar(labels_of({"trace_id": "x"}), 0.5, 10_005),)}
     assert read(reader, BODY).series is columns.series
 
@@ -120,7 +120,7 @@ def test_classic_buckets_are_kept_converted_or_read_alone_as_asked() -> None:
     assert names(converted)[5:] == ["native", "classic"]
     assert converted.histograms[6].custom_values == (1.0, 2.5)
     assert dict(converted.histograms[6].positive) == {0: 1, 1: 1, 2: 1}
-    assert converted.histograms[6].reset_hint is ResetHint.GAUGE
+    assert converted.histograms[6].reset_hint is CounterResetHint.GAUGE
     classic = read(ProtobufReader(native_histograms=False), BODY)
     assert classic.histograms == {}
     assert "native_bucket,le=+Inf" in names(classic)

@@ -5,14 +5,14 @@ import pytest
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.encode import dump
 from sextant.prometheus.config.fields import SettingsError
-from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.model.names import ValidationScheme
 from sextant.prometheus.relabel import Action, Rule, apply, explain
 
 LABELS = {"a": "foo", "b": "bar", "c": "Baz", "d": "baz", "__meta_x": "1\n2", "utf.8": "ü"}
 
 
 def relabelled(
-    text: str, labels: dict[str, str] | None = None, names: NameScheme = NameScheme.UTF8
+    text: str, labels: dict[str, str] | None = None, names: ValidationScheme = ValidationScheme.UTF8
 ) -> dict[str, str] | None:
     rule = load(text, Rule)
     rule.validate(names)
@@ -79,7 +79,7 @@ def test_a_target_is_dropped(rule: str) -> None:
 )
 def test_a_rule_that_makes_no_sense_is_refused(rule: str, words: str) -> None:
     with pytest.raises(SettingsError) as caught:
-        relabelled(rule, names=NameScheme.LEGACY)
+        relabelled(rule, names=ValidationScheme.LEGACY)
     assert words in str(caught.value)
 
 

@@ -17,7 +17,7 @@ from sextant.foundation.component import Status
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.disk.appender import ROOM_BYTES, Appender
 from sextant.store.disk.segment import OpenFile
-from sextant.store.disk.segmentlog import MAX_ASYNC_FRAME_BYTES
+from sextant.store.disk.wal import MAX_ASYNC_FRAME_BYTES
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.errors import LogFailedError

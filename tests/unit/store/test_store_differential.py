@@ -14,7 +14,7 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.embedded import EngineOptions
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.etcd_wal import read_raft_log
 from sextant.store.factory import StoreServerConfig, create_server
@@ -289,7 +289,7 @@ async def replayed(directory, data):
         assert await replay(log.requests, engine)
         leases = [await engine.lease_time_to_live(lease, keys=True) for lease in sorted(await engine.leases())]
         found = await engine.hash_kv()
-        users = Api.over(engine, host).access
+        users = ApiContext.over(engine, host).access
         await engine.stop()
     return found, [(lease.id, lease.granted_ttl, lease.keys) for lease in leases], users
 

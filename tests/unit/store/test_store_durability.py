@@ -19,7 +19,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.files import LockHeldError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import segmentlog
+from sextant.store.disk import wal
 from sextant.store.disk.commit_mark import CommitMark
 from sextant.store.disk.frame import decode_rows, encode_frame
 from sextant.store.disk.segment import open_segment
@@ -255,7 +255,7 @@ def rewritten(path, change):
     frames = [decode_rows(frame) for frame in segment.frames(segment.size)]
     rows = [rows for rows, _ in frames]
     change(rows)
-    content = path.read_bytes()[: segmentlog.HEADER_BYTES]
+    content = path.read_bytes()[: wal.HEADER_BYTES]
     for number, (kept, (_, ledger)) in enumerate(zip(rows, frames, strict=True), 1):
         content += encode_frame(segment.header.salt, number, kept, ledger)
     path.write_bytes(content)

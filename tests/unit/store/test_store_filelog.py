@@ -12,9 +12,9 @@ import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, segmentlog
+from sextant.store.disk import appender, wal
 from sextant.store.disk.commit_mark import CommitMark
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import CompactedError, DeleteRangeRequest, PutRequest, RangeRequest
 from sextant.store.errors import CorruptLogError, DiskFullError, RefusedError
@@ -30,7 +30,7 @@ EVERYTHING = RangeRequest(b"\0", b"\0")
 
 @pytest.fixture
 def small_files(monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 4000)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 4000)
     monkeypatch.setattr(appender, "ROOM_BYTES", 2000)
 
 
@@ -92,7 +92,7 @@ def test_what_is_dropped_while_a_file_is_rewritten_goes_next(log, monkeypatch):
     """The new file still has it, and must know that it is not needed."""
     fill(log, range(2, 60))
     log.commit(LogBatch(deleted_rows=[row << 12 for row in range(2, 20)]))
-    rewrite = segmentlog.rewrite
+    rewrite = wal.rewrite
 
     def rewrite_and_drop(*arguments):
         rewritten = rewrite(*arguments)
@@ -100,7 +100,7 @@ def test_what_is_dropped_while_a_file_is_rewritten_goes_next(log, monkeypatch):
         return rewritten
 
     with monkeypatch.context() as patched:
-        patched.setattr(segmentlog, "rewrite", rewrite_and_drop)
+        patched.setattr(wal, "rewrite", rewrite_and_drop)
         assert log.checkpoint()
     in_use = log.size().in_use
     assert ids(log.scan())[0] >= 20
@@ -121,7 +121,7 @@ def test_deletions_alone_do_not_fill_the_disk(log):
             log.checkpoint()
     while log.checkpoint():
         pass
-    assert log.size().total < 3 * log.size().in_use + 2 * segmentlog.SEGMENT_BYTES
+    assert log.size().total < 3 * log.size().in_use + 2 * wal.SEGMENT_BYTES
     assert ids(row for row in log.scan() if row.key != b"come") == list(range(2 + (2 not in ids(log.scan())), 20))
 
 
@@ -147,7 +147,7 @@ def test_values_may_hold_frames_of_this_very_file(log, tmp_path):
     """Whoever stores a copy of the log in the log must not confuse it, not even by a write that was torn."""
     path = tmp_path / "log" / "00000001.log"
     fill(log, range(2, 10))
-    copy = path.read_bytes()[segmentlog.HEADER_BYTES : 2500]
+    copy = path.read_bytes()[wal.HEADER_BYTES : 2500]
     log.commit(LogBatch([put(10, b"copy", copy * 3)]))
     end = log.size().total
     log.commit(LogBatch([put(11, b"copy", copy * 3)]))
@@ -313,7 +313,7 @@ def test_many_leases_do_not_begin_a_file_with_each_write(log, tmp_path):
 
 
 def test_hundreds_of_files(log, tmp_path, monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 300)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 300)
     monkeypatch.setattr(appender, "ROOM_BYTES", 300)
     assert reopened(log) == []
     fill(log, range(2, 602))
@@ -327,7 +327,7 @@ def test_hundreds_of_files(log, tmp_path, monkeypatch):
 
 
 def test_no_descriptor_is_left(tmp_path, monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 500)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 500)
 
     def held():
         return [name for link in Path("/proc/self/fd").iterdir() if str(tmp_path) in (name := target(link))]

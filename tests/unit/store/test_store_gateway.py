@@ -12,7 +12,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.store.engine import Alarm, PutRequest
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.factory import SERVER, STORE, StoreServerConfig
 from sextant.store.gateway import Gateway
@@ -46,7 +46,7 @@ class Caller:
 @pytest.fixture
 async def call(store):
     async with StandaloneHost("gateway") as host:
-        transport = InProcessTransport(Gateway(Methods(Api.over(store, host))).handle, Peer("in-process"))
+        transport = InProcessTransport(Gateway(Methods(ApiContext.over(store, host))).handle, Peer("in-process"))
         yield Caller(transport)
         await transport.close()
 

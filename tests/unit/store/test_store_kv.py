@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.store.disk import appender, segmentlog
+from sextant.store.disk import appender, wal
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import (
     Alarm,
@@ -171,7 +171,7 @@ async def test_future_and_compacted_revisions(store):
 
 
 async def test_compaction_frees_the_rows_nobody_can_read(open_store, tmp_path, monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 10_000)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 10_000)
 
     def size():
         return sum(path.stat().st_size for path in (tmp_path / "store").glob("*.log"))
@@ -183,7 +183,7 @@ async def test_compaction_frees_the_rows_nobody_can_read(open_store, tmp_path, m
         before, empty = await store.status(), appender.ROOM_BYTES
         await store.compact(1202, physical=True)
         # k1, k2 and the deletion at the compacted revision itself
-        in_use = 2 * (41 + 2 + 100) + 41 + 2 + segmentlog.HEADER_BYTES
+        in_use = 2 * (41 + 2 + 100) + 41 + 2 + wal.HEADER_BYTES
         after = await store.status()
         assert after.size_in_use_bytes == in_use
         # the newest file stays as it is

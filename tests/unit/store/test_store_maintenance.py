@@ -24,7 +24,7 @@ from sextant.store.disk.filesystems import (
     refuse_network,
     supports_async_overwrite,
 )
-from sextant.store.disk.segmentlog import Durability, FileOptions
+from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
 from sextant.store.engine import (
     Alarm,

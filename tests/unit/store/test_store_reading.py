@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from sextant.store.disk import segmentlog
+from sextant.store.disk import wal
 from sextant.store.errors import CorruptLogError
 from sextant.store.local import FileLog
 from sextant.store.log import LogBatch, Row
@@ -16,7 +16,7 @@ from sextant.store.snapshot import Snapshot
 
 @pytest.fixture
 def small_files(monkeypatch):
-    monkeypatch.setattr(segmentlog, "SEGMENT_BYTES", 4000)
+    monkeypatch.setattr(wal, "SEGMENT_BYTES", 4000)
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 
 from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.store import watch as watch_module
+from sextant.store import watchable_store as watch_module
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import (
     CompactedError,

@@ -19,7 +19,7 @@ from sextant.store.engine import (
     TxnRequest,
     TxnResponse,
 )
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.leases import Leases
 from sextant.store.etcd_proto.encode import reply
 from sextant.store.etcd_proto.messages import SCHEMA
@@ -111,7 +111,7 @@ async def test_a_renewal_does_not_look_at_the_keys_of_its_lease(store):
     await store.lease_grant(600, 7)
     await store.txn(TxnRequest(success=tuple(PutRequest(b"%d" % number, lease=7) for number in range(128))))
     async with StandaloneHost("leases") as host:
-        leases = Leases(Api.over(store, host))
+        leases = Leases(ApiContext.over(store, host))
         with traced() as steps:
             answer = await leases.keep_alive(Caller(), {"ID": 7})
     assert answer["TTL"] == 600

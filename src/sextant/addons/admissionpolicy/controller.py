@@ -31,7 +31,7 @@ _CONFIGURATIONS = {
 }
 
 
-class Policies:
+class PolicyController:
     """The policy controller.
 
     A policy is active once its settings validate; a failed update keeps the previous version.

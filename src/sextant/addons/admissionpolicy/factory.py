@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from sextant.addons.admissionpolicy.controller import Policies
+from sextant.addons.admissionpolicy.controller import PolicyController
 from sextant.addons.admissionpolicy.webhook import Webhook
 from sextant.client.endpoint import client_for
 from sextant.client.rest import RestClient
@@ -23,7 +23,7 @@ class PoliciesConfig(Struct, frozen=True, forbid_unknown_fields=True):
 class PolicyServer:
     def __init__(self, client: RestClient, config: PoliciesConfig) -> None:
         self._webhook = Webhook()
-        self._policies = Policies(client, self._webhook, config.image_policy, leader_elect=config.leader_elect)
+        self._policies = PolicyController(client, self._webhook, config.image_policy, leader_elect=config.leader_elect)
 
     async def start(self, host: Host) -> None:
         engine()  # without its library the server would be ready, and could enforce nothing

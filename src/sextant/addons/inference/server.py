@@ -10,7 +10,7 @@ from typing import Any
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.config import InferenceConfig
 from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.kserve.controller import InferenceServices
+from sextant.addons.inference.kserve.controller import InferenceServiceController
 from sextant.addons.inference.model import load_library
 from sextant.addons.inference.page import Page
 from sextant.addons.inference.protocol.calls import Calls
@@ -60,7 +60,7 @@ class InferenceServer:
             if config.kubeconfig:
                 client = connect(load_file(Path(config.kubeconfig)).client_config(), user_agent="sextant-inference")
                 closing.push_async_callback(client.close)
-                services = InferenceServices(
+                services = InferenceServiceController(
                     client, self.catalogue, self.url, config.image_policy, config.volumes_directory
                 )
                 await services.operator.start(host)

@@ -12,10 +12,10 @@ from sextant.addons.pipelines.chains.signer import Signer
 from sextant.addons.pipelines.cluster import BY_OWNER, Cluster, ResolverNamespaces
 from sextant.addons.pipelines.model.kinds import KINDS, MANAGED_BY, MANAGER, PIPELINERUNS, TASKRUNS, definition
 from sextant.addons.pipelines.model.runs import owner_of
-from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRuns
+from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRunReconciler
 from sextant.addons.pipelines.pruner import prune
 from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
-from sextant.addons.pipelines.taskrun.reconciler import TaskRuns
+from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.operator import install_definitions
 from sextant.client.controller.runner import Reconcile, Runner, controller_key
@@ -109,8 +109,8 @@ class Pipelines:
                 made.watch(cluster.caches[resource_type], controller_key(resource.kind))
             return made
 
-        tasks = partial(cluster.advance, TASKRUNS, step=TaskRuns(cluster, config.shell_image).step)
-        pipelines = partial(cluster.advance, PIPELINERUNS, step=PipelineRuns(cluster).step)
+        tasks = partial(cluster.advance, TASKRUNS, step=TaskRunReconciler(cluster, config.shell_image).step)
+        pipelines = partial(cluster.advance, PIPELINERUNS, step=PipelineRunReconciler(cluster).step)
         signer = Signer(cluster, config.signing_secret, "tag" if config.signature_tags else "referrers")
         return [
             runner("taskrun", tasks, TASKRUNS, PODS),

@@ -132,7 +132,7 @@ class LeaseStrategy(Strategy):
         return errors + checks.not_negative(spec, ["leaseTransitions"], SPEC)
 
 
-class SigningRequestStrategy(Strategy):
+class CertificateSigningRequestStrategy(Strategy):
     """Strategy of CertificateSigningRequest. The API server fills in the requester, and the spec is immutable."""
 
     name_check = staticmethod(path_segment)
@@ -205,6 +205,6 @@ STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     ("scheduling.k8s.io", "PriorityClass"): PriorityClassStrategy,
     ("node.k8s.io", "RuntimeClass"): RuntimeClassStrategy,
     ("coordination.k8s.io", "Lease"): LeaseStrategy,
-    ("certificates.k8s.io", "CertificateSigningRequest"): SigningRequestStrategy,
+    ("certificates.k8s.io", "CertificateSigningRequest"): CertificateSigningRequestStrategy,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): CRDStrategy,
 }

@@ -52,7 +52,7 @@ def _check_rule(rule: JSONObject, path: Path, *, namespaced: bool) -> list[Field
     return errors
 
 
-class BindingStrategy(Strategy):
+class RoleBindingStrategy(Strategy):
     name_check = staticmethod(path_segment)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
@@ -97,6 +97,6 @@ def _check_subject(subject: JSONObject, path: Path, *, namespaced: bool) -> list
 STRATEGIES: dict[tuple[str, str], type[Strategy]] = {
     (_GROUP, "Role"): RoleStrategy,
     (_GROUP, "ClusterRole"): RoleStrategy,
-    (_GROUP, "RoleBinding"): BindingStrategy,
-    (_GROUP, "ClusterRoleBinding"): BindingStrategy,
+    (_GROUP, "RoleBinding"): RoleBindingStrategy,
+    (_GROUP, "ClusterRoleBinding"): RoleBindingStrategy,
 }

@@ -15,7 +15,7 @@ from sextant.foundation.jsonio import JSONObject
 _log = logging.getLogger("sextant.apiserver.authz")
 
 
-class RoleAggregation:
+class ClusterRoleAggregationController:
     """Updates aggregated ClusterRoles on events. The RBAC index must receive each event first."""
 
     def __init__(self, index: RoleIndex, store: ResourceStore) -> None:

@@ -53,7 +53,7 @@ RESTART_SECONDS = 1.0
 logger = logging.getLogger("sextant.apiserver.cache.cacher")
 
 
-class Change:
+class WatchCacheEvent:
     """A watch cache event.
 
     For DELETED, ``new`` is the last state with the deletion's revision. ``frames`` caches the encoded watch events.
@@ -82,7 +82,7 @@ class Change:
 class Listener(Protocol):
     """Receives every change of a watch cache. Must not block."""
 
-    def on_change(self, change: Change) -> None: ...
+    def on_change(self, change: WatchCacheEvent) -> None: ...
 
     def on_reset(self) -> None:
         """Called when a compaction forces the cache to relist.
@@ -113,7 +113,7 @@ class WatchCache:
         self._prepare = prepare
         self._objects: dict[bytes, StoredObject] = {}
         self._keys: list[bytes] = []
-        self._ring: deque[Change] = deque()
+        self._ring: deque[WatchCacheEvent] = deque()
         self._ring_bytes = 0
         self._oldest = 0  # every change after this revision is in the ring
         self.revision = 0
@@ -149,7 +149,7 @@ class WatchCache:
             *(version for change in self._ring for version in (change.new, change.old) if version),
         }
 
-    def changes_after(self, revision: int) -> list[Change]:
+    def changes_after(self, revision: int) -> list[WatchCacheEvent]:
         """Return the buffered changes after a revision.
 
         Raises:
@@ -158,7 +158,7 @@ class WatchCache:
         """
         if revision < self._oldest:
             raise status.gone_expired(f"too old resource version: {revision} ({self._oldest})")
-        found: list[Change] = []
+        found: list[WatchCacheEvent] = []
         for change in reversed(self._ring):
             if change.revision <= revision:
                 break
@@ -333,15 +333,15 @@ class WatchCache:
     async def _read(self, revision: int) -> RangeResponse:
         return await self._engine.range(RangeRequest(self._prefix, prefix_end(self._prefix), revision=revision))
 
-    def _differences(self, objects: list[StoredObject], revision: int) -> list[Change]:
+    def _differences(self, objects: list[StoredObject], revision: int) -> list[WatchCacheEvent]:
         """Return the changes from the cached state to a relisted one, so that observers miss nothing."""
         present = {item.key for item in objects}
         gone = [held for key, held in self._objects.items() if key not in present]
-        changes = [Change(DELETED, revision, held.at(revision), held) for held in gone]
+        changes = [WatchCacheEvent(DELETED, revision, held.at(revision), held) for held in gone]
         for item in objects:
             held = self._objects.get(item.key)
             if held is None or held.revision != item.revision:
-                changes.append(Change(ADDED if held is None else MODIFIED, item.revision, item, held))
+                changes.append(WatchCacheEvent(ADDED if held is None else MODIFIED, item.revision, item, held))
         return changes
 
     async def _apply(self, batch: WatchBatch, present: int) -> None:
@@ -364,15 +364,15 @@ class WatchCache:
         if self._prepare is not None:
             await self._prepare(list(objects))
 
-    def _change(self, event: Event, new: StoredObject | None) -> Change | None:
+    def _change(self, event: Event, new: StoredObject | None) -> WatchCacheEvent | None:
         revision = event.kv.mod_revision
         old = self._objects.get(event.kv.key)
         now = self._clock.monotonic()
         if new is not None:
-            return Change(MODIFIED if old is not None else ADDED, revision, new, old, now)
-        return None if old is None else Change(DELETED, revision, old.at(revision), old, now)
+            return WatchCacheEvent(MODIFIED if old is not None else ADDED, revision, new, old, now)
+        return None if old is None else WatchCacheEvent(DELETED, revision, old.at(revision), old, now)
 
-    def _record(self, change: Change) -> None:
+    def _record(self, change: WatchCacheEvent) -> None:
         key = change.new.key
         if change.type == DELETED:
             del self._objects[key]

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from sextant.apimachinery.fields import FieldSelector
 from sextant.apimachinery.labels import Selector
 from sextant.apimachinery.status import StatusError, gone_expired
-from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, Change, WatchCache
+from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, WatchCache, WatchCacheEvent
 from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
@@ -57,7 +57,7 @@ class Selection:
             return False
         return self.fields.empty or self.fields.matches(self._values(stored))
 
-    def seen(self, change: Change) -> tuple[str, StoredObject] | None:
+    def seen(self, change: WatchCacheEvent) -> tuple[str, StoredObject] | None:
         """Filter a change by the selectors: an object that starts matching is ADDED, one that stops is DELETED."""
         was = change.old is not None and self.matches(change.old)
         if change.type == DELETED:
@@ -84,7 +84,7 @@ class Watcher:
         self.first = True
         self.group: WatchGroup | None = None
 
-    def send(self, change: Change, type_: str, stored: StoredObject) -> None:
+    def send(self, change: WatchCacheEvent, type_: str, stored: StoredObject) -> None:
         """Write one event. Its encoding is cached and shared between watchers with the same encoder."""
         frame_key = (f"{type_} first" if self.first else type_, self.encoder.key)
         frame = change.frames.get(frame_key)
@@ -121,7 +121,7 @@ class WatchGroup:
         self.selection = selection
         self.watchers: dict[Watcher, None] = {}
 
-    def on_change(self, change: Change) -> None:
+    def on_change(self, change: WatchCacheEvent) -> None:
         seen = self.selection.seen(change)
         if seen is None:
             return
@@ -131,7 +131,7 @@ class WatchGroup:
 
 
 # The change it comes from (None: it was there before), and what the watcher sees of it.
-Entry = tuple[Change | None, str, StoredObject]
+Entry = tuple[WatchCacheEvent | None, str, StoredObject]
 GroupKey = tuple[bytes, str, str, str]
 
 
@@ -160,7 +160,7 @@ class WatchHub:
         return sum(len(group.watchers) for group in self._groups.values())
 
     # --------------------------------------------------------------------------------------------- told by the cache
-    def on_change(self, change: Change) -> None:
+    def on_change(self, change: WatchCacheEvent) -> None:
         key = change.new.key
         for prefix, groups in list(self._by_prefix.items()):
             if key.startswith(prefix):

@@ -17,7 +17,7 @@ from sextant.apimachinery.field import FieldError
 from sextant.apimachinery.gvk import GroupKind, GroupResource
 from sextant.apimachinery.managedfields import track_update
 from sextant.apimachinery.names import generate_name
-from sextant.apiserver.cache.cacher import Change
+from sextant.apiserver.cache.cacher import WatchCacheEvent
 from sextant.apiserver.cache.collection import ResourceStorage
 from sextant.apiserver.cache.listing import ListOptions, ListPlan, parse_revision, plan_list
 from sextant.apiserver.cache.reader import ListReader, ListResult
@@ -407,7 +407,7 @@ class _Observation:
     def cancel(self) -> None:
         self._cache.detach(self)
 
-    def on_change(self, change: Change) -> None:
+    def on_change(self, change: WatchCacheEvent) -> None:
         old = self._document(change.old) if self._with_old and change.old is not None else None
         self._callback(WatchEvent(change.type, self._document(change.new), old))
 

@@ -24,7 +24,7 @@ _KINDS_CHECKED = 10
 _log = logging.getLogger("sextant.apiserver.policies")
 
 
-class TypeChecking:
+class TypeCheckingController:
     """The type-checking controller. Warnings do not affect admission, and wildcard matches are not checked."""
 
     def __init__(self, registry: ResourceRegistry, custom_schema: CustomSchema) -> None:

@@ -401,10 +401,10 @@ def inject(files: Sequence[str], address: str, connection: Connection) -> None:
     try:
         injected = _ask(address, "inject", {"documents": documents, "namespace": namespace})
     except _AbsentError:
-        from sextant.mesh.inject.pods import Installation, inject_manifest
+        from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
         from sextant.mesh.model.world import World
 
-        default = Installation()
+        default = InjectionConfig()
         click.echo(
             f"warning: no mesh answers at {address}; using {default.image} and {default.discovery_address}", err=True
         )

@@ -16,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 _MANY_NODES = {"ReadWriteMany", "ReadOnlyMany"}
 
 
-class VolumeAttacher:
+class AttachDetachController:
     """Manages the VolumeAttachments that follow Kubernetes' naming scheme, and ignores others."""
 
     def __init__(self, context: ControllerContext) -> None:

@@ -15,7 +15,7 @@ from sextant.foundation.jsonio import JSONObject
 _KEPT = ("labels", "annotations")
 
 
-class EphemeralVolumes:
+class EphemeralVolumeController:
     """Creates the claims of pods' ``ephemeral`` volumes."""
 
     def __init__(self, context: ControllerContext) -> None:

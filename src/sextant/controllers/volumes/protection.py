@@ -15,7 +15,7 @@ FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 
 
-class ClaimProtection:
+class PVCProtectionController:
     """Keeps a deleted claim until no pod uses it, which is confirmed with the server rather than the cache."""
 
     def __init__(self, context: ControllerContext) -> None:
@@ -64,7 +64,7 @@ def _is_held(claim: JSONObject) -> bool:
     return bool(claim["metadata"].get("deletionTimestamp")) and FINALIZER in finalizers(claim)
 
 
-class VolumeProtection:
+class PVProtectionController:
     """Keeps a deleted volume while it is bound, and adds the finalizer to volumes that lack it."""
 
     def __init__(self, context: ControllerContext) -> None:

@@ -8,7 +8,7 @@ from cryptography import x509
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.envoy import origin_of
 from sextant.mesh.model.workloads import proxy_name
-from sextant.mesh.xds.discovery import Client
+from sextant.mesh.xds.discovery_server import Client
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET, Resource

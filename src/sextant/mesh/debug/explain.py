@@ -14,7 +14,7 @@ import msgspec
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.regex import Regex
-from sextant.mesh.debug.matching import ExplainError, Probe, filter_chain, holds, mismatch, virtual_host
+from sextant.mesh.debug.matching import ExplainError, SimulatedRequest, filter_chain, holds, mismatch, virtual_host
 from sextant.mesh.generate.envoy import origin_of
 from sextant.mesh.generate.virtual_service_routes import REDIRECT_CODES
 from sextant.mesh.generate.virtualhosts import service_domains
@@ -95,7 +95,7 @@ def explain(world: World, served: Callable[[Workload], Snapshot], question: Requ
     return journey.found
 
 
-def _probe(world: World, source: Workload, question: RequestToExplain) -> Probe:
+def _probe(world: World, source: Workload, question: RequestToExplain) -> SimulatedRequest:
     try:
         url = urlsplit(question.url if "://" in question.url else f"http://{question.url}")
         port, host = url.port or {"http": 80, "https": 443}.get(url.scheme), url.hostname
@@ -113,7 +113,7 @@ def _probe(world: World, source: Workload, question: RequestToExplain) -> Probe:
     }
     named = (service for service in services_in(world, "") if host in service_domains(world, source.namespace, service))
     address = next((address for service in named for address in service.addresses if "/" not in address), host)
-    probe = Probe(
+    probe = SimulatedRequest(
         headers,
         port,
         _claims(headers.get("authorization", "")),
@@ -147,7 +147,7 @@ class _Journey:
         resources = self._served(workload)[type_url].resources
         return next((document_of(resources[name]) for name in names if name in resources), {})
 
-    def send(self, probe: Probe) -> None:
+    def send(self, probe: SimulatedRequest) -> None:
         if self._source.type == ROUTER:
             targets = {port.number: target for _, port, target in own_ports(self._world, self._source)}
             probe = replace(probe, port=targets.get(probe.port, probe.port))
@@ -174,7 +174,7 @@ class _Journey:
         else:
             self._forward(last, probe)
 
-    def _route(self, table: JSONMapping, probe: Probe) -> None:
+    def _route(self, table: JSONMapping, probe: SimulatedRequest) -> None:
         host = virtual_host(table, probe) or {}
         self._note("host", host.get("name", f"none for {probe.headers[':authority']}"))
         if host.get("require_tls") and probe.transport != "tls":
@@ -188,7 +188,7 @@ class _Journey:
                 return
         self._note("route", "no route matches (NR)", status=404)
 
-    def _act(self, route: JSONMapping, probe: Probe) -> None:
+    def _act(self, route: JSONMapping, probe: SimulatedRequest) -> None:
         origin, action = origin_of(route), route.get("route")
         self._note("route", route.get("name") or "matches", origin)
         faults = route.get("typed_per_filter_config", {}).get("envoy.filters.http.fault", {})
@@ -221,7 +221,7 @@ class _Journey:
                 self._note("mirror", mirror["cluster"], origin)
             self._forward(action, replace(probe, headers=changed, transport="raw_buffer", protocols=("http/1.1",)))
 
-    def _forward(self, action: JSONMapping, probe: Probe) -> None:
+    def _forward(self, action: JSONMapping, probe: SimulatedRequest) -> None:
         targets = action.get("weighted_clusters", {}).get("clusters") or [
             {"name": action.get("cluster", ""), "weight": 1}
         ]
@@ -238,7 +238,7 @@ class _Journey:
                     status=500 if "cluster_not_found_response_code" in action else 503,
                 )
 
-    def _connect(self, cluster: JSONMapping, probe: Probe) -> None:
+    def _connect(self, cluster: JSONMapping, probe: SimulatedRequest) -> None:
         if cluster.get("type") == "ORIGINAL_DST":
             self._note("endpoints", "the address that the application asked for")
             return
@@ -288,7 +288,7 @@ class _Journey:
         ][:1]:
             self._receive(pod, probe)
 
-    def _receive(self, pod: Config, probe: Probe) -> None:
+    def _receive(self, pod: Config, probe: SimulatedRequest) -> None:
         server = pod_workload(self._world, pod)
         if server.type == ROUTER:
             self._note("server", f"the gateway {pod.name}.{pod.namespace}, which routes it anew")
@@ -304,7 +304,7 @@ class _Journey:
         if chain:
             self._is_authorized(server, chain, probe)
 
-    def _is_authorized(self, proxy: Workload, chain: JSONMapping, probe: Probe) -> bool:
+    def _is_authorized(self, proxy: Workload, chain: JSONMapping, probe: SimulatedRequest) -> bool:
         seen = replace(probe, claims={})
         for http_filter in (*chain["filters"], *chain["filters"][-1]["typed_config"].get("http_filters", ())):
             config = http_filter.get("typed_config", {})
@@ -323,7 +323,7 @@ class _Journey:
                 return False
         return True
 
-    def _passes(self, proxy: Workload, config: JSONMapping, probe: Probe) -> bool:
+    def _passes(self, proxy: Workload, config: JSONMapping, probe: SimulatedRequest) -> bool:
         if shadow := _matching_rule(config.get("shadow_rules", {}), probe):
             is_custom = "ext_authz" in config.get("shadow_rules_stat_prefix", "")
             self._note("policy", "an external authorizer decides" if is_custom else "matches in a dry run", shadow)
@@ -347,7 +347,7 @@ class _Journey:
         return bool(action != ("DENY" if rule else "ALLOW"))
 
 
-def _matching_rule(rules: JSONMapping, probe: Probe) -> tuple[str, str] | None:
+def _matching_rule(rules: JSONMapping, probe: SimulatedRequest) -> tuple[str, str] | None:
     for name, policy in sorted(rules.get("policies", {}).items()):
         if all(any(holds(term, probe) for term in policy[side]) for side in ("principals", "permissions")):
             found = re.fullmatch(r"ns\[(.*)\]-policy\[(.*)\]-rule(.*)", name)
@@ -355,7 +355,7 @@ def _matching_rule(rules: JSONMapping, probe: Probe) -> tuple[str, str] | None:
     return None
 
 
-def _rewritten(route: JSONMapping, probe: Probe) -> dict[str, str]:
+def _rewritten(route: JSONMapping, probe: SimulatedRequest) -> dict[str, str]:
     action, removed = route["route"], [name.lower() for name in route.get("request_headers_to_remove", ())]
     headers = {name: value for name, value in probe.headers.items() if name not in removed}
     for header in route.get("request_headers_to_add", ()):

@@ -16,7 +16,7 @@ class ExplainError(SextantError):
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
+class SimulatedRequest:
     """A simulated request, as one proxy sees it.
 
     ``headers`` has lower-case names and includes pseudo-headers such as ``:path``.
@@ -68,7 +68,7 @@ def _is_value(matcher: JSONMapping, value: object) -> bool:
     return _is_text(matcher.get("string_match", {}), value)
 
 
-def _is_claim(matcher: JSONMapping, probe: Probe) -> bool:
+def _is_claim(matcher: JSONMapping, probe: SimulatedRequest) -> bool:
     value: Any = {"payload": probe.claims}
     for step in matcher["path"]:
         value = value.get(step["key"]) if isinstance(value, Mapping) else None
@@ -82,7 +82,7 @@ def _is_within(subnet: JSONMapping, address: str) -> bool:
         return False
 
 
-def mismatch(match: JSONMapping, probe: Probe) -> str:
+def mismatch(match: JSONMapping, probe: SimulatedRequest) -> str:
     """Return the part of a request that fails a route's match, or "" if it matches."""
     case = {"ignore_case": not match.get("case_sensitive", True)}
     if "path_separated_prefix" in match:
@@ -113,7 +113,7 @@ def mismatch(match: JSONMapping, probe: Probe) -> str:
     return next(iter(failed), "")
 
 
-def virtual_host(table: JSONMapping, probe: Probe) -> JSONMapping | None:
+def virtual_host(table: JSONMapping, probe: SimulatedRequest) -> JSONMapping | None:
     name = probe.headers[":authority"].lower()
     if table.get("ignore_port_in_host_matching") and name.rpartition(":")[2].isdecimal():
         name = name.rpartition(":")[0]
@@ -126,7 +126,7 @@ def virtual_host(table: JSONMapping, probe: Probe) -> JSONMapping | None:
     return found[max(found)] if found else None
 
 
-def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
+def filter_chain(listener: JSONMapping, probe: SimulatedRequest) -> JSONMapping | None:
     """Select a listener's filter chain as Envoy does: one criterion at a time, without backtracking."""
     chains: list[JSONMapping] = listener.get("filter_chains", [])
     for key in ("destination_port", "prefix_ranges", "server_names", "transport_protocol", "application_protocols"):
@@ -135,7 +135,7 @@ def filter_chain(listener: JSONMapping, probe: Probe) -> JSONMapping | None:
     return chains[0] if chains else listener.get("default_filter_chain")
 
 
-def _fit(key: str, wanted: Any, probe: Probe) -> int:
+def _fit(key: str, wanted: Any, probe: SimulatedRequest) -> int:
     """Score a filter chain criterion: 0 if unset, negative for a mismatch, and higher for a more specific match."""
     if not wanted:
         return 0
@@ -151,7 +151,7 @@ def _fit(key: str, wanted: Any, probe: Probe) -> int:
     return max(fits, default=-1)
 
 
-def holds(term: JSONMapping, probe: Probe) -> bool:
+def holds(term: JSONMapping, probe: SimulatedRequest) -> bool:
     """Evaluate an Envoy RBAC principal or permission against a simulated request.
 
     Raises:

@@ -6,7 +6,7 @@ from typing import Final
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.listeners import CONTROLLER, deployment_name, listeners_of
 from sextant.mesh.inject.bootstrap import STATUS_PORT
-from sextant.mesh.inject.pods import INJECT, Installation, inject
+from sextant.mesh.inject.pods import INJECT, InjectionConfig, inject
 from sextant.mesh.model.config import PROXY_CONTAINER, Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import GATEWAY_API
@@ -69,7 +69,7 @@ def classic_gateway(name: str, namespace: str, service_type: str) -> list[JSONOb
 
 
 @derived
-def managed_gateway(world: World, gateway: Config, installation: Installation) -> Sequence[JSONObject]:
+def managed_gateway(world: World, gateway: Config, installation: InjectionConfig) -> Sequence[JSONObject]:
     """Return the manifests that deploy a Gateway API Gateway.
 
     They inherit its labels and annotations unless it sets ``spec.infrastructure``.

@@ -73,7 +73,7 @@ _CONFINED: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Installation:
+class InjectionConfig:
     """The proxy image, and the control plane's TLS address."""
 
     image: str = DEFAULT_IMAGE
@@ -109,7 +109,7 @@ def injection_inputs(world: World) -> World:
     return world.copy("ProxyConfig", KUBERNETES_GATEWAY)
 
 
-def inject_manifest(world: World, installation: Installation, manifest: JSONObject, namespace: str) -> JSONObject:
+def inject_manifest(world: World, installation: InjectionConfig, manifest: JSONObject, namespace: str) -> JSONObject:
     """Inject the sidecar into a Pod or a workload's pod template. Other manifests are returned unchanged."""
     result = holder = copy.deepcopy(manifest)
     match result.get("spec"):
@@ -120,7 +120,7 @@ def inject_manifest(world: World, installation: Installation, manifest: JSONObje
     return result
 
 
-def inject(world: World, installation: Installation, original: JSONObject, namespace: str) -> JSONObject:
+def inject(world: World, installation: InjectionConfig, original: JSONObject, namespace: str) -> JSONObject:
     """Inject the sidecar into a pod or pod template, unless it has one, opts out or uses the host network.
 
     Raises:
@@ -265,7 +265,7 @@ def _take_probes(spec: JSONObject) -> dict[str, JSONObject]:
 
 
 def _proxy(
-    installation: Installation, config: _ProxyConfig, annotations: Mapping[str, str], document: JSONMapping
+    installation: InjectionConfig, config: _ProxyConfig, annotations: Mapping[str, str], document: JSONMapping
 ) -> JSONObject:
     def option(name: str, default: str) -> str:
         return annotations.get(f"sidecar.istio.io/{name}", default)

@@ -20,7 +20,7 @@ from sextant.foundation.errors import SextantError
 from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
 from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
 from sextant.mesh.inject.gateways import MANAGED, managed_gateway
-from sextant.mesh.inject.pods import Installation, is_wanted
+from sextant.mesh.inject.pods import InjectionConfig, is_wanted
 from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER, ensure, find
 from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.config import Config
@@ -87,7 +87,7 @@ class Reconciler:
         client: RestClient,
         world: World,
         stored: Mapping[Key, StoredObject],
-        installation: Installation,
+        installation: InjectionConfig,
         roots: Callable[[], str],
         refusals: Callable[[], Iterable[tuple[str, str]]],
         *,

@@ -14,7 +14,7 @@ from sextant.mesh.inject.pods import (
     INJECT,
     NAMESPACE_LABEL,
     REVISION,
-    Installation,
+    InjectionConfig,
     idle_annotations,
     inject,
     injection_inputs,
@@ -38,7 +38,7 @@ _MUTATING, _VALIDATING = (
 )
 
 
-async def review(world: World, installation: Installation, request: Request) -> Response:
+async def review(world: World, installation: InjectionConfig, request: Request) -> Response:
     """Answer an AdmissionReview at ``/inject`` or ``/validate``, off the event loop."""
     hook = request.path.strip("/").partition("/")[0]
     if hook not in ("inject", "validate"):
@@ -47,7 +47,7 @@ async def review(world: World, installation: Installation, request: Request) -> 
     return await asyncio.to_thread(_answer, injection_inputs(world), installation, hook, body)
 
 
-def _answer(world: World, installation: Installation, hook: str, body: bytes) -> Response:
+def _answer(world: World, installation: InjectionConfig, hook: str, body: bytes) -> Response:
     try:
         document = orjson.loads(body)
         asked = document["request"]
@@ -70,7 +70,7 @@ def _denial(message: str) -> JSONObject:
     return {"allowed": False, "status": {"code": 400, "message": message}}
 
 
-def _injection(world: World, installation: Installation, asked: JSONMapping) -> JSONObject:
+def _injection(world: World, installation: InjectionConfig, asked: JSONMapping) -> JSONObject:
     pod = inject(world, installation, asked["object"], asked.get("namespace", "default"))
     if pod is asked["object"]:
         return {"allowed": True}

@@ -23,15 +23,12 @@ from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.workloads import NodeError, Workload, proxy_name, with_pod, workload_of
 from sextant.mesh.model.world import World
-from sextant.mesh.xds.discovery import Caller, Discovery, Refusal, log_refusal
+from sextant.mesh.server.debounce import debounce
+from sextant.mesh.xds.discovery_server import Caller, Discovery, Refusal, log_refusal
 from sextant.mesh.xds.messages import Node
 from sextant.mesh.xds.resources import SECRET, Collection, Snapshot
 from sextant.wire.grpc.framing import GrpcError, Status
 
-GATHER_SECONDS: Final = 0.02
-QUIET_SECONDS: Final = 0.1
-"""The debounce period for configuration changes. Endpoint changes are pushed at once."""
-LONGEST_SECONDS: Final = 1.0
 RIGHTS_SECONDS: Final = 10.0
 MAINTENANCE_SECONDS: Final = 30.0
 
@@ -74,7 +71,7 @@ class PushController:
         self._clock = host.clock
         await self.discovery.start(host)
         host.spawn(self._follow(), name="configuration")
-        host.spawn(self._keep_up(), name="upkeep")
+        host.spawn(self._keep_up(), name="maintenance")
         host.spawn(self._follow_rights(), name="rights")
 
     async def stop(self) -> None:
@@ -175,7 +172,7 @@ class PushController:
         while True:
             await self._pending.wait()
             self._is_busy = True
-            await self._debounce()
+            await debounce(self._pending, self._clock, lambda: "EndpointSlice" in self._kinds)
             kinds, self._kinds, began = self._kinds, set(), self._clock.monotonic()
             if not kinds.isdisjoint(("Pod", "Node", "")):
                 self._regroup()
@@ -187,14 +184,6 @@ class PushController:
             for observer in self.observers:
                 observer()
             self._is_busy = False
-
-    async def _debounce(self) -> None:
-        deadline = self._clock.monotonic() + LONGEST_SECONDS
-        await self._clock.sleep(GATHER_SECONDS)
-        while self._pending.is_set() and "EndpointSlice" not in self._kinds and self._clock.monotonic() < deadline:
-            self._pending.clear()
-            await self._clock.sleep(QUIET_SECONDS)
-        self._pending.clear()
 
     def _regroup(self) -> None:
         for group, clients in list(self.discovery.members.items()):

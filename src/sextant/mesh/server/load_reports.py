@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from google.protobuf.message import DecodeError
 
 from sextant.mesh.server.control import PushController
-from sextant.mesh.xds.discovery import LARGE_REQUEST_BYTES, Caller
+from sextant.mesh.xds.discovery_server import LARGE_REQUEST_BYTES, Caller
 from sextant.mesh.xds.documents import document_of, message
 from sextant.mesh.xds.messages import Node
 from sextant.mesh.xds.types import message_class

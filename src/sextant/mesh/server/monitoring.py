@@ -25,7 +25,7 @@ from sextant.mesh.debug.explain import RequestToExplain, Step, explain
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
 from sextant.mesh.generate.snapshot import snapshot_for
-from sextant.mesh.inject.pods import Installation, inject_manifest, injection_inputs
+from sextant.mesh.inject.pods import InjectionConfig, inject_manifest, injection_inputs
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.patches import Patch
@@ -62,7 +62,7 @@ class Monitoring:
     """The handler of the monitoring port. It is read-only and never shows private keys."""
 
     def __init__(
-        self, control: PushController, traffic: Traffic, installation: Installation, registry: Handler
+        self, control: PushController, traffic: Traffic, installation: InjectionConfig, registry: Handler
     ) -> None:
         self._control = control
         self._world = world = control.world
@@ -239,6 +239,6 @@ def _plan(world: World, proxies: Mapping[Workload, list[str]], patches: tuple[Pa
     return plan(world, proxies or imagined, patches, configs, delete=asked.delete)
 
 
-def _inject(world: World, installation: Installation, body: JSONObject) -> list[JSONObject]:
+def _inject(world: World, installation: InjectionConfig, body: JSONObject) -> list[JSONObject]:
     asked = msgspec.convert(body, _Manifests)
     return [inject_manifest(world, installation, document, asked.namespace) for document in asked.documents]

@@ -29,7 +29,7 @@ from sextant.mesh.ca.identity import Authenticator
 from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, Issuer
 from sextant.mesh.ca.storage import load_authority
 from sextant.mesh.inject.image import REPOSITORY, ImageRegistry
-from sextant.mesh.inject.pods import DEFAULT_IMAGE, Installation
+from sextant.mesh.inject.pods import DEFAULT_IMAGE, InjectionConfig
 from sextant.mesh.kubernetes import webhooks
 from sextant.mesh.kubernetes.definitions import define
 from sextant.mesh.kubernetes.reconciler import Reconciler
@@ -44,8 +44,8 @@ from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.server.monitoring import Monitoring
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
 from sextant.mesh.sources.files import DirectorySource
-from sextant.mesh.sources.jwks import KeySets
-from sextant.mesh.xds.discovery import server_limits
+from sextant.mesh.sources.jwks import JwksResolver
+from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Reply, Request, TransportError
@@ -79,7 +79,7 @@ class Pilot:
             image = f"{LOOPBACK}:{_listener(config.monitoring_address).port}/{REPOSITORY}:{__version__}"
             address = f"{config.bridge_address}:{_listener(config.secure_grpc_address).port}"
             url = f"https://{LOOPBACK}:{_listener(config.https_address).port}"
-        self._installation = Installation(config.proxy_image or image, config.discovery_address or address)
+        self._installation = InjectionConfig(config.proxy_image or image, config.discovery_address or address)
         self._webhook_url = config.webhook_url.rstrip("/") or url
 
     async def start(self, host: Host) -> None:
@@ -95,7 +95,7 @@ class Pilot:
         )
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
         self.control = PushController(self._world, issuer, self._patches)
-        self.control.observers.append(KeySets(self._world, self.control.changed, host, self._client).review)
+        self.control.observers.append(JwksResolver(self._world, self.control.changed, host, self._client).review)
         self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
         if self._config.bridge_address:
             host.spawn(self._read_objects(), name="objects")

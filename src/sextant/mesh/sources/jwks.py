@@ -32,7 +32,7 @@ class _Issuer(msgspec.Struct):
     jwks_uri: str
 
 
-class KeySets:
+class JwksResolver:
     """Fetches and caches the JWKS of each URI in use. The last good key set survives an issuer's outage."""
 
     def __init__(

@@ -4,7 +4,7 @@
 counterparts: go-control-plane, and Istio's discovery server.
 """
 
-from sextant.mesh.xds.discovery import Caller, Discovery, Refusal
+from sextant.mesh.xds.discovery_server import Caller, Discovery, Refusal
 from sextant.mesh.xds.documents import resource_from
 from sextant.mesh.xds.messages import Node
 from sextant.mesh.xds.resources import Resource, resource_of

@@ -13,7 +13,7 @@ from sextant.prometheus.config.decode import Kinds, load
 from sextant.prometheus.config.fields import Settings, SettingsError, place_files, without_empty
 from sextant.prometheus.config.scalars import FileName, quoted
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
-from sextant.prometheus.scrape.config import EMPTY_JOB, Global, ScrapeConfig, ScrapeFile, inherit_all
+from sextant.prometheus.scrape.config import EMPTY_JOB, GlobalConfig, ScrapeConfig, ScrapeFile, inherit_all
 
 _FILES: Final = re.compile(r"[^*]*(\*[^/]*)?")
 _VARIABLE: Final = re.compile(r"\$(?:\$|\{([^}]*)\}|([a-zA-Z_][a-zA-Z0-9_]*|[0-9*#@!?-]))", re.ASCII)
@@ -24,7 +24,7 @@ _NOT_FOR_AGENTS: Final = ("alerting", "rule_files", "remote_read")
 class Config(Settings):
     """A parsed ``prometheus.yml``. Create it with ``parse`` or ``read``."""
 
-    global_: Global = field(default_factory=Global, metadata={"key": "global"})
+    global_: GlobalConfig = field(default_factory=GlobalConfig, metadata={"key": "global"})
     runtime: Runtime = field(default_factory=Runtime)
     alerting: Alerting = field(default_factory=Alerting)
     rule_files: list[FileName] = field(default_factory=list)

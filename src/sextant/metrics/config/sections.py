@@ -14,7 +14,7 @@ from sextant.prometheus.config.fields import (
 )
 from sextant.prometheus.config.http_client import TLS, HttpClient, check_headers
 from sextant.prometheus.config.scalars import NO_SECRET, NO_URL, Duration, Secret, Size, Url, quoted
-from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.model.names import ValidationScheme
 from sextant.prometheus.relabel import Rule
 from sextant.prometheus.scrape.config import check_static_targets
 
@@ -105,7 +105,7 @@ class Alerting(Settings):
     )
     alertmanagers: list[Alertmanager] = field(default_factory=list)
 
-    def validate(self, names: NameScheme) -> None:
+    def validate(self, names: ValidationScheme) -> None:
         """Validate all relabeling rules."""
         for rule in self.alert_relabel_configs:
             rule.validate(names)
@@ -426,7 +426,7 @@ class Otlp(Settings):
             )
         self.promote_resource_attributes = _attributes("promote", self.promote_resource_attributes, "promoted")
 
-    def validate(self, names: NameScheme) -> None:
+    def validate(self, names: ValidationScheme) -> None:
         """Reject a translation strategy that is unknown or incompatible with the name validation scheme.
 
         Raises:
@@ -436,7 +436,10 @@ class Otlp(Settings):
         strategy = quoted(self.translation_strategy)
         if self.translation_strategy not in ("", *TRANSLATIONS):
             raise SettingsError(f"unsupported OTLP translation strategy {strategy}", self.line)
-        if names is NameScheme.LEGACY and self.translation_strategy in ("NoTranslation", "NoUTF8EscapingWithSuffixes"):
+        if names is ValidationScheme.LEGACY and self.translation_strategy in (
+            "NoTranslation",
+            "NoUTF8EscapingWithSuffixes",
+        ):
             raise SettingsError(f"OTLP translation strategy {strategy} is not allowed when UTF8 is disabled", self.line)
 
 

@@ -10,7 +10,7 @@ import numpy as np
 from sextant.metrics.promql import ParseError, QueryError, parse
 from sextant.metrics.promql.evaluation.custom import RangeInput, VectorInput
 from sextant.metrics.promql.syntax.functions import AGGREGATORS, FUNCTIONS, Function, ValueType
-from sextant.metrics.promql.syntax.parser import Dialect
+from sextant.metrics.promql.syntax.parser import ParserOptions
 from sextant.metrics.promql.values.frames import Floats
 
 KIND: Final = "promql_function"
@@ -80,7 +80,7 @@ def _defined(function: Callable[..., Any], first: ValueType) -> UserFunction:
     if name in FUNCTIONS or name.lower() in AGGREGATORS:
         raise ValueError(f"{name} is built into PromQL: choose another name")
     try:
-        parse(f"{name}()", Dialect(functions=(Function(name, (), ValueType.VECTOR),)))
+        parse(f"{name}()", ParserOptions(functions=(Function(name, (), ValueType.VECTOR),)))
     except ParseError as error:
         raise ValueError(f"{name} cannot be the name of a PromQL function") from error
     if scalars < 0:

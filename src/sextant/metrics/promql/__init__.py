@@ -15,19 +15,19 @@ from sextant.metrics.promql.syntax.errors import (
     TooManySamplesError,
 )
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.metrics.promql.syntax.parser import EVERYTHING, Dialect, parse, parse_selector
+from sextant.metrics.promql.syntax.parser import EVERYTHING, ParserOptions, parse, parse_selector
 from sextant.metrics.promql.syntax.prettier import format_query
 from sextant.metrics.promql.values.result import Result
 from sextant.metrics.promql.values.source import Limits, Options
 
 __all__ = [
     "EVERYTHING",
-    "Dialect",
     "Engine",
     "Expr",
     "Limits",
     "Options",
     "ParseError",
+    "ParserOptions",
     "QueryCanceledError",
     "QueryError",
     "QueryTimeoutError",

@@ -8,7 +8,7 @@ from sextant.metrics.promql.evaluation.plan import StepInvariance, Times, resolv
 from sextant.metrics.promql.syntax.ast import Expr, MatrixSelector, StringLiteral, Subquery, unwrap, value_type
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.metrics.promql.syntax.parser import Dialect, parse
+from sextant.metrics.promql.syntax.parser import ParserOptions, parse
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, drops_of, merged, stacked, without_reserved
 from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
@@ -22,7 +22,7 @@ NO_LIMITS = Limits()
 class Engine:
     """Evaluates expressions on any storage. It keeps no state: one engine may serve many threads."""
 
-    def __init__(self, options: Options = Options(), dialect: Dialect = Dialect()) -> None:  # noqa: B008 - frozen
+    def __init__(self, options: Options = Options(), dialect: ParserOptions = ParserOptions()) -> None:  # noqa: B008 - frozen
         self.options = options
         self.dialect = dialect
 

@@ -16,7 +16,7 @@ from sextant.metrics.promql.syntax.lexer import IDENTIFIER, METRICS, STRING, Lex
 from sextant.metrics.promql.syntax.text import unquote
 from sextant.metrics.promql.syntax.tokens import TokenReader
 from sextant.prometheus.model.durations import parse_duration
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 
 MAX_VALUES: Final = 1_000_000
@@ -35,10 +35,10 @@ _LISTS: Final = ("buckets", "n_buckets", "custom_values")
 _INTEGERS: Final = ("schema", "offset", "n_offset")
 _NUMBERS: Final = ("sum", "count", "z_bucket", "z_bucket_w")
 _HINTS: Final = {
-    "unknown": ResetHint.UNKNOWN,
-    "reset": ResetHint.RESET,
-    "not_reset": ResetHint.NO_RESET,
-    "gauge": ResetHint.GAUGE,
+    "unknown": CounterResetHint.UNKNOWN,
+    "reset": CounterResetHint.RESET,
+    "not_reset": CounterResetHint.NO_RESET,
+    "gauge": CounterResetHint.GAUGE,
 }
 
 
@@ -295,7 +295,7 @@ def _fields(histogram: Histogram) -> Iterator[str]:
     yield from (f"{key}:{format_general(number)}" for key, number in numbers.items() if number)
     if histogram.custom_values:
         yield f"custom_values:[{' '.join(format_general(value) for value in histogram.custom_values)}]"
-    if histogram.reset_hint is not ResetHint.UNKNOWN:
+    if histogram.reset_hint is not CounterResetHint.UNKNOWN:
         yield f"counter_reset_hint:{next(name for name, hint in _HINTS.items() if hint is histogram.reset_hint)}"
     for prefix, buckets in (("", histogram.positive), ("n_", histogram.negative)):
         if buckets:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
-from sextant.metrics.promql import Dialect, format_query, parse
+from sextant.metrics.promql import ParserOptions, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
 from sextant.metrics.promtool import tsdb
 from sextant.metrics.promtool.check import check_config, check_discovery, check_metrics, check_web_config
@@ -262,9 +262,9 @@ def _language() -> tuple[Command, ...]:
     )
 
 
-def _dialect(line: ParsedArguments) -> Dialect:
+def _dialect(line: ParsedArguments) -> ParserOptions:
     names = line.words("enable-feature")
-    return Dialect(
+    return ParserOptions(
         experimental_functions="promql-experimental-functions" in names,
         fill_modifiers="promql-binop-fill-modifiers" in names,
         unquoted_names="promql-unquoted-utf8-names" in names,

@@ -16,7 +16,7 @@ from sextant.metrics.promql import parse_selector
 from sextant.metrics.promql.evaluation.vector_matching import labels_text
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promtool.tsdb_format import shown_bytes, shown_duration, shown_time, table
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.core.merge import MergedSeriesSet, in_order
 from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.readonly import ReadOnlyStorage
@@ -35,7 +35,7 @@ Series = Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]
 def open_view(path: str) -> ReadOnlyStorage:
     """Open a data directory read-only, reporting corruption on standard error."""
 
-    def report(damage: Damage) -> None:
+    def report(damage: Corruption) -> None:
         print(damage, file=sys.stderr)  # noqa: T201 - a command
 
     return ReadOnlyStorage(Path(path), report)

@@ -11,7 +11,7 @@ from sextant.metrics.model.samples import is_absent
 from sextant.metrics.promql import parse_selector
 from sextant.metrics.promtool.tsdb import DEFAULT_PATH, exit_code, open_view
 from sextant.metrics.promtool.tsdb_format import shown_duration
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 from sextant.metrics.tsdb.core.merge import MergedSeriesSet
 from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.meta import BlockMeta
@@ -48,10 +48,10 @@ def analyze(
 
 def _chosen(view: ReadOnlyStorage, block_id: str) -> BlockMeta:
     if not view.metas:
-        raise DamagedError("no blocks found")
+        raise CorruptionError("no blocks found")
     found = [meta for meta in view.metas if meta.ulid == block_id] if block_id else view.metas[-1:]
     if not found:
-        raise DamagedError(f"block {block_id} not found")
+        raise CorruptionError(f"block {block_id} not found")
     return found[0]
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 import numpy as np
 
 from sextant.metrics.model.samples import STALE, is_stale
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.scrape.bucket_limit import FINEST, limited
 
 MAX_BUCKETS: Final = 100_000
@@ -80,7 +80,9 @@ def from_message(message: Any) -> Histogram:
             message.negative_spans, message.negative_counts if has_floats else accumulate(message.negative_deltas)
         ),
         custom_values=tuple(message.custom_values),
-        reset_hint=ResetHint(message.reset_hint) if 0 <= message.reset_hint <= ResetHint.GAUGE else ResetHint.UNKNOWN,
+        reset_hint=CounterResetHint(message.reset_hint)
+        if 0 <= message.reset_hint <= CounterResetHint.GAUGE
+        else CounterResetHint.UNKNOWN,
     )
     return limited(histogram, 0, FINEST)
 

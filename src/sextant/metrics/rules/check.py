@@ -6,7 +6,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, TextIO
 
-from sextant.metrics.promql import Dialect
+from sextant.metrics.promql import ParserOptions
 from sextant.metrics.rules.files import Group, ParsedRules, parse_rules, read_rules
 from sextant.prometheus.model.labels import Labels, labels_of
 
@@ -21,7 +21,7 @@ class CheckOptions:
 
     finds_duplicates: bool = True
     is_lint_fatal: bool = False
-    dialect: Dialect = field(default_factory=Dialect)
+    dialect: ParserOptions = field(default_factory=ParserOptions)
     is_strict: bool = True
     """Whether unknown fields in rule files are refused."""
 

@@ -8,13 +8,13 @@ from typing import Any, ClassVar, Final
 import yaml
 
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.promql import Dialect, ParseError, parse
+from sextant.metrics.promql import ParseError, ParserOptions, parse
 from sextant.metrics.templates import TemplateError, check_alert
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import Settings, SettingsError
 from sextant.prometheus.config.scalars import Duration
 from sextant.prometheus.model.labels import NAME
-from sextant.prometheus.model.names import NameScheme, is_text
+from sextant.prometheus.model.names import ValidationScheme, is_text
 
 MAX_RULES: Final = 100_000
 """Maximum number of rules in one file."""
@@ -76,8 +76,8 @@ class ParsedRules:
 
 def read_rules(
     path: Path,
-    names: NameScheme = NameScheme.UTF8,
-    dialect: Dialect = Dialect(),  # noqa: B008 - frozen
+    names: ValidationScheme = ValidationScheme.UTF8,
+    dialect: ParserOptions = ParserOptions(),  # noqa: B008 - frozen
     *,
     is_strict: bool = True,
 ) -> ParsedRules:
@@ -93,8 +93,8 @@ def read_rules(
 
 def parse_rules(
     text: str | bytes,
-    names: NameScheme = NameScheme.UTF8,
-    dialect: Dialect = Dialect(),  # noqa: B008 - frozen
+    names: ValidationScheme = ValidationScheme.UTF8,
+    dialect: ParserOptions = ParserOptions(),  # noqa: B008 - frozen
     *,
     is_strict: bool = True,
 ) -> ParsedRules:
@@ -134,7 +134,7 @@ def _place(node: Any) -> Place:
     return node.start_mark.line + 1, node.start_mark.column + 1
 
 
-def _problems(file: RuleFile, places: _Places, names: NameScheme, dialect: Dialect) -> Iterator[str]:
+def _problems(file: RuleFile, places: _Places, names: ValidationScheme, dialect: ParserOptions) -> Iterator[str]:
     seen: set[str] = set()
     for number, group in enumerate(file.groups):
         if not group.name:
@@ -154,7 +154,7 @@ def _shown(place: Place) -> str:
     return f"{place[0]}:{place[1]}"
 
 
-def _rule_problems(rule: Rule, names: NameScheme, dialect: Dialect) -> Iterator[tuple[str, str]]:
+def _rule_problems(rule: Rule, names: ValidationScheme, dialect: ParserOptions) -> Iterator[tuple[str, str]]:
     """Yield a rule's errors, each with the keys whose positions the message should include."""
     if rule.record and rule.alert:
         yield "record alert", "only one of 'record' and 'alert' must be set"
@@ -182,7 +182,7 @@ def _rule_problems(rule: Rule, names: NameScheme, dialect: Dialect) -> Iterator[
                 yield "", f"{kind} {quote(name)}: {error}"
 
 
-def _recording_problems(rule: Rule, names: NameScheme) -> Iterator[tuple[str, str]]:
+def _recording_problems(rule: Rule, names: ValidationScheme) -> Iterator[tuple[str, str]]:
     given = {"annotations": rule.annotations, "for": rule.for_, "keep_firing_for": rule.keep_firing_for}
     for key, value in given.items():
         if value:
@@ -194,7 +194,7 @@ def _recording_problems(rule: Rule, names: NameScheme) -> Iterator[tuple[str, st
         yield "record", f"{reason}: {rule.record}"
 
 
-def _label_problems(labels: dict[str, str], names: NameScheme) -> Iterator[str]:
+def _label_problems(labels: dict[str, str], names: ValidationScheme) -> Iterator[str]:
     for name, value in labels.items():
         if not names.takes_label(name) or name == NAME:
             yield f"invalid label name: {name}"

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant.foundation.errors import SextantError
-from sextant.metrics.promql import Dialect, parse
+from sextant.metrics.promql import ParserOptions, parse
 from sextant.metrics.rules import files
 from sextant.metrics.rules.evaluation import AlertContext, AlertingRule, RecordingRule, Rule
 from sextant.metrics.rules.groups import Group
-from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.model.names import ValidationScheme
 
 
 class RulesError(SextantError):
@@ -27,8 +27,8 @@ class Defaults:
     interval: float = 60.0
     query_offset: float = 0.0
     surroundings: AlertContext = field(default_factory=AlertContext)
-    names: NameScheme = NameScheme.UTF8
-    dialect: Dialect = field(default_factory=Dialect)
+    names: ValidationScheme = ValidationScheme.UTF8
+    dialect: ParserOptions = field(default_factory=ParserOptions)
     is_strict: bool = True
     """Whether unknown fields in rule files are refused."""
 

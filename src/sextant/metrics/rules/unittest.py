@@ -12,7 +12,7 @@ from sextant.foundation.go.durations import format_seconds
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
-from sextant.metrics.promql import Dialect, Engine, Limits, Options, ParseError, QueryError
+from sextant.metrics.promql import Engine, Limits, Options, ParseError, ParserOptions, QueryError
 from sextant.metrics.promql.evaluation.vector_matching import labels_text
 from sextant.metrics.promql.series_notation import (
     NotationError,
@@ -43,7 +43,7 @@ class Settings:
     interval: float
     order: Mapping[str, int]
     rule_files: Sequence[Path]
-    dialect: Dialect = field(default_factory=Dialect)
+    dialect: ParserOptions = field(default_factory=ParserOptions)
     removes_names_late: bool = False
     is_fuzzy: bool = False
     is_strict: bool = True
@@ -51,7 +51,7 @@ class Settings:
     shows_diff: bool = False
 
 
-class _Told(NamedTuple):
+class _ComparableAlert(NamedTuple):
     """An alert, normalized so that expected and actual alerts can be compared."""
 
     labels: Labels
@@ -184,13 +184,13 @@ class UnitTestRunner:
     def _check_alerts(self, test: AlertTest, groups: list[Group]) -> Iterator[str]:
         rules = [rule for group in groups for rule in group.alerting_rules if rule.name == test.alertname]
         got = sorted(
-            _Told(alert.labels, tuple(sorted(alert.annotations.items())))
+            _ComparableAlert(alert.labels, tuple(sorted(alert.annotations.items())))
             for rule in rules
             for alert in rule.active_alerts
             if alert.state is AlertState.FIRING
         )
         expected = sorted(
-            _Told(
+            _ComparableAlert(
                 labels_of({**alert.exp_labels, "alertname": test.alertname}),
                 tuple(sorted(alert.exp_annotations.items())),
             )
@@ -246,14 +246,14 @@ def _rule_errors(groups: list[Group], time: float) -> Iterator[str]:
                 yield f"    rule: {rule.name}, time: {format_seconds(round(time))}, err: {rule.status.last_error}"
 
 
-def _alerts_text(alerts: list[_Told]) -> str:
+def _alerts_text(alerts: list[_ComparableAlert]) -> str:
     if not alerts:
         return "[]"
     shown = [f"{place}:" + f"\n{alert}".replace("\n", "\n  ") for place, alert in enumerate(alerts)]
     return "[\n" + ",\n".join(shown) + "\n]"
 
 
-def _alert_lines(alerts: list[_Told]) -> list[str]:
+def _alert_lines(alerts: list[_ComparableAlert]) -> list[str]:
     plain = [{"Labels": dict(alert.labels), "Annotations": dict(alert.annotations)} for alert in alerts]
     return json.dumps(plain, indent=2, ensure_ascii=False).splitlines()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from sextant.foundation.regex import Regex
-from sextant.metrics.promql import Dialect
+from sextant.metrics.promql import ParserOptions
 from sextant.metrics.rules.junit import Case, Suite, junit_xml
 from sextant.metrics.rules.unittest import Settings, UnitTestRunner
 from sextant.metrics.rules.unittest_files import UnitTestFile
@@ -26,7 +26,7 @@ class RunOptions:
 
     run: Sequence[str] = ()
     """The ``--run`` patterns. Only test groups whose name matches one of them are run."""
-    dialect: Dialect = field(default_factory=Dialect)
+    dialect: ParserOptions = field(default_factory=ParserOptions)
     removes_names_late: bool = False
     started: str = ""
     """When the tests began, for the JUnit report."""

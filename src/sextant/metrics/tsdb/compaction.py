@@ -8,7 +8,7 @@ from typing import Final
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.options import MINUTE, Options
 from sextant.metrics.tsdb.disk.blocks import Blocks
 from sextant.metrics.tsdb.disk.meta import read_meta
@@ -54,7 +54,7 @@ class SealedHead:
 class Compactor:
     """Runs flushing, compaction and retention in worker threads, one task at a time."""
 
-    def __init__(self, directory: Path, options: Options, writer: Writer, report: Callable[[Damage], None]) -> None:
+    def __init__(self, directory: Path, options: Options, writer: Writer, report: Callable[[Corruption], None]) -> None:
         self.older: tuple[SealedHead, ...] = ()
         """Sealed heads, newest first. A head is removed only after its blocks are in ``blocks``."""
         self.blocks = Blocks(directory / "blocks", options, report)
@@ -95,8 +95,8 @@ class Compactor:
     def load_checkpoint(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
         try:
             return checkpoint.load(self._keepsakes)
-        except DamagedError as exc:
-            self._report(Damage(str(self._keepsakes), 0, self._keepsakes.stat().st_size, str(exc)))
+        except CorruptionError as exc:
+            self._report(Corruption(str(self._keepsakes), 0, self._keepsakes.stat().st_size, str(exc)))
             return [], {}
 
     async def replay(self, path: Path) -> ReplayResult:

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.querier import Querier
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.metrics.tsdb.disk.block import Block
@@ -22,9 +22,9 @@ class ReadOnlyStorage(Querier):
     Prometheus blocks are loaded into memory when a query needs them.
     """
 
-    def __init__(self, directory: Path, report: Callable[[Damage], None] = lambda _: None) -> None:
+    def __init__(self, directory: Path, report: Callable[[Corruption], None] = lambda _: None) -> None:
         if not directory.is_dir():
-            raise DamagedError(f"{directory} is no directory with samples")
+            raise CorruptionError(f"{directory} is no directory with samples")
         self._report = report
         self.blocks = _open_blocks(directory / "blocks", report)
         self.heads = _read_logs(directory, report)
@@ -67,7 +67,7 @@ class ReadOnlyStorage(Querier):
 class _Foreign:
     """A Prometheus block that is loaded on demand."""
 
-    def __init__(self, path: Path, report: Callable[[Damage], None]) -> None:
+    def __init__(self, path: Path, report: Callable[[Corruption], None]) -> None:
         self.meta = read_meta(path)
         self._path = path
         self._report = report
@@ -79,7 +79,7 @@ class _Foreign:
         return self._heads
 
 
-def _open_blocks(directory: Path, report: Callable[[Damage], None]) -> list[Block]:
+def _open_blocks(directory: Path, report: Callable[[Corruption], None]) -> list[Block]:
     blocks = []
     paths = sorted(directory.iterdir(), reverse=True) if directory.is_dir() else []
     for path in paths:
@@ -88,13 +88,13 @@ def _open_blocks(directory: Path, report: Callable[[Damage], None]) -> list[Bloc
             with contextlib.suppress(FileNotFoundError):
                 try:
                     blocks.append(Block(path, report))
-                except DamagedError as exc:
-                    report(Damage(str(path), 0, 0, f"the block is left out: {exc}"))
+                except CorruptionError as exc:
+                    report(Corruption(str(path), 0, 0, f"the block is left out: {exc}"))
     replaced = {parent for block in blocks for parent in block.meta.compaction.parents}
     return [block for block in blocks if block.meta.ulid not in replaced]
 
 
-def _read_logs(directory: Path, report: Callable[[Damage], None]) -> list[Head]:
+def _read_logs(directory: Path, report: Callable[[Corruption], None]) -> list[Head]:
     heads = []
     for path in sorted((directory / "log").glob("*.log"), reverse=True):
         with contextlib.suppress(FileNotFoundError):

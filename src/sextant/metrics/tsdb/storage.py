@@ -14,7 +14,7 @@ from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.appender import append
 from sextant.metrics.tsdb.compaction import Compactor
 from sextant.metrics.tsdb.core.cardinality import Cardinality, cardinality
-from sextant.metrics.tsdb.core.errors import Damage, StoppedError
+from sextant.metrics.tsdb.core.errors import Corruption, StoppedError
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.core.querier import Querier
 from sextant.metrics.tsdb.core.series_set import Source
@@ -48,7 +48,7 @@ class Storage(Querier):
         self.directory = directory
         self.options = options or Options()
         self.exemplars = Exemplars(self.options.max_exemplars)
-        self.damages: list[Damage] = []
+        self.damages: list[Corruption] = []
         """Corrupt regions that were found. All other data is served."""
         earlier = LastSampleLookup(lambda since: self.sources(since, self._writer.newest))
         self._writer = Writer(self.options, self.exemplars, earlier)
@@ -151,7 +151,7 @@ class Storage(Querier):
                 self._logger.error("%s: %s", self.directory, exc)  # noqa: TRY400 - the place is known
             self._last_failure = str(exc)
 
-    def _report(self, damage: Damage) -> None:
+    def _report(self, damage: Corruption) -> None:
         if len(self.damages) < MAX_DAMAGES:
             self.damages.append(damage)
         self._logger.warning("damaged: %s", damage)

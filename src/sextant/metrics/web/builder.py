@@ -34,7 +34,7 @@ from sextant.metrics.web.notifications import Notifications
 from sextant.metrics.web.openapi import openapi
 from sextant.metrics.web.pages import Pages
 from sextant.metrics.web.queries import Exemplars, QueryEndpoints
-from sextant.metrics.web.responses import Answer, ApiError, Kind
+from sextant.metrics.web.responses import Answer, ApiError, ErrorType
 from sextant.metrics.web.router import API, BOTH, READ, WRITE, Endpoint, Handler, WebRouter
 from sextant.metrics.web.search import SUBJECTS, Search
 from sextant.metrics.web.self_metrics import as_documents, own_metrics
@@ -182,13 +182,13 @@ def _endpoints(parts: WebDependencies, series: Series) -> dict[str, tuple[tuple[
 
 
 async def _not_in_agent(*_request: object) -> NoReturn:
-    raise ApiError(Kind.EXECUTION, "unavailable with Prometheus Agent")
+    raise ApiError(ErrorType.EXECUTION, "unavailable with Prometheus Agent")
 
 
 def _searches(parts: WebDependencies, metadata: Endpoint) -> dict[str, tuple[tuple[str, ...], Handler]]:
     async def search(subject: str, request: Request) -> Reply:
         if not parts.flags.has_feature("search-api"):
-            raise ApiError(Kind.UNAVAILABLE, "search API disabled")
+            raise ApiError(ErrorType.UNAVAILABLE, "search API disabled")
         if parts.flags.is_on("agent"):
             await _not_in_agent()
         limit = parts.flags.number("web.search.max-limit")

@@ -17,7 +17,7 @@ from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.remote.histograms import fill_spans
 from sextant.metrics.web.form import Form
 from sextant.metrics.web.responses import ApiError
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels
 from sextant.prometheus.textparse.protobuf import MESSAGES
 from sextant.wire.http.messages import Request, Response
@@ -96,7 +96,7 @@ def _family_of(sample: _Sample) -> tuple[str, int]:
     name, _, _, value = sample
     if not isinstance(value, Histogram):
         return name, _UNTYPED
-    return name, _GAUGE_HISTOGRAM if value.reset_hint is ResetHint.GAUGE else _HISTOGRAM
+    return name, _GAUGE_HISTOGRAM if value.reset_hint is CounterResetHint.GAUGE else _HISTOGRAM
 
 
 def _cumulative(histogram: Histogram) -> Iterator[tuple[float, float]]:

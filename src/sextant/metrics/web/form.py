@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 
 from sextant.metrics.promql import ParseError, parse_selector
 from sextant.metrics.promql.syntax.parser import MAX_QUERY
-from sextant.metrics.web.responses import ApiError, Kind, invalid
+from sextant.metrics.web.responses import ApiError, ErrorType, invalid
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import Matcher
 from sextant.wire.http.messages import Request
@@ -58,11 +58,11 @@ class Form:
             text = "&".join(texts)
             pairs = _pairs(text) if len(text) < _SHORT_FORM else await asyncio.to_thread(_pairs, text)
         except ValueError as error:
-            raise ApiError(Kind.BAD_DATA, f"error parsing form values: {error}") from error
+            raise ApiError(ErrorType.BAD_DATA, f"error parsing form values: {error}") from error
         form = cls(pairs, clientIP=request.peer.address.rpartition(":")[0], method=request.method, path=request.path)
         selectors = [*form.texts("match[]"), *form.texts("match_target")]
         if (length := sum(map(len, selectors))) > MAX_QUERY:
-            raise ApiError(Kind.BAD_DATA, f"selectors are too long: {length} characters, limit {MAX_QUERY}")
+            raise ApiError(ErrorType.BAD_DATA, f"selectors are too long: {length} characters, limit {MAX_QUERY}")
         if length >= _SHORT_SELECTORS:
             await asyncio.to_thread(form._parse_selectors, selectors)
         return form
@@ -151,14 +151,16 @@ class Form:
         """
         texts = self.texts("match[]")
         if not texts and must_have_any:
-            raise ApiError(Kind.BAD_DATA, "no match[] parameter provided")
+            raise ApiError(ErrorType.BAD_DATA, "no match[] parameter provided")
         try:
             found = [self.selector(text) for text in texts]
         except ParseError as error:
-            raise (invalid("match[]", error) if names_parameter else ApiError(Kind.BAD_DATA, str(error))) from error
+            raise (
+                invalid("match[]", error) if names_parameter else ApiError(ErrorType.BAD_DATA, str(error))
+            ) from error
         if any(all(matcher.matches("") for matcher in matchers) for matchers in found):
             text = "match[] must contain at least one non-empty matcher"
-            raise invalid("match[]", text) if names_parameter else ApiError(Kind.BAD_DATA, text)
+            raise invalid("match[]", text) if names_parameter else ApiError(ErrorType.BAD_DATA, text)
         return found
 
 

@@ -35,7 +35,7 @@ from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.form import FIRST, LAST, Form
-from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind, invalid
+from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType, invalid
 from sextant.metrics.web.result_json import render, seconds, value_text
 from sextant.prometheus.model.labels import Matcher
 
@@ -102,7 +102,7 @@ class QueryEndpoints:
                 "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution "
                 "(?step=XX)"
             )
-            raise ApiError(Kind.BAD_DATA, text)
+            raise ApiError(ErrorType.BAD_DATA, text)
         kind = value_type(await self._parsed(form))
         if kind not in (ValueType.VECTOR, ValueType.SCALAR):
             text = f'invalid expression type "{kind.documented}" for range query, must be Scalar or instant Vector'
@@ -179,17 +179,17 @@ class QueryEndpoints:
             async with timeout(self._clock, allowed):
                 await self._gate.acquire()
         except TimeoutError as error:
-            raise ApiError(Kind.TIMEOUT, "query timed out in query queue") from error
+            raise ApiError(ErrorType.TIMEOUT, "query timed out in query queue") from error
         try:
             return await _beside(self._threads, lambda canceled: work(replace(limits, is_canceled=canceled.is_set)))
         except QueryTimeoutError as error:
-            raise ApiError(Kind.TIMEOUT, str(error)) from error
+            raise ApiError(ErrorType.TIMEOUT, str(error)) from error
         except CostLimitError as error:
-            raise ApiError(Kind.COST_LIMIT, str(error)) from error
+            raise ApiError(ErrorType.COST_LIMIT, str(error)) from error
         except QueryCanceledError as error:
-            raise ApiError(Kind.CANCELED, str(error)) from error
+            raise ApiError(ErrorType.CANCELED, str(error)) from error
         except (QueryError, OSError) as error:
-            raise ApiError(Kind.EXECUTION, str(error)) from error
+            raise ApiError(ErrorType.EXECUTION, str(error)) from error
         finally:
             self._gate.release()
 
@@ -224,7 +224,7 @@ def _lowered(budget: Budget, form: Form) -> Budget:
         wished = read(name) if form.text(name) else 0
         if 0 < ceiling < wished:
             text = f"requested {name} of {wished}{unit} exceeds the server limit of {ceiling}{unit}"
-            raise ApiError(Kind.BAD_DATA, text)
+            raise ApiError(ErrorType.BAD_DATA, text)
         return wished or ceiling
 
     return replace(
@@ -259,11 +259,11 @@ class Exemplars:
     async def __call__(self, form: Form) -> Answer:
         start, end = form.time("start", FIRST), form.time("end", LAST)
         if end < start:
-            raise ApiError(Kind.BAD_DATA, "end timestamp must not be before start timestamp")
+            raise ApiError(ErrorType.BAD_DATA, "end timestamp must not be before start timestamp")
         try:
             selectors = await asyncio.to_thread(_selectors_of, form.text("query"))
         except ParseError as error:
-            raise ApiError(Kind.BAD_DATA, str(error)) from error
+            raise ApiError(ErrorType.BAD_DATA, str(error)) from error
         if not selectors:
             return Answer(None)
         found = self._storage.select_exemplars(selectors, start, end)

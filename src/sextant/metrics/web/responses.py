@@ -14,7 +14,7 @@ JSON: Final = ("content-type", "application/json")
 TRUNCATED: Final = "results truncated due to limit"
 
 
-class Kind(Enum):
+class ErrorType(Enum):
     """The API's ``errorType`` values, with the HTTP status of each."""
 
     BAD_DATA = ("bad_data", 400)
@@ -30,13 +30,13 @@ class Kind(Enum):
 class ApiError(SextantError):
     """An API error. Its message is returned to the client."""
 
-    def __init__(self, kind: Kind, text: str) -> None:
+    def __init__(self, kind: ErrorType, text: str) -> None:
         super().__init__(text)
         self.kind = kind
 
 
 def invalid(parameter: str, text: object) -> ApiError:
-    return ApiError(Kind.BAD_DATA, f'invalid parameter "{parameter}": {text}')
+    return ApiError(ErrorType.BAD_DATA, f'invalid parameter "{parameter}": {text}')
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from isal import igzip as gzip
 
 from sextant.foundation.regex import Regex
 from sextant.metrics.web.form import Form
-from sextant.metrics.web.responses import Answer, ApiError, Kind, refusal, reply
+from sextant.metrics.web.responses import Answer, ApiError, ErrorType, refusal, reply
 from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, Response
 
@@ -65,7 +65,7 @@ class WebRouter:
         except ApiError as error:
             found = refusal(error)
         except OSError as error:
-            found = refusal(ApiError(Kind.INTERNAL, str(error)))
+            found = refusal(ApiError(ErrorType.INTERNAL, str(error)))
         if not isinstance(found, Response):
             return found
         if path.startswith(API) and (origin := request.headers.get("origin")) and self._origin.fullmatch(origin):

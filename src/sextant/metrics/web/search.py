@@ -13,7 +13,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.web import fuzzy
 from sextant.metrics.web.form import Form
-from sextant.metrics.web.responses import ApiError, Kind
+from sextant.metrics.web.responses import ApiError, ErrorType
 from sextant.metrics.web.router import Endpoint
 from sextant.prometheus.model.labels import NAME
 from sextant.wire.http.messages import Reply, Request, Response
@@ -120,4 +120,4 @@ def _boolean(form: Form, name: str, default: str) -> bool:
 
 def _require(condition: object, complaint: str) -> None:
     if not condition:
-        raise ApiError(Kind.BAD_DATA, complaint)
+        raise ApiError(ErrorType.BAD_DATA, complaint)

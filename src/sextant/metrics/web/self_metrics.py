@@ -13,7 +13,7 @@ from sextant.metrics.remote.metrics import write_lines
 from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.tsdb.storage import Storage
-from sextant.metrics.web.responses import ApiError, Kind
+from sextant.metrics.web.responses import ApiError, ErrorType
 from sextant.metrics.web.status import PROMETHEUS_VERSION, Runtime
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.prometheus.scrape.metrics import labelled
@@ -108,7 +108,7 @@ def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
     try:
         wanted = Regex(pattern or ".*")
     except PatternError as error:
-        raise ApiError(Kind.BAD_DATA, f"invalid metric_name_pattern: {error}") from error
+        raise ApiError(ErrorType.BAD_DATA, f"invalid metric_name_pattern: {error}") from error
     found: dict[str, dict[str, Any]] = {}
     for line in text.splitlines():
         if line.startswith("# "):

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.web.form import FIRST, LAST, Form
-from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, Kind
+from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType
 from sextant.prometheus.model.names import is_text
 
 _ESCAPED: Final = re.compile(r"_([0-9a-fA-F]{1,6})_|__")
@@ -30,7 +30,7 @@ class Series:
     async def values(self, form: Form, name: str) -> Answer:
         name = unescaped(name)
         if not name or not is_text(name):
-            raise ApiError(Kind.BAD_DATA, f'invalid label name: "{name}"')
+            raise ApiError(ErrorType.BAD_DATA, f'invalid label name: "{name}"')
         return await self._listed(form, lambda *range_: self._source.label_values(name, *range_))
 
     async def _listed(self, form: Form, find: Callable[..., list[Any]]) -> Answer:

@@ -15,7 +15,7 @@ from sextant.metrics.rules.evaluation import AlertingRule, Rule
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.manager import RuleManager
 from sextant.metrics.web.form import Form
-from sextant.metrics.web.responses import Answer, ApiError, Kind, invalid
+from sextant.metrics.web.responses import Answer, ApiError, ErrorType, invalid
 from sextant.prometheus import relabel
 from sextant.prometheus.config.encode import dump, to_plain
 from sextant.prometheus.model.batch import Metadata
@@ -82,11 +82,11 @@ class Targets:
         """Return the labels after each of a job's relabeling rules."""
         pool = self._pool(form)
         if not form.text("labels"):
-            raise ApiError(Kind.BAD_DATA, "no labels parameter provided")
+            raise ApiError(ErrorType.BAD_DATA, "no labels parameter provided")
         try:
             labels = {str(name): str(value) for name, value in orjson.loads(form.text("labels")).items()}
         except (orjson.JSONDecodeError, AttributeError) as error:
-            raise ApiError(Kind.BAD_DATA, f"error parsing labels: {error}") from error
+            raise ApiError(ErrorType.BAD_DATA, f"error parsing labels: {error}") from error
         found = relabel.explain(pool.job.relabel_configs, labels)
         steps = [
             {"rule": to_plain(step.rule), "output": dict(step.labels) if step.is_kept else {}, "keep": step.is_kept}
@@ -98,9 +98,9 @@ class Targets:
     def _pool(self, form: Form) -> ScrapePool:
         name = form.text("scrapePool")
         if not name:
-            raise ApiError(Kind.BAD_DATA, "no scrapePool parameter provided")
+            raise ApiError(ErrorType.BAD_DATA, "no scrapePool parameter provided")
         if name not in self._scrapes.pools:
-            raise ApiError(Kind.BAD_DATA, f'error retrieving scrape config: scrape pool "{name}" not found')
+            raise ApiError(ErrorType.BAD_DATA, f'error retrieving scrape config: scrape pool "{name}" not found')
         return self._scrapes.pools[name]
 
     async def target_metadata(self, form: Form) -> Answer:
@@ -147,7 +147,7 @@ def _count(form: Form, name: str) -> int:
     try:
         return int(text)
     except ValueError as error:
-        raise ApiError(Kind.BAD_DATA, f"{name} must be a number") from error
+        raise ApiError(ErrorType.BAD_DATA, f"{name} must be a number") from error
 
 
 class Alerting:

@@ -17,7 +17,7 @@ from sextant.metrics.tsdb.core.cardinality import Counts
 from sextant.metrics.tsdb.disk.meta import encode_meta
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.form import FIRST, LAST, Form
-from sextant.metrics.web.responses import Answer, ApiError, Kind, invalid
+from sextant.metrics.web.responses import Answer, ApiError, ErrorType, invalid
 from sextant.metrics.web.state import moment
 
 PROMETHEUS_VERSION: Final = "3.16.0"
@@ -85,9 +85,9 @@ class Status:
     async def tsdb(self, form: Form) -> Answer:
         text = form.text("limit", "10")
         if not (text.isascii() and text.isdigit() and int(text) > 0):
-            raise ApiError(Kind.BAD_DATA, "limit must be a positive number")
+            raise ApiError(ErrorType.BAD_DATA, "limit must be a positive number")
         if int(text) > _MOST_ROWS:
-            raise ApiError(Kind.BAD_DATA, f"limit must not exceed {_MOST_ROWS}")
+            raise ApiError(ErrorType.BAD_DATA, f"limit must not exceed {_MOST_ROWS}")
         found, stats = self._storage.cardinality(int(text)), self._storage.stats()
         head = {
             "numSeries": found.series,
@@ -127,7 +127,7 @@ class Administration:
 
     def _require(self) -> None:
         if not self._is_enabled:
-            raise ApiError(Kind.UNAVAILABLE, "admin APIs disabled")
+            raise ApiError(ErrorType.UNAVAILABLE, "admin APIs disabled")
 
     async def delete(self, form: Form) -> Answer:
         self._require()

@@ -58,7 +58,7 @@ def to_remove(
     return chosen
 
 
-class ImageCollector:
+class ImageGCManager:
     """The image GC manager: tracks image use and removes images when disk space is low."""
 
     def __init__(self, cri: CRIClient, clock: Clock, pods: Callable[[], list[JSONObject]] = list) -> None:

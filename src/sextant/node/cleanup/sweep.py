@@ -13,7 +13,7 @@ from pathlib import Path
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.cleanup.imagegc import ImageCollector
+from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cri import POD_NAME, POD_NAMESPACE, POD_UID, CRIClient, CRIError
 from sextant.node.lifecycle.cgroup import remove_groups
@@ -78,7 +78,7 @@ class Sweeper:
         self._rotator = LogRotator(
             clock, services.kubelet.container_log_max_bytes, services.kubelet.container_log_max_files
         )
-        self.images = ImageCollector(cri, clock, pods)
+        self.images = ImageGCManager(cri, clock, pods)
 
     async def run(self, adopt_orphans: Callable[[], Awaitable[None]]) -> None:
         turn = 0

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
-from sextant.node.cleanup.imagegc import ImageCollector
+from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cri import CRIError
 from sextant.node.eviction.ranking import PodUsage, eviction_message, rank
 from sextant.node.eviction.usage import pod_usage
@@ -43,7 +43,7 @@ class EvictionManager:
         self,
         services: PodServices,
         capacity: NodeCapacity,
-        images: ImageCollector,
+        images: ImageGCManager,
         workers: Callable[[], Collection[PodWorker]],
         on_change: Callable[[], None],
     ) -> None:

@@ -22,7 +22,7 @@ from sextant.node.kubeletapi.channels import CHANNEL_PROTOCOLS, V4, V4_BASE64, S
 from sextant.node.kubeletapi.podlogs import PodLogs, is_true
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.node.kubeletapi.streaming import relay_spdy, relay_websocket
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.runtime_status import Container
 from sextant.node.usage.summary import METRICS, TEXT_FORMAT, StatsProvider
 from sextant.wire.http.messages import (
@@ -68,7 +68,7 @@ class KubeletServer:
         self._host: Host | None = None
         self._logs: PodLogs | None = None
         self._measures = measures or StatsProvider(
-            config, cri, pods, OperationCounts(SystemClock()), list, SystemClock()
+            config, cri, pods, RuntimeOperationMetrics(SystemClock()), list, SystemClock()
         )
 
     @property

@@ -18,7 +18,7 @@ from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
-from sextant.node.lifecycle.status_manager import StatusWriter
+from sextant.node.lifecycle.status_manager import StatusManager
 from sextant.node.lifecycle.userns import UserNamespaces
 from sextant.node.plugins.devices import DeviceManager
 from sextant.node.pod.admission import Rejection
@@ -45,7 +45,7 @@ class PodServices:
     volumes: VolumeManager
     images: ImageManager
     objects: ObjectStore
-    statuses: StatusWriter
+    statuses: StatusManager
     cgroups: PodCgroups
     dns_settings: Callable[[], DNSSettings]
     log_root: Path

@@ -56,11 +56,11 @@ async def end_pods(
     pods = restored_pods(await cri.sandboxes(), await cri.containers(), longest)
     async with asyncio.TaskGroup() as group:
         for pod in pods:
-            group.create_task(_end(pod, _Means(cri, clock, tell)), name=f"end {pod['metadata']['name']}")
+            group.create_task(_end(pod, _ShutdownServices(cri, clock, tell)), name=f"end {pod['metadata']['name']}")
 
 
 @dataclass(frozen=True, slots=True)
-class _Means:
+class _ShutdownServices:
     """The dependencies of pod termination during node shutdown, when there is no API server to record Events."""
 
     cri: CRIClient
@@ -80,7 +80,7 @@ class _Means:
             self.tell(f"pod {pod['metadata']['namespace']}/{pod['metadata']['name']}: {reason}: {message}")
 
 
-async def _end(pod: JSONObject, means: _Means) -> None:
+async def _end(pod: JSONObject, means: _ShutdownServices) -> None:
     observed = await means.cri.observe(pod["metadata"]["uid"])
     await PodTerminator(means, pod).end(observed)
 

@@ -45,7 +45,7 @@ class _Entry:
     is_written: bool = False
 
 
-class StatusWriter:
+class StatusManager:
     """The pod status manager: ``set`` queues a status, and ``run`` writes it to the API server."""
 
     def __init__(self, client: RestClient, clock: Clock) -> None:

@@ -30,7 +30,7 @@ from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.termination import PodTerminator, finished_before
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
-from sextant.node.pod.actions import FINAL_PHASES, Kill, Plan, Probes, Start, compute, garbage
+from sextant.node.pod.actions import FINAL_PHASES, Kill, PodActions, Probes, Start, compute, garbage
 from sextant.node.pod.containerstatus import StatusInputs, WaitingReason
 from sextant.node.pod.criconfig import log_directory
 from sextant.node.pod.dns import dns_problems
@@ -232,7 +232,7 @@ class PodWorker:
             self._refreshed = -REFRESH_SECONDS  # downward API volumes show sizes
         probes = self._ask_probes(observed)
         if not (self._current().get("status") or {}).get("startTime"):
-            self._report(observed, Plan(), probes)
+            self._report(observed, PodActions(), probes)
         plan = self._plan(observed, probes)
         self._retry = _pause(plan)
         if plan.is_idle:
@@ -256,7 +256,7 @@ class PodWorker:
         self._tell_backoffs(plan, observed)
         self._report(observed, plan, probes)
 
-    def _is_held_up(self, plan: Plan) -> bool:
+    def _is_held_up(self, plan: PodActions) -> bool:
         """Whether all remaining sync actions are blocked on image pulls, missing objects or a retry delay."""
         is_only_starts = not plan.kill and not plan.create_sandbox
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
@@ -270,10 +270,10 @@ class PodWorker:
     def _current(self) -> JSONObject:
         return self._resizer.actual(self._services.statuses.current(self.pod))
 
-    def _plan(self, observed: RuntimePodStatus, probes: Probes) -> Plan:
+    def _plan(self, observed: RuntimePodStatus, probes: Probes) -> PodActions:
         pod = self._current()
         if self._eviction:
-            return Plan(finish=True, failure=("Evicted", self._eviction))
+            return PodActions(finish=True, failure=("Evicted", self._eviction))
         started = (pod.get("status") or {}).get("startTime")
         moment = parse_rfc3339(started) if started else None
         return compute(pod, self._resizer.marked(observed), probes, self._services.clock.now(), moment)
@@ -308,7 +308,7 @@ class PodWorker:
         self._retry = REFRESH_SECONDS
         return False
 
-    async def _carry_out(self, plan: Plan, observed: RuntimePodStatus) -> None:
+    async def _carry_out(self, plan: PodActions, observed: RuntimePodStatus) -> None:
         self._held, self._is_stuck = set(), False
         if plan.finish:
             if not self._is_finished or any(observed.running()):
@@ -332,7 +332,7 @@ class PodWorker:
         if plan.create_sandbox:
             await self._new_sandbox(plan.sandbox_attempt, observed)
             observed = await self._observe()
-            self._report(observed, Plan(), Probes())
+            self._report(observed, PodActions(), Probes())
         await self._services.isolate(self._services.addressed(self.pod, observed))
         for start in plan.start:
             if not self._ending.is_set():
@@ -427,7 +427,7 @@ class PodWorker:
         sandbox = observed.sandbox
         return sandbox.addresses if sandbox and sandbox.is_ready else ()
 
-    def _report(self, observed: RuntimePodStatus, plan: Plan, probes: Probes, *, is_ending: bool = False) -> None:
+    def _report(self, observed: RuntimePodStatus, plan: PodActions, probes: Probes, *, is_ending: bool = False) -> None:
         services, pod = self._services, self._current()
         view = StatusInputs(
             self._resizer.marked(observed),
@@ -449,7 +449,7 @@ class PodWorker:
         self._timer.reported(status["phase"])
         services.statuses.set(self.pod, status)
 
-    def _tell_backoffs(self, plan: Plan, observed: RuntimePodStatus) -> None:
+    def _tell_backoffs(self, plan: PodActions, observed: RuntimePodStatus) -> None:
         for name in plan.waiting:
             run = observed.latest(name)
             if run is not None and run.id not in self._told_backoffs:
@@ -463,7 +463,7 @@ class PodWorker:
         self._services.event(self.pod, "Warning", reason, message)
 
     # ------------------------------------------------------------------------------------------------------ terminating
-    async def _end(self, observed: RuntimePodStatus, plan: Plan) -> None:
+    async def _end(self, observed: RuntimePodStatus, plan: PodActions) -> None:
         """Stop the containers while still reporting readiness, which drives the endpoint's ``serving`` condition."""
         if self.is_removed or not any(observed.running()):
             await self._ender.end(observed)
@@ -475,7 +475,7 @@ class PodWorker:
         finally:
             reporter.cancel()
 
-    async def _report_readiness(self, observed: RuntimePodStatus, plan: Plan) -> None:
+    async def _report_readiness(self, observed: RuntimePodStatus, plan: PodActions) -> None:
         address = next(iter(self._addresses(observed)), "")
         in_post_start = self._reported_probes.in_post_start
         while not self.is_removed:
@@ -504,14 +504,14 @@ class PodWorker:
         for run in observed.running():
             container = {"name": run.name}
             services.event(self.pod, "Normal", "Killing", f"Stopping container {run.name}", container)
-        while not await finished_before(self._end(observed, Plan()), self._ender.hurried):
+        while not await finished_before(self._end(observed, PodActions()), self._ender.hurried):
             observed = await self._observe()
         await self._probes.stop()
         observed = await self._observe()
         if not self.is_removed:
             is_over = (self._current().get("status") or {}).get("phase") in FINAL_PHASES
             if not (is_over and observed.is_empty):
-                self._report(observed, Plan(), Probes(), is_ending=True)
+                self._report(observed, PodActions(), Probes(), is_ending=True)
         try:
             if not self.is_removed:
                 await services.statuses.flush(self.uid)
@@ -531,7 +531,7 @@ class PodWorker:
         self.released.set()
 
 
-def _is_swap(done: Plan, after: Plan) -> bool:
+def _is_swap(done: PodActions, after: PodActions) -> bool:
     """Whether a sync killed containers only to restart them.
 
     Like the kubelet, the node reports no status in between.
@@ -540,7 +540,7 @@ def _is_swap(done: Plan, after: Plan) -> bool:
     return bool(done.kill) and not done.start and all(kill.name in starting and not kill.cause for kill in done.kill)
 
 
-def _pause(plan: Plan) -> float:
+def _pause(plan: PodActions) -> float:
     deadlines = [plan.deadline] if plan.deadline is not None else []
     return min([REFRESH_SECONDS, *plan.waiting.values(), *deadlines])
 

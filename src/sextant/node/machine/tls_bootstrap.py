@@ -29,7 +29,7 @@ WAIT_SECONDS = 120.0
 _POLL_SECONDS = 0.2
 
 
-class EnrolmentError(SextantError):
+class BootstrapError(SextantError):
     """Joining failed: the cluster's CA does not match, or the cluster rejected this node."""
 
 
@@ -52,10 +52,10 @@ async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> by
         cluster = yamlio.load(info["data"]["kubeconfig"].encode())["clusters"][0]["cluster"]
         offered = x509.load_pem_x509_certificates(base64.b64decode(cluster["certificate-authority-data"]))
     except (LookupError, TypeError, ValueError) as error:
-        raise EnrolmentError(f"cluster-info names no certificate authority: {error!r}") from error
+        raise BootstrapError(f"cluster-info names no certificate authority: {error!r}") from error
     pinned = [certificate for certificate in offered if pin_of(certificate) in {pin.lower() for pin in pins}]
     if not pinned:
-        raise EnrolmentError(f"none of the cluster's public keys {', '.join(map(pin_of, offered))} are pinned")
+        raise BootstrapError(f"none of the cluster's public keys {', '.join(map(pin_of, offered))} are pinned")
     return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in pinned)
 
 
@@ -93,7 +93,7 @@ async def claim_range(client: RestClient, node: str, address: str) -> str:
         if not is_already_exists(error):
             raise
         if (await client.get(NODES, node))["metadata"].get("annotations", {}).get(ADDRESS_ANNOTATION) != address:
-            raise EnrolmentError(
+            raise BootstrapError(
                 f'another machine is the node "{node}": delete that Node, or give --node-name'
             ) from error
     return await _wait_for(client, NODES, node, "spec", "podCIDR")
@@ -110,8 +110,8 @@ async def _wait_for(client: RestClient, kind: ResourceType, name: str, part: str
     while not (found := (await client.get(kind, name)).get(part) or {}).get(key):
         for condition in found.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):
-                raise EnrolmentError(f"{kind.kind} {name}: {condition['type']}: {condition.get('message', '')}")
+                raise BootstrapError(f"{kind.kind} {name}: {condition['type']}: {condition.get('message', '')}")
         if client.clock.monotonic() > deadline:
-            raise EnrolmentError(f"{kind.kind} {name} has no {key} after {WAIT_SECONDS:.0f} s")
+            raise BootstrapError(f"{kind.kind} {name} has no {key} after {WAIT_SECONDS:.0f} s")
         await client.clock.sleep(_POLL_SECONDS)
     return str(found[key])

@@ -65,7 +65,7 @@ class Kill:
 
 
 @dataclass(slots=True)
-class Plan:
+class PodActions:
     """The actions of one pod sync, applied in order: kill containers, create the sandbox, start containers.
 
     ``waiting`` holds the back-off of containers whose restart is delayed.
@@ -91,20 +91,22 @@ class Plan:
 
 def compute(
     pod: JSONMapping, observed: RuntimePodStatus, probes: Probes, now: float, started: float | None = None
-) -> Plan:
+) -> PodActions:
     """Compute the sync actions of a pod that is not being deleted. ``started`` is the pod's start time."""
     if _is_final(pod) or has_ended(pod, observed):
-        return Plan(finish=True)
+        return PodActions(finish=True)
     left = _time_left(pod, now, started)
     if left is not None and left <= 0:
         text = "Pod was active on the node longer than the specified deadline"
-        return Plan(finish=True, failure=("DeadlineExceeded", text))
+        return PodActions(finish=True, failure=("DeadlineExceeded", text))
     sandbox = observed.sandbox
     if sandbox is None or not sandbox.is_ready:
         return _new_sandbox(pod, observed)
     if superseded := [run for run in observed.runs() if run.is_superseded and run.is_running]:
-        return Plan([Kill(run.id, run.name, "All containers will be restarted") for run in superseded], deadline=left)
-    planner = _Planner(pod, observed, probes, now, Plan(deadline=left))
+        return PodActions(
+            [Kill(run.id, run.name, "All containers will be restarted") for run in superseded], deadline=left
+        )
+    planner = _Planner(pod, observed, probes, now, PodActions(deadline=left))
     planner.run()
     return planner.plan
 
@@ -188,13 +190,13 @@ def _is_outdated(container: JSONMapping, run: Container) -> bool:
     return bool(run.spec_hash) and run.spec_hash != container_hash(container)
 
 
-def _new_sandbox(pod: JSONMapping, observed: RuntimePodStatus) -> Plan:
+def _new_sandbox(pod: JSONMapping, observed: RuntimePodStatus) -> PodActions:
     """Plan to recreate a dead sandbox: all containers are killed, and init containers run again."""
     attempt = observed.sandbox.attempt + 1 if observed.sandbox else 0
-    plan = Plan(create_sandbox=True, sandbox_attempt=attempt)
+    plan = PodActions(create_sandbox=True, sandbox_attempt=attempt)
     plan.kill = [Kill(run.id, run.name, "pod sandbox is gone") for run in observed.running()]
     if pod["spec"].get("restartPolicy") == "Never" and any(run.is_running for run in observed.runs()):
-        return Plan(plan.kill)  # the next look tells whether anything is left to run
+        return PodActions(plan.kill)  # the next look tells whether anything is left to run
     inits = init_containers(pod)
     for container in inits[:1] or app_containers(pod):
         run = observed.latest(container["name"])
@@ -237,7 +239,7 @@ class _Planner:
     observed: RuntimePodStatus
     probes: Probes
     now: float
-    plan: Plan
+    plan: PodActions
 
     def run(self) -> None:
         if self._init():

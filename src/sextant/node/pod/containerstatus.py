@@ -10,7 +10,7 @@ from typing import Any
 from sextant.apimachinery.meta import rfc3339
 from sextant.foundation.go.durations import format_seconds
 from sextant.foundation.jsonio import JSONObject
-from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, Plan, Probes, backoff_seconds, has_ended, is_done
+from sextant.node.pod.actions import LOST_EXIT_CODE, NO_PROBES, PodActions, Probes, backoff_seconds, has_ended, is_done
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
@@ -30,7 +30,7 @@ class StatusInputs:
     """The inputs of a pod's status. ``is_ending`` means that no more containers will be started."""
 
     observed: RuntimePodStatus
-    plan: Plan = field(default_factory=Plan)
+    plan: PodActions = field(default_factory=PodActions)
     probes: Probes = NO_PROBES
     troubles: Mapping[str, WaitingReason] = field(default_factory=dict)
     host_ip: str = ""

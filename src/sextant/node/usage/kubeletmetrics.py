@@ -10,7 +10,7 @@ from cryptography import x509
 from sextant.foundation.exposition import process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONMapping
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.thresholds import Observation, Threshold
 from sextant.node.usage.stats import Samples
 
@@ -19,7 +19,7 @@ _RUNNING = {"running": "running", "terminated": "exited", "waiting": "created"}
 
 
 def kubelet_metrics(
-    name: str, pods: Iterable[JSONMapping], counts: OperationCounts, claims: Iterable[tuple[str, str, Path]]
+    name: str, pods: Iterable[JSONMapping], counts: RuntimeOperationMetrics, claims: Iterable[tuple[str, str, Path]]
 ) -> str:
     """Render ``/metrics``. ``claims`` holds the namespace, name and path of each PVC in use."""
     samples, pods = Samples(), list(pods)
@@ -60,7 +60,7 @@ def certificate_metrics(file: Path, now: float) -> str:
     return samples.text()
 
 
-def _durations(counts: OperationCounts) -> list[str]:
+def _durations(counts: RuntimeOperationMetrics) -> list[str]:
     """Render the runtime operation durations as one labelled histogram family."""
     name = "kubelet_runtime_operations_duration_seconds"
     lines = [f"# HELP {name} {_HELP}", f"# TYPE {name} histogram"]

@@ -12,7 +12,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.config import NodeConfig
 from sextant.node.cri import CRIClient
 from sextant.node.machine.capacity import NodeCapacity
-from sextant.node.runtime_metrics import OperationCounts
+from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.usage.cadvisor import container_metrics
 from sextant.node.usage.kubeletmetrics import certificate_metrics, eviction_metrics, kubelet_metrics
 from sextant.node.usage.stats import read_node_usage, resource_metrics, summary
@@ -29,7 +29,7 @@ class StatsProvider:
         config: NodeConfig,
         cri: CRIClient,
         pods: Callable[[], list[JSONObject]],
-        counts: OperationCounts,
+        counts: RuntimeOperationMetrics,
         claims: Callable[[], Iterable[tuple[str, str, Path]]],
         clock: Clock,
     ) -> None:

@@ -10,7 +10,7 @@ CUSTOM_BUCKETS: Final = -53
 """The schema of histograms whose bounds are ``custom_values``."""
 
 
-class ResetHint(IntEnum):
+class CounterResetHint(IntEnum):
     """The counter reset hint of a native histogram, with the protobuf enum's values."""
 
     UNKNOWN = 0
@@ -36,4 +36,4 @@ class Histogram:
     positive: Mapping[int, float] = field(default_factory=lambda: MappingProxyType({}))
     negative: Mapping[int, float] = field(default_factory=lambda: MappingProxyType({}))
     custom_values: tuple[float, ...] = ()
-    reset_hint: ResetHint = ResetHint.UNKNOWN
+    reset_hint: CounterResetHint = CounterResetHint.UNKNOWN

@@ -8,23 +8,23 @@ _LEGACY_LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _LEGACY_METRIC: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 
 
-class NameScheme(StrEnum):
+class ValidationScheme(StrEnum):
     """The ``metric_name_validation_scheme``: whether names may be any UTF-8 or only legacy characters."""
 
     LEGACY = "legacy"
     UTF8 = "utf8"
 
     @classmethod
-    def _missing_(cls, value: object) -> "NameScheme":
+    def _missing_(cls, value: object) -> "ValidationScheme":
         raise ValueError(f'unrecognized ValidationScheme: "{value}"')
 
     def takes_label(self, name: str) -> bool:
-        if self is NameScheme.LEGACY:
+        if self is ValidationScheme.LEGACY:
             return _LEGACY_LABEL.fullmatch(name) is not None
         return bool(name) and is_text(name)
 
     def takes_metric(self, name: str) -> bool:
-        if self is NameScheme.LEGACY:
+        if self is ValidationScheme.LEGACY:
             return _LEGACY_METRIC.fullmatch(name) is not None
         return bool(name) and is_text(name)
 

@@ -21,7 +21,7 @@ from sextant.prometheus.config.fields import (
 from sextant.prometheus.config.http_client import HttpClient
 from sextant.prometheus.config.scalars import NO_FILE, Duration, FileName, Size, quoted
 from sextant.prometheus.discovery.catalog import static_groups
-from sextant.prometheus.model.names import Escaping, NameScheme, is_text
+from sextant.prometheus.model.names import Escaping, ValidationScheme, is_text
 from sextant.prometheus.relabel import Rule
 from sextant.prometheus.textparse.formats import DEFAULT_PROTOCOLS, PROTOBUF_FIRST, Protocol
 
@@ -43,7 +43,7 @@ _INHERITED_LIMITS: Final = (
 
 
 @dataclass(slots=True, kw_only=True)
-class Global(Settings):
+class GlobalConfig(Settings):
     """``global``: defaults for scrape jobs and rules."""
 
     scrape_interval: Duration = _NONE
@@ -64,7 +64,7 @@ class Global(Settings):
     label_name_length_limit: Unsigned = 0
     label_value_length_limit: Unsigned = 0
     keep_dropped_targets: Unsigned = 0
-    metric_name_validation_scheme: NameScheme = NameScheme.UTF8
+    metric_name_validation_scheme: ValidationScheme = ValidationScheme.UTF8
     metric_name_escaping_scheme: str = ""
     scrape_native_histograms: bool = False
     convert_classic_histograms_to_nhcb: bool = False
@@ -144,7 +144,7 @@ class ScrapeConfig(Settings):
     native_histogram_bucket_limit: Unsigned = 0
     native_histogram_min_bucket_factor: float = 0.0
     keep_dropped_targets: Unsigned = 0
-    metric_name_validation_scheme: NameScheme | None = None
+    metric_name_validation_scheme: ValidationScheme | None = None
     metric_name_escaping_scheme: str = ""
     extra_scrape_metrics: bool | None = None
     http: HttpClient = field(default_factory=HttpClient, metadata=INLINE)
@@ -167,7 +167,7 @@ class ScrapeConfig(Settings):
         if not self.relabel_configs:
             check_static_targets(self.discovery)
 
-    def inherit(self, defaults: Global) -> None:
+    def inherit(self, defaults: GlobalConfig) -> None:
         """Fill in unset fields from the global configuration.
 
         Raises:
@@ -185,10 +185,10 @@ class ScrapeConfig(Settings):
             rule.validate(self.names)
 
     @property
-    def names(self) -> NameScheme:
-        return self.metric_name_validation_scheme or NameScheme.UTF8
+    def names(self) -> ValidationScheme:
+        return self.metric_name_validation_scheme or ValidationScheme.UTF8
 
-    def _inherit_times(self, defaults: Global) -> None:
+    def _inherit_times(self, defaults: GlobalConfig) -> None:
         self.scrape_interval = self.scrape_interval or defaults.scrape_interval
         if self.scrape_timeout > self.scrape_interval:
             raise SettingsError(
@@ -196,7 +196,7 @@ class ScrapeConfig(Settings):
             )
         self.scrape_timeout = self.scrape_timeout or min(defaults.scrape_timeout, self.scrape_interval)
 
-    def _inherit_rest(self, defaults: Global) -> None:
+    def _inherit_rest(self, defaults: GlobalConfig) -> None:
         for name in _INHERITED_LIMITS:
             if not getattr(self, name):
                 setattr(self, name, getattr(defaults, name))
@@ -209,7 +209,7 @@ class ScrapeConfig(Settings):
             if getattr(self, name) is None:
                 setattr(self, name, getattr(defaults, name))
 
-    def _choose_protocols(self, defaults: Global) -> None:
+    def _choose_protocols(self, defaults: GlobalConfig) -> None:
         if not self.scrape_protocols:
             chosen = PROTOBUF_FIRST if self.scrape_native_histograms else DEFAULT_PROTOCOLS
             self.scrape_protocols = defaults.scrape_protocols or [str(protocol) for protocol in chosen]
@@ -221,7 +221,7 @@ class ScrapeConfig(Settings):
         if self.fallback_scrape_protocol:
             self.fallback = _protocol(self.fallback_scrape_protocol, f"invalid fallback_scrape_protocol {job}: ")
 
-    def _choose_names(self, defaults: Global) -> None:
+    def _choose_names(self, defaults: GlobalConfig) -> None:
         """Resolve the job's name validation scheme and escaping scheme."""
         common = defaults.metric_name_escaping_scheme or _escaping_for(defaults.metric_name_validation_scheme)
         _check_escaping(common, "global")
@@ -229,13 +229,13 @@ class ScrapeConfig(Settings):
         self.metric_name_validation_scheme = own or defaults.metric_name_validation_scheme
         if not self.metric_name_escaping_scheme:
             self.metric_name_escaping_scheme = common if own is None else _escaping_for(own)
-        if self.metric_name_escaping_scheme == Escaping.ALLOW_UTF8 and self.names is not NameScheme.UTF8:
+        if self.metric_name_escaping_scheme == Escaping.ALLOW_UTF8 and self.names is not ValidationScheme.UTF8:
             raise SettingsError("utf8 metric names requested but validation scheme is not set to UTF8")
         _check_escaping(self.metric_name_escaping_scheme, "scrape config")
 
 
-def _escaping_for(names: NameScheme) -> str:
-    return str(Escaping.UNDERSCORES if names is NameScheme.LEGACY else Escaping.ALLOW_UTF8)
+def _escaping_for(names: ValidationScheme) -> str:
+    return str(Escaping.UNDERSCORES if names is ValidationScheme.LEGACY else Escaping.ALLOW_UTF8)
 
 
 def _check_escaping(name: str, owner: str) -> None:
@@ -282,7 +282,7 @@ class ScrapeFile(Settings):
 class ScrapeOnlyConfig(Settings):
     """A configuration with only the scrape sections, as used by the Collector's prometheus receiver."""
 
-    global_: Global = field(default_factory=Global, metadata={"key": "global"})
+    global_: GlobalConfig = field(default_factory=GlobalConfig, metadata={"key": "global"})
     scrape_config_files: list[FileName] = field(default_factory=list)
     scrape_configs: list[ScrapeConfig] = field(default_factory=list, metadata=EMPTY_JOB)
 
@@ -292,7 +292,7 @@ class ScrapeOnlyConfig(Settings):
         inherit_all(self.scrape_configs, self.global_)
 
 
-def inherit_all(jobs: Iterable[ScrapeConfig], defaults: Global) -> None:
+def inherit_all(jobs: Iterable[ScrapeConfig], defaults: GlobalConfig) -> None:
     """Apply the global defaults to every job.
 
     Raises:

@@ -4,7 +4,7 @@ from typing import Final
 
 from sextant.prometheus import relabel
 from sextant.prometheus.model.labels import NAME, Labels
-from sextant.prometheus.model.names import NameScheme
+from sextant.prometheus.model.names import ValidationScheme
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.textparse.columns import ExpositionError, LabelLimitError
 
@@ -50,7 +50,7 @@ class SampleAdmission:
             return None
         if NAME not in values:
             raise ExpositionError("missing metric name (__name__ label)")
-        if self._scheme is NameScheme.LEGACY:
+        if self._scheme is ValidationScheme.LEGACY:
             self._check_names(values)
         if self._is_limited:
             self._check_limits(values)

@@ -11,7 +11,7 @@ from typing import Final
 
 import numpy as np
 
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels
 from sextant.prometheus.textparse.columns import Admission, Floats
 
@@ -162,7 +162,7 @@ def with_custom_buckets(
         sum=total,
         positive={index: value for index, value in enumerate(counts.tolist()) if value},
         custom_values=tuple(bounds[:-1]),
-        reset_hint=ResetHint.GAUGE if is_gauge else ResetHint.UNKNOWN,
+        reset_hint=CounterResetHint.GAUGE if is_gauge else CounterResetHint.UNKNOWN,
     )
 
 

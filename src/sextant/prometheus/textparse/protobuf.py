@@ -12,7 +12,7 @@ import numpy as np
 from google.protobuf.message import DecodeError
 
 from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.prometheus.textparse.classic import Grouping, with_custom_buckets
 from sextant.prometheus.textparse.columns import (
@@ -328,7 +328,7 @@ def _native_histogram(name: str, source: Any, *, is_gauge: bool) -> Histogram:
         zero_count=source.zero_count_float if has_floats else float(source.zero_count),
         positive=sides["positive"],
         negative=sides["negative"],
-        reset_hint=ResetHint.GAUGE if is_gauge else ResetHint.UNKNOWN,
+        reset_hint=CounterResetHint.GAUGE if is_gauge else CounterResetHint.UNKNOWN,
     )
 
 

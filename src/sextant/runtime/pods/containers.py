@@ -24,7 +24,7 @@ from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
-from sextant.runtime.pods.usermounts import UserMounts
+from sextant.runtime.pods.usermounts import IDMappedMounts
 from sextant.runtime.spec import cdi
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import writable_volumes
@@ -73,7 +73,7 @@ class ContainerService:
         self._volumes = ImageVolumes(images, snapshotter)
         self.default_handler = runc
         self.handlers = handlers or {"runc": runc}
-        self._user_mounts = UserMounts(state_dir / "userns", snapshotter)
+        self._user_mounts = IDMappedMounts(state_dir / "userns", snapshotter)
         self._cdi_dirs = cdi_dirs
         self._cgroups = cgroups
         self._clamps = clamps

@@ -14,7 +14,7 @@ from sextant.runtime.spec.idmaps import IDMaps
 from sextant.runtime.system.mounts import bind, unmount
 
 
-class UserMounts:
+class IDMappedMounts:
     """The mount staging directories below ``directory``, one per container."""
 
     def __init__(self, directory: Path, snapshotter: Snapshotter) -> None:

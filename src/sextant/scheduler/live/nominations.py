@@ -6,7 +6,7 @@ from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.podinfo import PodInfo
 
 
-class Nominations:
+class PodNominator:
     """Tracks nominated pods. ``released`` is called when a nomination is removed."""
 
     def __init__(self, released: Callable[[Change], None]) -> None:

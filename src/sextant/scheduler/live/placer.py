@@ -15,7 +15,7 @@ from sextant.scheduler.config.file import ExtenderConfig
 from sextant.scheduler.cycle import Decision, TieBreak, begin, run_filters, schedule
 from sextant.scheduler.gangs import PodGroup, domain_candidates, make_room, placed_count
 from sextant.scheduler.live.extenders import Extender, ExtenderResult, ask, tolerating
-from sextant.scheduler.live.nominations import Nominations
+from sextant.scheduler.live.nominations import PodNominator
 from sextant.scheduler.live.snapshot import Listener, Snapshot
 from sextant.scheduler.plugins.node_affinity import NodeAffinity
 from sextant.scheduler.podinfo import PodInfo
@@ -45,7 +45,7 @@ class Placer:
         self.plugins = [plugin for profile in profiles.values() for plugin in profile.plugins.values()]
         self.extenders = [Extender(extender, client.clock) for extender in extenders]
         self.snapshot = Snapshot(client, listener, self.plugins, whole=bool(extenders))
-        self.nominations = Nominations(listener.happened)
+        self.nominations = PodNominator(listener.happened)
         self._columns, self._tie_break = self.snapshot.columns, tie_break
         self._rankers = {name: ScoreCache(self._columns, one.filters, one.scores) for name, one in profiles.items()}
 

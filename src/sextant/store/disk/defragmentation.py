@@ -42,7 +42,7 @@ def view_of(segment: Segment, forgets: int = NO_ROW) -> SegmentView:
     return SegmentView(segment, segment.size, segment.needed(), forgets)
 
 
-class SealedFile:
+class SealedSegmentWriter:
     """Writes a new sealed (complete and immutable) log segment at ``path``, which must not exist."""
 
     def __init__(self, path: Path, header: Header) -> None:
@@ -83,7 +83,9 @@ def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path
     ``following`` is the log's next frame number. All obsolete rows with ids below ``swept`` have been dropped.
     """
     first = parts[0].segment.header
-    target = SealedFile(path, Header(new_salt(), first.store, 0, first.first, swept=swept, forgets=parts[0].forgets))
+    target = SealedSegmentWriter(
+        path, Header(new_salt(), first.store, 0, first.first, swept=swept, forgets=parts[0].forgets)
+    )
     for part in parts:
         for rows in part.rows():
             target.add(rows)

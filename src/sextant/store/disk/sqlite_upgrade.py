@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import LockFile, fsync_dir
-from sextant.store.disk.defragmentation import SealedFile
+from sextant.store.disk.defragmentation import SealedSegmentWriter
 from sextant.store.disk.ledger import Ledger
 from sextant.store.disk.segment import Header, new_salt, open_segment
 from sextant.store.errors import CorruptLogError
@@ -80,7 +80,7 @@ def _copy(database: Path, part: Path) -> int:
     with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode={mode}", uri=True)) as connection:
         older = _Database(database, connection)
         ledger = older.ledger()
-        target = SealedFile(part, Header(new_salt(), secrets.randbits(32), 0, 1))
+        target = SealedSegmentWriter(part, Header(new_salt(), secrets.randbits(32), 0, 1))
         target.flush(ledger.encode())
         state = load_state(older.copied_to(target), ledger.meta.get("compact_revision", 0), HistoryLimits())
         older.check(state.revision)
@@ -131,7 +131,7 @@ class _Database:
                 ledger.documents[name] = body
         return ledger
 
-    def copied_to(self, target: SealedFile) -> Iterator[Row]:
+    def copied_to(self, target: SealedSegmentWriter) -> Iterator[Row]:
         """Copy every row of the SQLite database to the segment ``target``, yielding each after it is added."""
         sealed_to = self._meta.get("sealed_to", 0)
         for *columns, crc in self._connection.execute(_ROWS):

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from sextant.store.auth.access import DOCUMENT, Caller
 from sextant.store.auth.directory import UsersAndRoles, hash_password
 from sextant.store.auth.permissions import Permission, PermissionType
-from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_api.context import Answer, ApiContext, Unary
 from sextant.wire.proto.codec import Fields
 
 
 class Authentication:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {
             f"etcdserverpb.Auth/{name}": method

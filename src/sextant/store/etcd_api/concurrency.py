@@ -8,7 +8,7 @@ from sextant.store.auth.access import Caller
 from sextant.store.engine import EventType, KeyValue, PutRequest, RangeRequest, TxnRequest, WatchRequest, prefix_end
 from sextant.store.errors import Code, CodedError
 from sextant.store.etcd_api import wait_queue
-from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_api.context import Answer, ApiContext, Unary
 from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
 
@@ -16,7 +16,7 @@ SESSION_TTL = 60
 
 
 class Locks:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {"v3lockpb.Lock/Lock": self.lock, "v3lockpb.Lock/Unlock": self.unlock}
 
@@ -40,7 +40,7 @@ class Locks:
 
 
 class Elections:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {
             "v3electionpb.Election/Campaign": self.campaign,
@@ -126,7 +126,7 @@ class Elections:
             watch.cancel()
 
 
-async def join(api: Api, caller: Caller, fields: Fields, value: bytes) -> tuple[bytes, KeyValue, KeyValue, int]:
+async def join(api: ApiContext, caller: Caller, fields: Fields, value: bytes) -> tuple[bytes, KeyValue, KeyValue, int]:
     """Add the caller's key to the wait queue of a lock or election.
 
     Returns the key, its KeyValue, the current owner's KeyValue and the store's revision. A lease is granted if the
@@ -155,7 +155,7 @@ def _leader_of(fields: Fields) -> Fields:
 class _Waiter:
     """A context manager that removes a key from a lock or election queue if its block fails or is cancelled."""
 
-    def __init__(self, api: Api, key: bytes, create_revision: int) -> None:
+    def __init__(self, api: ApiContext, key: bytes, create_revision: int) -> None:
         self._api = api
         self._key = key
         self._create_revision = create_revision

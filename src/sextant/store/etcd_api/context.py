@@ -19,7 +19,7 @@ Unary = Callable[[Caller, Fields], Awaitable[Answer]]
 
 
 @dataclass(slots=True)
-class Api:
+class ApiContext:
     """The context of the API's services: the member's engine, auth state and identity."""
 
     engine: EmbeddedEngine
@@ -34,7 +34,7 @@ class Api:
     peer_urls: list[str] = field(default_factory=list)
 
     @classmethod
-    def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "Api":
+    def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "ApiContext":
         """Create the API context for a started engine, loading its stored users and roles."""
         stored = engine.documents.get(DOCUMENT)
         access = AuthStore(host.clock, UsersAndRoles.load(stored) if stored else None, token_seconds)

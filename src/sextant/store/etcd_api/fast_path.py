@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant.store.engine import StoreError
 from sextant.store.errors import RefusedError
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.status import status_of
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.decode import decode_put, decode_txn
@@ -22,7 +22,7 @@ _RANGE: Final = SCHEMA["RangeRequest"]
 class FastPath:
     """Fast-path handlers for KV/Put, KV/Range and KV/Txn, used while authentication is disabled."""
 
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
 
     def handler(self, path: str, general: UnaryHandler) -> UnaryHandler:

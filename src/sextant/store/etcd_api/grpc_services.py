@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable
 
 from sextant.store.auth.access import Caller
 from sextant.store.engine import StoreError
-from sextant.store.etcd_api.context import Api, Unary
+from sextant.store.etcd_api.context import ApiContext, Unary
 from sextant.store.etcd_api.fast_path import FastPath
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.etcd_api.status import status_of
@@ -27,7 +27,7 @@ class GrpcServices:
 
     def __init__(self, methods: Methods) -> None:
         self._methods = methods
-        self._api: Api = methods.api
+        self._api: ApiContext = methods.api
         self.services = Services(message_bytes=MAX_REQUEST_BYTES + OVERHEAD_BYTES)
         quick = FastPath(methods.api)
         for path, handler in methods.unary.items():

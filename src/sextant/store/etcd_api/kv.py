@@ -1,13 +1,13 @@
 """etcd's KV service."""
 
 from sextant.store.auth.access import Caller
-from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_api.context import Answer, ApiContext, Unary
 from sextant.store.etcd_proto import convert
 from sextant.wire.proto.codec import Fields
 
 
 class KV:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {
             "etcdserverpb.KV/Range": self.range,

@@ -2,12 +2,12 @@
 
 from sextant.store.auth.access import Caller
 from sextant.store.errors import Reason, RefusedError
-from sextant.store.etcd_api.context import Answer, Api, Unary
+from sextant.store.etcd_api.context import Answer, ApiContext, Unary
 from sextant.wire.proto.codec import Fields
 
 
 class Leases:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {
             "etcdserverpb.Lease/LeaseGrant": self.grant,

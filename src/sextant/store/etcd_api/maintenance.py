@@ -6,14 +6,14 @@ from collections.abc import AsyncGenerator
 from sextant.store.auth.access import Caller
 from sextant.store.engine import Alarm
 from sextant.store.errors import Code, CodedError, Reason, RefusedError
-from sextant.store.etcd_api.context import RAFT_TERM, Answer, Api, Unary
+from sextant.store.etcd_api.context import RAFT_TERM, Answer, ApiContext, Unary
 from sextant.wire.proto.codec import Fields
 
 _GET, _ACTIVATE, _DEACTIVATE = range(3)
 
 
 class Maintenance:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self.unary: dict[str, Unary] = {
             "etcdserverpb.Maintenance/Alarm": self.alarm,

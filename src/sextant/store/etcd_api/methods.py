@@ -5,7 +5,7 @@ from functools import cached_property
 
 from sextant.store.etcd_api.authentication import Authentication
 from sextant.store.etcd_api.concurrency import Elections, Locks
-from sextant.store.etcd_api.context import Api, Unary
+from sextant.store.etcd_api.context import ApiContext, Unary
 from sextant.store.etcd_api.kv import KV
 from sextant.store.etcd_api.leases import Leases
 from sextant.store.etcd_api.maintenance import Maintenance
@@ -15,7 +15,7 @@ from sextant.store.etcd_api.watches import WatchService
 class Methods:
     """The etcd API services of one member, and their methods."""
 
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self.api = api
         self.kv = KV(api)
         self.leases = Leases(api)

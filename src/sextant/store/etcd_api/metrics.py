@@ -9,17 +9,17 @@ from pathlib import Path
 
 from sextant.foundation.exposition import family, process_lines
 from sextant.store.embedded import VERSION
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 
 
-async def metrics(api: Api) -> str:
+async def metrics(api: ApiContext) -> str:
     """Return the metrics in the Prometheus text format."""
     lines = [*_member(api), *await _database(api), *_writes(api), *_operations(api), *process_lines(), *_files()]
     lines += [line for exposition in api.exposition for line in exposition()]
     return "\n".join(lines) + "\n"
 
 
-def _member(api: Api) -> list[str]:
+def _member(api: ApiContext) -> list[str]:
     version = VERSION.rpartition(".")[0]
     return [
         *family("etcd_server_has_leader", "gauge", "Whether there is a leader: the one member is it.", 1),
@@ -31,7 +31,7 @@ def _member(api: Api) -> list[str]:
     ]
 
 
-async def _database(api: Api) -> list[str]:
+async def _database(api: ApiContext) -> list[str]:
     status, hub = await api.engine.status(), api.engine.hub
     keys, watches, behind = len(hub.state.current), len(hub), hub.behind
     return [
@@ -46,7 +46,7 @@ async def _database(api: Api) -> list[str]:
     ]
 
 
-def _operations(api: Api) -> list[str]:
+def _operations(api: ApiContext) -> list[str]:
     stats = api.engine.measures
     return [
         *family("etcd_mvcc_put_total", "counter", "Puts asked for.", stats.puts),
@@ -65,7 +65,7 @@ def _files() -> list[str]:
     ]
 
 
-def _writes(api: Api) -> list[str]:
+def _writes(api: ApiContext) -> list[str]:
     stats, queued = api.engine.measures, api.engine.queued_writes
     seconds = stats.commit_seconds
     return [

@@ -13,12 +13,12 @@ from typing import Any, Final
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, WatchBatch, WatchClosedError
 from sextant.store.errors import Reason, RefusedError, code_of
-from sextant.store.etcd_api.context import Api
+from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.encode import Headers, event_field
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.ranges import TO_THE_END
-from sextant.store.watch import StoreWatch
+from sextant.store.watchable_store import StoreWatch
 from sextant.wire.grpc import GrpcError, Status, StreamCall, frame
 from sextant.wire.proto.codec import Fields, ProtoError, encode_varint
 
@@ -81,7 +81,7 @@ def watch_field(watch_id: int) -> bytes:
 
 
 class WatchService:
-    def __init__(self, api: Api) -> None:
+    def __init__(self, api: ApiContext) -> None:
         self._api = api
         self._encode = EventEncoder(api.headers)
 
@@ -89,7 +89,7 @@ class WatchService:
         return WatchStream(self._api, call, caller, self._encode)
 
 
-def refusal(api: Api, caller: Caller, fields: Fields, taken: Container[int]) -> str:
+def refusal(api: ApiContext, caller: Caller, fields: Fields, taken: Container[int]) -> str:
     """Return the reason for rejecting a watch create request, or "" if it is acceptable.
 
     ``taken`` holds the watch ids in use on the stream. A rejection leaves the stream open.
@@ -113,7 +113,7 @@ def refusal(api: Api, caller: Caller, fields: Fields, taken: Container[int]) -> 
 class WatchStream:
     """One gRPC watch stream, driven by transport callbacks."""
 
-    def __init__(self, api: Api, call: StreamCall, caller: Caller, encode: EventEncoder) -> None:
+    def __init__(self, api: ApiContext, call: StreamCall, caller: Caller, encode: EventEncoder) -> None:
         self._api = api
         self._call = call
         self._caller = caller

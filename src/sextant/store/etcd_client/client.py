@@ -26,7 +26,7 @@ from sextant.store.etcd_client.concurrency import TTL, Leadership, Lock, observe
 from sextant.store.etcd_client.endpoints import Endpoints
 from sextant.store.etcd_client.errors import store_error
 from sextant.store.etcd_client.keys import Keys
-from sextant.store.etcd_client.leases import KeepAlives, Lease, LeaseClient
+from sextant.store.etcd_client.leases import KeepAliveStream, Lease, LeaseClient
 from sextant.store.etcd_client.mirror import Mirror
 from sextant.store.etcd_client.watches import WATCHES_PER_STREAM, ClientWatch, WatchOpener, WatchSession
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
@@ -91,7 +91,7 @@ class EtcdClient(LeaseClient, Keys, Administration):
         timeouts = Timeouts(self._options.attempt_seconds, self._options.total_seconds, self._options.connect_seconds)
         self._tasks = TaskSet(self._task_failed)
         self._calls = RetryingCaller(known, self._clock, self._options.credentials, timeouts, self._tasks.spawn)
-        self._keep_alives = KeepAlives(self._calls, self._tasks.spawn)
+        self._keep_alives = KeepAliveStream(self._calls, self._tasks.spawn)
         self._sessions: list[WatchSession] = []
 
     async def __aenter__(self) -> Self:

@@ -29,7 +29,7 @@ _FINAL = (Status.PERMISSION_DENIED, Status.UNIMPLEMENTED, Status.INVALID_ARGUMEN
 _LOGGER = logging.getLogger("sextant.store.client")
 
 
-class KeepAlives:
+class KeepAliveStream:
     """The shared keep-alive stream. Renewal is idempotent, so a broken stream only causes a delay."""
 
     def __init__(self, calls: RetryingCaller, spawn: Spawn) -> None:
@@ -166,7 +166,7 @@ class Lease:
     """
 
     def __init__(
-        self, granter: LeaseClient, keep_alives: KeepAlives, clock: Clock, ttl: int, lease_id: int = 0
+        self, granter: LeaseClient, keep_alives: KeepAliveStream, clock: Clock, ttl: int, lease_id: int = 0
     ) -> None:
         self._granter = granter
         self._keep_alives = keep_alives

@@ -28,7 +28,7 @@ from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.mvcc import EMPTY_REVISION, Commit
 from sextant.store.ranges import TO_THE_END
-from sextant.store.watch import select
+from sextant.store.watchable_store import select
 from sextant.wire.grpc import ClientCall, GrpcError, Status
 from sextant.wire.proto.codec import Fields
 

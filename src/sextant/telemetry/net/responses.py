@@ -11,7 +11,7 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2
 
 from sextant.foundation.clock import Clock
 from sextant.telemetry.errors import (
-    NotTakenError,
+    ConsumerError,
     OversizedError,
     PermanentError,
     PoisonError,
@@ -66,7 +66,7 @@ def error_of_grpc(error: GrpcError) -> Exception:
     return refusal
 
 
-def _grpc_refusal(error: GrpcError) -> NotTakenError:
+def _grpc_refusal(error: GrpcError) -> ConsumerError:
     text = f"rpc error: code = {error.code.name} desc = {error.message}"
     delay = retry_delay(error.details) if error.details else None
     if error.code is Status.RESOURCE_EXHAUSTED and delay is None:
@@ -83,7 +83,7 @@ def error_of_http(url: str, reply: ClientResponse, clock: Clock) -> Exception:
     return refusal
 
 
-def _http_refusal(url: str, reply: ClientResponse, clock: Clock) -> NotTakenError:
+def _http_refusal(url: str, reply: ClientResponse, clock: Clock) -> ConsumerError:
     text = f"error exporting items, request to {url} responded with HTTP Status Code {reply.status}"
     if message := message_of(reply.body[: 64 * 1024]):
         text = f"{text}, Message={message}"

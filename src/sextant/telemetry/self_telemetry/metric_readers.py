@@ -10,7 +10,7 @@ from sextant.telemetry.meter import Instruments
 from sextant.telemetry.net.listeners import ReloadableListener
 from sextant.telemetry.reload_state import ReloadState
 from sextant.telemetry.self_telemetry.exposition import exposition
-from sextant.telemetry.self_telemetry.periodic_reader import Reporter
+from sextant.telemetry.self_telemetry.periodic_reader import PeriodicExportingReader
 from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, Response
 from sextant.wire.http.server import HttpServer
@@ -28,7 +28,7 @@ class MetricReaders:
         self._host = host
         self._kept = ReloadState()
         self._running: dict[PrometheusReader, tuple[HttpServer, ReloadableListener]] = {}
-        self._reporters: list[tuple[PeriodicReader, Reporter]] = []
+        self._reporters: list[tuple[PeriodicReader, PeriodicExportingReader]] = []
 
     @property
     def addresses(self) -> list[tuple[str, int] | str]:
@@ -64,7 +64,7 @@ class MetricReaders:
         known = [reader for reader, _ in self._reporters]
         for reader in wanted:
             if reader not in known:
-                reporter = Reporter(reader, self._settings, self._instruments, self._about)
+                reporter = PeriodicExportingReader(reader, self._settings, self._instruments, self._about)
                 await reporter.start(self._host)
                 self._reporters.append((reader, reporter))
 

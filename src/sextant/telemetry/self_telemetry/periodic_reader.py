@@ -16,7 +16,7 @@ from sextant.telemetry.self_telemetry.declarative import client_of
 _CUMULATIVE = metrics_pb2.AGGREGATION_TEMPORALITY_CUMULATIVE
 
 
-class Reporter:
+class PeriodicExportingReader:
     """A periodic metric reader. It exports all self-metrics every ``interval`` milliseconds, and once at shutdown."""
 
     def __init__(

@@ -10,10 +10,10 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import (
     EVERYTHING,
-    Dialect,
     Engine,
     Options,
     ParseError,
+    ParserOptions,
     QueryError,
     Result,
     parse,
@@ -174,7 +174,7 @@ def _check_texts(kind: str, query: str, wanted: list[Text], found: tuple[str, ..
             raise _MismatchError(f"unexpected {kind} annotation {note!r} for {query}")
 
 
-def _asks(command: Evaluation, dialect: Dialect) -> Iterator[_Ask]:
+def _asks(command: Evaluation, dialect: ParserOptions) -> Iterator[_Ask]:
     """Yield the query as written, then pinned with ``@`` and evaluated at other times, which must not matter."""
     at = command.matrix[1] if command.matrix else command.start
     yield _Ask(command.query, at)

@@ -9,7 +9,7 @@ from sextant.wire.grpc import framing
 from sextant.wire.grpc.client_calls import ClientCall, UnaryClientCall
 from sextant.wire.grpc.framing import MESSAGE_BYTES, GrpcError, Metadata, Pairs, Status
 from sextant.wire.http.h2_client import H2ClientConnection
-from sextant.wire.http.h2_pool import H2Pool, SpeaksHttp1Error
+from sextant.wire.http.h2_pool import H2Pool, Http1NegotiatedError
 from sextant.wire.http.hpack import Field
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.pool import Origin
@@ -214,7 +214,7 @@ class GrpcChannel:
                 return connection  # noqa: TRY300 - what follows is for the next endpoint
             except TransportError as error:
                 errors.append(str(error))
-            except SpeaksHttp1Error:
+            except Http1NegotiatedError:
                 errors.append(f"{pool.origin} does not speak HTTP/2")
         raise GrpcError(Status.UNAVAILABLE, "; ".join(errors), is_unprocessed=True)
 

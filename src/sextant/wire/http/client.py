@@ -10,7 +10,7 @@ from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.dispatch import open_websocket
 from sextant.wire.http.h1 import ResponseHead
-from sextant.wire.http.h2_pool import H2Pool, SpeaksHttp1Error
+from sextant.wire.http.h2_pool import H2Pool, Http1NegotiatedError
 from sextant.wire.http.h2_requests import H2ClientReply, H2Requests
 from sextant.wire.http.messages import (
     ClientResponse,
@@ -150,7 +150,7 @@ class HttpClient:
         if self._h2 is not None:
             try:
                 return await self._h2.exchange(method, self._origin, target, [*self._headers, *headers], body)
-            except SpeaksHttp1Error:
+            except Http1NegotiatedError:
                 h2, self._h2 = self._h2, None
                 if h2 is not None:
                     await h2.close()

@@ -17,7 +17,7 @@ from sextant.wire.tls import H2_ALPN, ClientTLS, ReloadingClientContext
 H2_ONLY = ("h2",)
 
 
-class SpeaksHttp1Error(Exception):
+class Http1NegotiatedError(Exception):
     """The server chose HTTP/1.1."""
 
 
@@ -69,12 +69,12 @@ class H2Pool:
 
         Raises:
             TransportError: no connection can be made.
-            SpeaksHttp1Error: the server chose HTTP/1.1.
+            Http1NegotiatedError: the server chose HTTP/1.1.
 
         """
         while True:
             if self._is_http1:
-                raise SpeaksHttp1Error
+                raise Http1NegotiatedError
             if self._is_closed:
                 raise TransportError("the client is closed", sent=False)
             connection = self.ready()
@@ -134,7 +134,7 @@ class H2Pool:
         if chosen_protocol(connection.transport) not in {None, "h2"}:
             connection.abort()
             self._is_http1 = True
-            raise SpeaksHttp1Error
+            raise Http1NegotiatedError
         try:
             await connection.settled()
         except BaseException:

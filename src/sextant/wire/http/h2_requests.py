@@ -51,7 +51,7 @@ class H2Requests:
 
         Raises:
             TransportError: no response was received.
-            SpeaksHttp1Error: the server chose HTTP/1.1.
+            Http1NegotiatedError: the server chose HTTP/1.1.
 
         """
         fields = request_fields(method, origin, target, headers, body)

@@ -10,7 +10,7 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import Options
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
 from sextant.prometheus.model.batch import Batch
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
 
 from .samples import START, layout, named, samples
@@ -46,7 +46,7 @@ async def test_blocks_hold_what_the_head_held(open_storage):
         before = samples(storage)
         await storage.write_blocks()
         assert shown(samples(storage)) == shown(before)
-        goes_on = replace(histograms[5], reset_hint=ResetHint.NO_RESET)
+        goes_on = replace(histograms[5], reset_hint=CounterResetHint.NO_RESET)
         assert before[other[0]][5] == (START + 5000, goes_on)
         assert before[other[1]][-1] == (START + 99_000, "stale")
         assert len(blocks_of(storage)) > 1

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from sextant.metrics import Database
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.prometheus.model.batch import Batch
@@ -53,7 +53,7 @@ async def test_the_files_of_prometheus(open_storage, tmp_path):
         storage.target(()).write(Batch(START, layout("a"), np.array([5.0])))
         write_prometheus_block(tmp_path / "old" / new_ulid(START), storage.sources(0, 1 << 60), START, START + 1)
     assert Database(tmp_path / "old").query("requests_total").values.tolist() == [[5.0]]
-    with pytest.raises(DamagedError, match="no directory"):
+    with pytest.raises(CorruptionError, match="no directory"):
         Database(tmp_path / "none")
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 from sextant.metrics.tsdb.disk import blockwriter, sections
 from sextant.metrics.tsdb.wal import frames
 from sextant.metrics.tsdb.wal.log import WalWriter
@@ -107,5 +107,5 @@ def test_files_of_another_version_are_refused_by_name(tmp_path):
     assert path.exists()
     block = tmp_path / "series"
     sections.write_sections(block, b"sxtmseri", 2, {}, {})
-    with pytest.raises(DamagedError, match="series has version 2 of the format; this program reads 1"):
+    with pytest.raises(CorruptionError, match="series has version 2 of the format; this program reads 1"):
         sections.Sections(block, b"sxtmseri", 1)

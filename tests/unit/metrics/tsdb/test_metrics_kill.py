@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.wal.log import TORN
 from tests.support.effort import scaled
 
@@ -48,4 +48,4 @@ async def test_a_kill_loses_nothing(open_storage, tmp_path):
             assert len(group.times) <= len(written) + number + 1
             offsets = np.array([int(dict(labels)["instance"]) for labels in group.labels])
             assert (group.values == offsets[:, None] + group.times[None, :]).all()
-            assert all(isinstance(damage, Damage) and damage.reason == TORN for damage in storage.damages)
+            assert all(isinstance(damage, Corruption) and damage.reason == TORN for damage in storage.damages)

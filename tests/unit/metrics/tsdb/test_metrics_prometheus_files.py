@@ -21,7 +21,7 @@ from sextant.metrics.tsdb.prometheus.parallel_bitstreams import padded
 from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
 from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
 from sextant.prometheus.model.batch import Batch
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
 
 from .samples import START, layout, named, samples
@@ -97,8 +97,12 @@ def fill(storage):
     other = storage.target((("job", "other"),))
     for number in range(200):
         count = float(number % 150 + 1)
-        exponential = Histogram(2, count, count / 7, 0.25, 1.0, {-4: count, 9: 1.0}, {3: 2.0}, (), ResetHint.UNKNOWN)
-        custom = Histogram(-53, count, 3.5, 0.0, 0.0, {0: count, 2: 1.0}, {}, (0.005, 2.5, 1e9), ResetHint.UNKNOWN)
+        exponential = Histogram(
+            2, count, count / 7, 0.25, 1.0, {-4: count, 9: 1.0}, {3: 2.0}, (), CounterResetHint.UNKNOWN
+        )
+        custom = Histogram(
+            -53, count, 3.5, 0.0, 0.0, {0: count, 2: 1.0}, {}, (0.005, 2.5, 1e9), CounterResetHint.UNKNOWN
+        )
         histograms = {} if number == 77 else {0: exponential, 1: custom}
         other.write(Batch(START + number * 15_000, mixed, np.array([STALE, STALE]), histograms=histograms))
 
@@ -107,7 +111,12 @@ def plain(found):
     """Leave out what is known of resets: a chunk says that by itself."""
     return {
         labels: [
-            (time, dataclasses.replace(value, reset_hint=ResetHint.UNKNOWN) if isinstance(value, Histogram) else value)
+            (
+                time,
+                dataclasses.replace(value, reset_hint=CounterResetHint.UNKNOWN)
+                if isinstance(value, Histogram)
+                else value,
+            )
             for time, value in values
         ]
         for labels, values in found.items()

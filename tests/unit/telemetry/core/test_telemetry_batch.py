@@ -8,14 +8,14 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Duration, Payload, PermanentError
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.processors.batch.batcher import Batcher
+from sextant.telemetry.processors.batch.batcher import BatchProcessor
 from sextant.telemetry.processors.batch.config import BatchConfig
 from sextant.testing.telemetry import Sink, settings_for, spans
 
 
 @asynccontextmanager
-async def batching(config: BatchConfig, sink: Sink, clock: VirtualClock) -> AsyncIterator[Batcher]:
-    batcher = Batcher(config, settings_for("batch", clock=clock), sink)
+async def batching(config: BatchConfig, sink: Sink, clock: VirtualClock) -> AsyncIterator[BatchProcessor]:
+    batcher = BatchProcessor(config, settings_for("batch", clock=clock), sink)
     async with StandaloneHost("batch", clock) as host:
         await batcher.start(host)
         yield batcher

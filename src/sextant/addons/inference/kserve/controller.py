@@ -21,7 +21,7 @@ def model_name(service: InferenceService) -> str:
     return service.name if is_plain else f"{service.name}.{service.namespace}"
 
 
-class InferenceServices:
+class InferenceServiceController:
     """Reconciles InferenceServices. A revision gets traffic only once it is loaded and warmed up."""
 
     def __init__(

@@ -22,7 +22,7 @@ from sextant.foundation.jsonio import JSONObject
 _RESULT = re.compile(r"tasks\.[^.]+\.results\.")
 
 
-class PipelineRuns:
+class PipelineRunReconciler:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 

@@ -39,7 +39,7 @@ _ENDS_THE_POD = (CANCELLED, "TaskRunTimeout", "TaskRunImagePullFailed", "CreateC
 _OF_THE_RUN = ("retriesStatus", "taskSpec", "provenance")
 
 
-class TaskRuns:
+class TaskRunReconciler:
     def __init__(self, cluster: Cluster, shell_image: str) -> None:
         self._cluster = cluster
         self._shell_image = shell_image

@@ -9,7 +9,7 @@ from sextant.cli.commands.store.settings import Command
 from sextant.cluster.serve import run_loop
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
-from sextant.store.disk.segmentlog import holds_store
+from sextant.store.disk.wal import holds_store
 from sextant.store.factory import SCHEME
 from sextant.store.migration import MigrationResult, migrate
 from sextant.store.migration_marker import MARKER, mark_migrated

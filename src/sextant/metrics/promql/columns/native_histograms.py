@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import MixedSeries
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 _TOTALS: Final = 3
 """The number of matrix columns that are not regular buckets: the count, the sum and the zero bucket."""
@@ -111,7 +111,7 @@ class Table:
                 positive,
                 negative,
                 model.custom_values,
-                ResetHint.GAUGE,
+                CounterResetHint.GAUGE,
             )
 
 
@@ -120,7 +120,7 @@ def _is_alike(model: Histogram, other: Histogram) -> bool:
         model.schema == other.schema
         and model.zero_threshold == other.zero_threshold
         and model.custom_values == other.custom_values
-        and other.reset_hint is not ResetHint.GAUGE
+        and other.reset_hint is not CounterResetHint.GAUGE
     )
 
 
@@ -129,5 +129,5 @@ def _resets(histograms: list[Histogram], numbers: Floats) -> Bools:
     falls = numbers[1:] < numbers[:-1]
     falls[:, 1] = False  # the sum may fall
     hints = np.fromiter((histogram.reset_hint for histogram in histograms[1:]), np.int64, len(histograms) - 1)
-    result: Bools = (hints == ResetHint.RESET) | (falls.any(axis=1) & (hints != ResetHint.NO_RESET))
+    result: Bools = (hints == CounterResetHint.RESET) | (falls.any(axis=1) & (hints != CounterResetHint.NO_RESET))
     return result

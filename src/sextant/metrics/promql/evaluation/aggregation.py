@@ -25,7 +25,7 @@ from sextant.metrics.promql.values.annotations import (
 )
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, drops_of, empty_frame
 from sextant.metrics.promql.values.grouping import dropping, grouped, keeping
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
 _Reduction = Callable[[Groups, Frame, Ints, Floats | None], Floats]
@@ -121,7 +121,7 @@ def _combined(node: Aggregation, parts: list[Histogram], labels: list[Labels], n
         odd = next(index for index, part in enumerate(parts) if (part.schema < -4) != (parts[0].schema < -4))
         notes.warn(mixed_schemas(metric_name(labels[odd])), node.expr.span)
         return None
-    if {ResetHint.RESET, ResetHint.NO_RESET} <= {part.reset_hint for part in parts}:
+    if {CounterResetHint.RESET, CounterResetHint.NO_RESET} <= {part.reset_hint for part in parts}:
         notes.warn(reset_conflict("aggregation"), node.expr.span)
     if running.is_reconciled:
         notes.info(reconciled_bounds("aggregation"), node.expr.span)

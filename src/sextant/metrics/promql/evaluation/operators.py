@@ -22,7 +22,7 @@ from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Objects
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 def _power(base: Floats, exponent: Floats) -> Floats:
@@ -189,7 +189,7 @@ def _of_histograms(op: str, left: Histogram, right: Histogram) -> tuple[Histogra
     if has_conflict:
         return None, Note(is_warning=True, text=reset_conflict(operation))
     if op == "-":
-        result = replace(result, reset_hint=ResetHint.GAUGE)
+        result = replace(result, reset_hint=CounterResetHint.GAUGE)
     return result, Note(is_warning=False, text=reconciled_bounds(operation)) if is_reconciled else None
 
 

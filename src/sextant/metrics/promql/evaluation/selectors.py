@@ -15,7 +15,7 @@ from sextant.metrics.promql.windows.extended import float_between, histogram_bet
 from sextant.metrics.promql.windows.window import Floats as FloatPoints
 from sextant.metrics.promql.windows.window import Histograms as HistogramPoints
 from sextant.metrics.promql.windows.window import Window
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME
 
 
@@ -127,7 +127,7 @@ def _smoothed_at(window: Window, moment: int) -> float | Histogram | None:
     if is_custom(around[0]) != is_custom(around[1]):
         window.warn(mixed_schemas(window.metric))
         return None
-    is_counter = any(histogram.reset_hint is not ResetHint.GAUGE for histogram in around)
+    is_counter = any(histogram.reset_hint is not CounterResetHint.GAUGE for histogram in around)
     return histogram_between(window, index, moment, is_counter=is_counter)
 
 

@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
-from sextant.metrics.promql.syntax.ast import Binary, Cardinality, Matching, label_text
+from sextant.metrics.promql.syntax.ast import Binary, Cardinality, VectorMatching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import (
@@ -30,11 +30,11 @@ _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be expli
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
 
 
-def match_key(matching: Matching) -> Key:
+def match_key(matching: VectorMatching) -> Key:
     return keeping(matching.labels) if matching.is_on else dropping(matching.labels)
 
 
-def combine_sets(op: str, left: Frame, right: Frame, matching: Matching) -> Frame:
+def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -> Frame:
     """Evaluate ``and``, ``or`` and ``unless``."""
     count = left.values.shape[1]
     known: dict[Labels, int] = {}

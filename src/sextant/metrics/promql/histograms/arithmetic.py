@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from sextant.metrics.promql.histograms.buckets import bound, exponential_bound, is_custom, without_empty
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 class IncompatibleHistogramsError(ValueError):
@@ -37,7 +37,7 @@ def scaled(histogram: Histogram, factor: float) -> Histogram:
         zero_count=_zero_count(histogram) * factor,
         positive={index: count * factor for index, count in histogram.positive.items()},
         negative={index: count * factor for index, count in histogram.negative.items()},
-        reset_hint=ResetHint.GAUGE if factor < 0 else histogram.reset_hint,
+        reset_hint=CounterResetHint.GAUGE if factor < 0 else histogram.reset_hint,
     )
 
 
@@ -56,7 +56,7 @@ def divided(histogram: Histogram, divisor: float) -> Histogram:
         zero_count=_zero_count(histogram) / divisor,
         positive={index: count / divisor for index, count in histogram.positive.items()},
         negative={index: count / divisor for index, count in histogram.negative.items()},
-        reset_hint=ResetHint.GAUGE if divisor < 0 else histogram.reset_hint,
+        reset_hint=CounterResetHint.GAUGE if divisor < 0 else histogram.reset_hint,
     )
 
 
@@ -90,13 +90,13 @@ def _merged(left: Mapping[int, float], right: Mapping[int, float], sign: float) 
     return merged
 
 
-def combined_hint(left: ResetHint, right: ResetHint) -> tuple[ResetHint, bool]:
+def combined_hint(left: CounterResetHint, right: CounterResetHint) -> tuple[CounterResetHint, bool]:
     """Return the counter reset hint of a sum, and whether the operands' hints conflict."""
-    if left is right or left is ResetHint.GAUGE:
+    if left is right or left is CounterResetHint.GAUGE:
         return left, False
-    if right is ResetHint.GAUGE:
+    if right is CounterResetHint.GAUGE:
         return right, False
-    return ResetHint.UNKNOWN, ResetHint.UNKNOWN not in (left, right)
+    return CounterResetHint.UNKNOWN, CounterResetHint.UNKNOWN not in (left, right)
 
 
 def aligned(left: Histogram, right: Histogram) -> tuple[Histogram, Histogram, bool]:
@@ -191,8 +191,8 @@ def _coarser(buckets: Mapping[int, float], steps: int) -> dict[int, float]:
 
 def is_reset(current: Histogram, previous: Histogram) -> bool:
     """Whether there was a counter reset between ``previous`` and ``current``."""
-    if current.reset_hint in (ResetHint.RESET, ResetHint.NO_RESET):
-        return current.reset_hint is ResetHint.RESET
+    if current.reset_hint in (CounterResetHint.RESET, CounterResetHint.NO_RESET):
+        return current.reset_hint is CounterResetHint.RESET
     if current.count < previous.count:
         return True
     if is_custom(current):

@@ -183,7 +183,7 @@ class Unary:
 
 
 @dataclass(frozen=True, slots=True)
-class Matching:
+class VectorMatching:
     """The vector matching modifiers of a binary operation, including fill values."""
 
     card: Cardinality = Cardinality.ONE_TO_ONE
@@ -217,7 +217,7 @@ class Binary:
     op: str
     left: "Expr"
     right: "Expr"
-    matching: Matching | None
+    matching: VectorMatching | None
     is_bool: bool
     type: ValueType
     span: Span

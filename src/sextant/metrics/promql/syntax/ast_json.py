@@ -11,7 +11,6 @@ from sextant.metrics.promql.syntax.ast import (
     DurationExpr,
     DurationOperand,
     Expr,
-    Matching,
     MatrixSelector,
     NumberLiteral,
     Paren,
@@ -19,6 +18,7 @@ from sextant.metrics.promql.syntax.ast import (
     Subquery,
     TimeShift,
     Unary,
+    VectorMatching,
     VectorSelector,
     left_chain,
 )
@@ -71,7 +71,7 @@ def _binary(expr: Binary) -> dict[str, Any]:
     return tree
 
 
-def _matching(matching: Matching) -> dict[str, Any]:
+def _matching(matching: VectorMatching) -> dict[str, Any]:
     return {
         "card": str(matching.card),
         "labels": list(matching.labels),

@@ -12,7 +12,6 @@ from sextant.metrics.promql.syntax.ast import (
     Call,
     Cardinality,
     Expr,
-    Matching,
     MatrixSelector,
     NumberLiteral,
     Paren,
@@ -21,6 +20,7 @@ from sextant.metrics.promql.syntax.ast import (
     Subquery,
     TimeShift,
     Unary,
+    VectorMatching,
     VectorSelector,
     walk,
 )
@@ -58,7 +58,7 @@ _UNARY: Final = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Dialect:
+class ParserOptions:
     """Parser options: the experimental and user-defined extensions to accept."""
 
     experimental_functions: bool = False
@@ -69,14 +69,14 @@ class Dialect:
     """User-defined functions."""
 
 
-EVERYTHING: Final = Dialect(experimental_functions=True, fill_modifiers=True, unquoted_names=True)
+EVERYTHING: Final = ParserOptions(experimental_functions=True, fill_modifiers=True, unquoted_names=True)
 
 _BEGINNINGS: Final = lexer.METRICS | {"+", "-", "(", "{", lexer.NUMBER, lexer.DURATION, lexer.STRING, lexer.ERROR}
 """Tokens that can start an expression or carry their own error."""
 
 
 @lru_cache(maxsize=1024)
-def parse(query: str, dialect: Dialect = Dialect()) -> Expr:
+def parse(query: str, dialect: ParserOptions = ParserOptions()) -> Expr:
     """Parse and type-check a query.
 
     Raises:
@@ -99,14 +99,14 @@ def parse_selector(query: str) -> tuple[Matcher, ...]:
         ParseError: the text is not a selector.
 
     """
-    parser = _Parser(query, Dialect())
+    parser = _Parser(query, ParserOptions())
     return parser.whole(parser.vector_selector).matchers
 
 
 class _Parser(TokenReader):
     """A single-pass precedence-climbing parser."""
 
-    def __init__(self, query: str, dialect: Dialect) -> None:
+    def __init__(self, query: str, dialect: ParserOptions) -> None:
         if len(query) > MAX_QUERY:
             raise ParseError(query[:1], (0, 1), f"query is too long: {len(query)} characters, limit {MAX_QUERY}")
         scanner = lexer.Lexer(query, has_any_names=dialect.unquoted_names)
@@ -166,9 +166,9 @@ class _Parser(TokenReader):
             return self.vector_selector()
         return self.unexpected()
 
-    def _modifiers(self, left: Expr) -> tuple[bool, Matching]:
+    def _modifiers(self, left: Expr) -> tuple[bool, VectorMatching]:
         is_bool = self.accept("bool") is not None
-        matching = Matching()
+        matching = VectorMatching()
         if token := self.accept("on", "ignoring"):
             matching = replace(matching, labels=self._grouping(), is_on=token.kind == "on")
             if group := self.accept("group_left", "group_right"):

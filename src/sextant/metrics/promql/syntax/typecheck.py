@@ -11,10 +11,10 @@ from sextant.metrics.promql.syntax.ast import (
     Call,
     Cardinality,
     Expr,
-    Matching,
     Span,
     Subquery,
     Unary,
+    VectorMatching,
     VectorSelector,
     value_type,
 )
@@ -36,7 +36,7 @@ class Checker:
         if self.fault is None:
             self.fault = ParseError(self._query, span, reason)
 
-    def binary(self, op: str, left: Expr, right: Expr, matching: Matching, *, is_bool: bool) -> Binary:
+    def binary(self, op: str, left: Expr, right: Expr, matching: VectorMatching, *, is_bool: bool) -> Binary:
         """Type-check and build a binary operation. ``matching`` is kept only between vectors."""
         span = (left.span[0], right.span[1])
         types = value_type(left), value_type(right)
@@ -62,7 +62,7 @@ class Checker:
         return left.span[1] + len(between) - len(between.lstrip()), right.span[0] - len(between) + len(between.rstrip())
 
     def _check_modifiers(
-        self, op: str, types: tuple[ValueType, ValueType], matching: Matching, where: Span, *, is_bool: bool
+        self, op: str, types: tuple[ValueType, ValueType], matching: VectorMatching, where: Span, *, is_bool: bool
     ) -> None:
         if is_bool and op not in COMPARISONS:
             self._note(where, "bool modifier can only be used on comparison operators")
@@ -72,7 +72,7 @@ class Checker:
             if name in matching.include:
                 self._note(where, f"label {quote(name)} must not occur in ON and GROUP clause at once")
 
-    def _set_matching(self, op: str, matching: Matching, span: Span) -> Matching:
+    def _set_matching(self, op: str, matching: VectorMatching, span: Span) -> VectorMatching:
         if matching.card is not Cardinality.ONE_TO_ONE:
             self._note(span, f"no grouping allowed for {quote(op)} operation")
         if (matching.fill_left, matching.fill_right) != (None, None):

@@ -10,7 +10,7 @@ from typing import Final
 from sextant.metrics.promql.histograms.arithmetic import is_reset
 from sextant.metrics.promql.syntax.ast import Aggregation, Binary, Call, Expr, Span, Subquery, VectorSelector, children
 from sextant.metrics.promql.values.samples import MixedSeries
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 _NEED_TOTALS: Final = ("histogram_count", "histogram_sum", "histogram_avg", "timestamp", "start_timestamp", "absent")
 _NEED_BUCKETS: Final = (
@@ -38,6 +38,6 @@ def drop_buckets(series: MixedSeries) -> None:
     for place, value in enumerate(series.values):
         if isinstance(value, Histogram):
             hint = value.reset_hint
-            if hint is ResetHint.UNKNOWN and before is not None:
-                hint = ResetHint.RESET if is_reset(value, before) else ResetHint.NO_RESET
+            if hint is CounterResetHint.UNKNOWN and before is not None:
+                hint = CounterResetHint.RESET if is_reset(value, before) else CounterResetHint.NO_RESET
             series.values[place], before = Histogram(value.schema, value.count, value.sum, reset_hint=hint), value

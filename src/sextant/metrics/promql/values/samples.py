@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.metrics.model.samples import SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
 
 NEVER: Final = np.iinfo(np.int64).max
@@ -208,6 +208,6 @@ def _mixed_row(frame: Frame, row: int, columns: Ints, times: Ints, *, drops_name
 
 
 def _with_open_hint(histogram: Histogram) -> Histogram:
-    if histogram.reset_hint in (ResetHint.RESET, ResetHint.NO_RESET):
-        return replace(histogram, reset_hint=ResetHint.UNKNOWN)
+    if histogram.reset_hint in (CounterResetHint.RESET, CounterResetHint.NO_RESET):
+        return replace(histogram, reset_hint=CounterResetHint.UNKNOWN)
     return histogram

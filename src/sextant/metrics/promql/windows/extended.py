@@ -9,7 +9,7 @@ from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scal
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
 from sextant.metrics.promql.windows.window import Floats, Points, Sample, Window, began_after, is_start_time_reset
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 class Edge(NamedTuple):
@@ -188,7 +188,7 @@ def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
         right = histogram_between(window, last, window.end, is_counter=is_counter)
     if left is None or right is None:
         return None
-    if not is_counter and {left.reset_hint, right.reset_hint} != {ResetHint.GAUGE}:
+    if not is_counter and {left.reset_hint, right.reset_hint} != {CounterResetHint.GAUGE}:
         window.warn(not_a_gauge(window.metric))
     result = window.subtracted(right, left)
     if is_counter and (lost := _lost_histograms(window, used, left, right)):
@@ -197,14 +197,14 @@ def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
         for more in lost[1:]:
             correction = None if correction is None else window.added(correction, more)
         result = None if result is None or correction is None else window.added(result, correction)
-    return None if result is None else replace(result, reset_hint=ResetHint.GAUGE)
+    return None if result is None else replace(result, reset_hint=CounterResetHint.GAUGE)
 
 
 def _is_valid(window: Window, histograms: list[Histogram], *, is_counter: bool) -> bool:
     if len({is_custom(histogram) for histogram in histograms}) > 1:
         window.warn(mixed_schemas(window.metric))
         return False
-    if is_counter and any(histogram.reset_hint is ResetHint.GAUGE for histogram in histograms):
+    if is_counter and any(histogram.reset_hint is CounterResetHint.GAUGE for histogram in histograms):
         window.warn(not_a_counter(window.metric))
     return True
 

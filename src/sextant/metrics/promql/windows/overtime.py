@@ -25,7 +25,7 @@ from sextant.metrics.promql.values.annotations import (
     reset_conflict,
 )
 from sextant.metrics.promql.windows.window import Sample, Window, is_start_time_reset
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 Point = tuple[int, int, Sample]
 """A sample as timestamp, start timestamp and value."""
@@ -91,7 +91,7 @@ def _histogram_total(window: Window, total: Callable[[list[Histogram]], Histogra
         window.warn(mixed_schemas(window.metric))
         return None
     hints = {histogram.reset_hint for histogram in histograms}
-    if {ResetHint.RESET, ResetHint.NO_RESET} <= hints:
+    if {CounterResetHint.RESET, CounterResetHint.NO_RESET} <= hints:
         window.warn(reset_conflict("aggregation"))
     if found.is_reconciled:
         window.info(reconciled_bounds("aggregation"))

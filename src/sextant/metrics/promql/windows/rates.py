@@ -6,7 +6,7 @@ from sextant.metrics.promql.histograms.arithmetic import divided, is_reset, scal
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.values.annotations import mixed_samples, mixed_schemas, not_a_counter, not_a_gauge
 from sextant.metrics.promql.windows.window import Histograms, Sample, Window, is_start_time_reset, overlaps
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 def rate(window: Window) -> Sample | None:
@@ -106,7 +106,7 @@ def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
     inner = points.values[1:-1] if is_counter else []
     if any(is_custom(histogram) != is_custom(first) for histogram in (last, *inner)):
         ends = (points.values[0].reset_hint, last.reset_hint)
-        if is_counter and ResetHint.GAUGE in ends and is_custom(last) != is_custom(first):
+        if is_counter and CounterResetHint.GAUGE in ends and is_custom(last) != is_custom(first):
             window.warn(not_a_counter(window.metric))
         window.warn(mixed_schemas(window.metric))
         return None
@@ -115,14 +115,14 @@ def _histogram_change(window: Window, *, is_counter: bool) -> Histogram | None:
     result = window.subtracted(with_schema(last, schema), first)
     if is_counter and result is not None:
         result = _with_lost(window, result, first)
-    return None if result is None else replace(result, reset_hint=ResetHint.GAUGE)
+    return None if result is None else replace(result, reset_hint=CounterResetHint.GAUGE)
 
 
 def _note_hints(window: Window, first: Histogram, last: Histogram, *, is_counter: bool) -> None:
     if is_counter:
-        if any(histogram.reset_hint is ResetHint.GAUGE for histogram in window.histograms.values):
+        if any(histogram.reset_hint is CounterResetHint.GAUGE for histogram in window.histograms.values):
             window.warn(not_a_counter(window.metric))
-    elif ResetHint.GAUGE is not first.reset_hint or ResetHint.GAUGE is not last.reset_hint:
+    elif CounterResetHint.GAUGE is not first.reset_hint or CounterResetHint.GAUGE is not last.reset_hint:
         window.warn(not_a_gauge(window.metric))
 
 
@@ -184,11 +184,11 @@ def _last_histogram_change(
     window: Window, before: Histogram, value: Histogram, *, is_rate: bool, is_anew: bool
 ) -> Histogram | None:
     hints = (before.reset_hint, value.reset_hint)
-    if is_rate and ResetHint.GAUGE in hints:
+    if is_rate and CounterResetHint.GAUGE in hints:
         window.warn(not_a_counter(window.metric))
-    if not is_rate and set(hints) != {ResetHint.GAUGE}:
+    if not is_rate and set(hints) != {CounterResetHint.GAUGE}:
         window.warn(not_a_gauge(window.metric))
     result: Histogram | None = value
     if not is_rate or not (is_anew or is_reset(value, before)):
         result = window.subtracted(value, before)
-    return None if result is None else replace(result, reset_hint=ResetHint.GAUGE)
+    return None if result is None else replace(result, reset_hint=CounterResetHint.GAUGE)

@@ -5,14 +5,14 @@ from dataclasses import replace
 from itertools import pairwise
 
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 def continues(before: Histogram, after: Histogram) -> bool:
     """Whether two consecutive histograms have the same bucket layout and no counter reset between them."""
-    if _form(before) != _form(after) or after.reset_hint is ResetHint.RESET:
+    if _form(before) != _form(after) or after.reset_hint is CounterResetHint.RESET:
         return False
-    return after.reset_hint is ResetHint.GAUGE or not (
+    return after.reset_hint is CounterResetHint.GAUGE or not (
         after.count < before.count
         or after.zero_count < before.zero_count
         or any(after.positive.get(bucket, 0) < value for bucket, value in before.positive.items())
@@ -27,13 +27,13 @@ def rechecked(histograms: Mapping[int, Histogram]) -> dict[int, Histogram]:
     """
     checked = dict(sorted(histograms.items()))
     for (_, before), (at, after) in pairwise(list(checked.items())):
-        if after.reset_hint is ResetHint.NO_RESET and not continues(before, after):
-            checked[at] = replace(after, reset_hint=ResetHint.UNKNOWN)
+        if after.reset_hint is CounterResetHint.NO_RESET and not continues(before, after):
+            checked[at] = replace(after, reset_hint=CounterResetHint.UNKNOWN)
     return checked
 
 
 def _form(histogram: Histogram) -> tuple[object, ...]:
-    is_gauge = histogram.reset_hint is ResetHint.GAUGE
+    is_gauge = histogram.reset_hint is CounterResetHint.GAUGE
     return histogram.schema, histogram.zero_threshold, histogram.custom_values, is_gauge
 
 
@@ -70,10 +70,10 @@ class LastHistograms:
                 settled[place] = histogram
                 continue
             ref = int(refs[place])
-            if histogram.reset_hint is not ResetHint.GAUGE:
+            if histogram.reset_hint is not CounterResetHint.GAUGE:
                 before = self._last.get(ref)
                 is_next = before is not None and continues(before, histogram)
-                hint = ResetHint.NO_RESET if is_next else ResetHint.UNKNOWN
+                hint = CounterResetHint.NO_RESET if is_next else CounterResetHint.UNKNOWN
                 histogram = replace(histogram, reset_hint=hint)  # noqa: PLW2901 - the same, better known
             settled[place] = self._last[ref] = histogram
         return settled

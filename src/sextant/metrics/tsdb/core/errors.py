@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from sextant.foundation.errors import SextantError
 
 
-class DamagedError(SextantError, ValueError):
+class CorruptionError(SextantError, ValueError):
     """A file is corrupt or has an unknown format. The message names the file."""
 
 
@@ -22,7 +22,7 @@ class LimitError(OSError):
 
 
 @dataclass(frozen=True, slots=True)
-class Damage:
+class Corruption:
     """A corrupt region of a file. The data around it is still served."""
 
     path: str

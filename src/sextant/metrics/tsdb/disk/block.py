@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from sextant.foundation.files import write_atomic
 from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, select
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
@@ -93,7 +93,7 @@ class BlockPiece:
 class Block:
     """An on-disk block, immutable except for its tombstones. Reads are thread-safe."""
 
-    def __init__(self, directory: Path, report: Callable[[Damage], None]) -> None:
+    def __init__(self, directory: Path, report: Callable[[Corruption], None]) -> None:
         self.directory = directory
         self.meta = read_meta(directory)
         self.first_time = self.meta.start
@@ -272,7 +272,7 @@ class Block:
             is_new = offset not in self._reported
             self._reported.add(offset)
         if is_new:
-            self._report(Damage(str(self.directory / "samples"), offset, size, "its checksum is wrong"))
+            self._report(Corruption(str(self.directory / "samples"), offset, size, "its checksum is wrong"))
         return None
 
     # deletion
@@ -294,15 +294,15 @@ def read_tombstones(path: Path) -> list[Tombstone]:
     """Read a block's tombstones.
 
     Raises:
-        DamagedError: the file is corrupt. Skipping it would bring deleted samples back.
+        CorruptionError: the file is corrupt. Skipping it would bring deleted samples back.
 
     """
     if not path.exists():
         return []
     data = path.read_bytes()
     if crc32(data[4:]) != int.from_bytes(data[:4], "little"):
-        raise DamagedError(f"{path}: its checksum is wrong")
+        raise CorruptionError(f"{path}: its checksum is wrong")
     version, found = msgspec.msgpack.decode(data[4:])
     if version != VERSION:
-        raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
+        raise CorruptionError(f"{path} has version {version} of the format; this program reads {VERSION}")
     return [Tombstone(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in found]

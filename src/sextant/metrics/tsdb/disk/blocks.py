@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError, StoppedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError, StoppedError
 from sextant.metrics.tsdb.core.options import Options
 from sextant.metrics.tsdb.disk.block import Block
 from sextant.metrics.tsdb.disk.blockwriter import UNFINISHED, remove_block, write_block
@@ -25,7 +25,7 @@ _logger: Final = logging.getLogger(__name__)
 class Blocks:
     """The blocks of a TSDB. One thread at a time may change them; any thread may read ``all``."""
 
-    def __init__(self, directory: Path, options: Options, report: Callable[[Damage], None]) -> None:
+    def __init__(self, directory: Path, options: Options, report: Callable[[Corruption], None]) -> None:
         self.directory = directory
         self.all: tuple[Block, ...] = ()
         """The loaded blocks, newest first."""
@@ -47,8 +47,8 @@ class Blocks:
             elif ULID.fullmatch(path.name):
                 try:
                     found.append(Block(path, self._report))
-                except (DamagedError, OSError, ValueError) as exc:
-                    self._report(Damage(str(path), 0, 0, f"the block is left out: {exc}"))
+                except (CorruptionError, OSError, ValueError) as exc:
+                    self._report(Corruption(str(path), 0, 0, f"the block is left out: {exc}"))
         replaced = {parent for block in found for parent in block.meta.compaction.parents}
         self.all = tuple(block for block in found if block.meta.ulid not in replaced)
         for block in found:

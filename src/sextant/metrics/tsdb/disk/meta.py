@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ def read_meta(directory: Path) -> BlockMeta:
     """Read the ``meta.json`` of a Sextant or Prometheus block.
 
     Raises:
-        DamagedError: the file is missing or invalid.
+        CorruptionError: the file is missing or invalid.
 
     """
     path = directory / "meta.json"
@@ -97,4 +97,4 @@ def read_meta(directory: Path) -> BlockMeta:
             ),
         )
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as exc:
-        raise DamagedError(f"{path}: {exc}") from exc
+        raise CorruptionError(f"{path}: {exc}") from exc

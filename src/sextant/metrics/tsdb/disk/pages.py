@@ -16,7 +16,7 @@ from pcodec import ChunkConfig, standalone
 
 from sextant.metrics.model.samples import ABSENT, ABSENT_BITS, STALE, STALE_BITS
 from sextant.metrics.tsdb.core.series_set import Times, Values
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 PAGE_VALUES: Final = 4096
 """Target samples per page. Smaller pages compress badly, and larger ones waste reads."""
@@ -169,7 +169,7 @@ def decode_histograms(data: memoryview) -> dict[int, Histogram]:
                 {bucket: value for bucket, value in zip(positive, row[3:middle], strict=True) if value},
                 {bucket: value for bucket, value in zip(negative, row[middle:], strict=True) if value},
                 tuple(custom_values),
-                ResetHint(hint),
+                CounterResetHint(hint),
             )
     return result
 

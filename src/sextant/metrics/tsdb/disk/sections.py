@@ -15,7 +15,7 @@ import numpy as np
 from isal.isal_zlib import crc32
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 
 HEAD: Final = struct.Struct("<8sII")
 """The file header: magic bytes, format version, and a field that is always 0."""
@@ -53,7 +53,7 @@ def sync_file(file: BinaryIO) -> None:
 def map_file(path: Path) -> memoryview:
     with path.open("rb") as file:
         if not os.fstat(file.fileno()).st_size:
-            raise DamagedError(f"{path} is empty")
+            raise CorruptionError(f"{path} is empty")
         return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
 
 
@@ -64,17 +64,17 @@ class Sections:
         data = map_file(path)
         check_head(data, path, magic, version)
         if len(data) < HEAD.size + TAIL.size:
-            raise DamagedError(f"{path} is cut off")
+            raise CorruptionError(f"{path} is cut off")
         at, size, crc = TAIL.unpack_from(data, len(data) - TAIL.size)
         packed = data[at : at + size]
         if at + size + TAIL.size != len(data) or crc32(packed) != crc:
-            raise DamagedError(f"{path}: the directory at its end is damaged")
+            raise CorruptionError(f"{path}: the directory at its end is damaged")
         directory, self.facts = msgspec.msgpack.decode(packed)
         self._sections: dict[str, memoryview] = {}
         for name, (start, length, expected) in directory.items():
             section = data[start : start + length]
             if crc32(section) != expected:
-                raise DamagedError(f"{path}: section {name!r}, {length} bytes at {start}, is damaged")
+                raise CorruptionError(f"{path}: section {name!r}, {length} bytes at {start}, is damaged")
             self._sections[name] = section
         self.size = len(data)
 
@@ -86,9 +86,9 @@ class Sections:
 
 
 def check_head(data: memoryview, path: Path, magic: bytes, version: int) -> None:
-    """Check a file's header, and raise ``DamagedError`` if its magic bytes or format version are wrong."""
+    """Check a file's header, and raise ``CorruptionError`` if its magic bytes or format version are wrong."""
     if len(data) < HEAD.size or data[:8] != magic:
-        raise DamagedError(f"{path} is not what its name says: it begins with {bytes(data[:8])!r}, not {magic!r}")
+        raise CorruptionError(f"{path} is not what its name says: it begins with {bytes(data[:8])!r}, not {magic!r}")
     found = HEAD.unpack_from(data)[1]
     if found != version:
-        raise DamagedError(f"{path} has version {found} of the format; this program reads {version}")
+        raise CorruptionError(f"{path} has version {found} of the format; this program reads {version}")

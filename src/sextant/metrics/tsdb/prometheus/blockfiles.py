@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.chunks import Samples, decode_chunks
@@ -20,7 +20,7 @@ TOMBSTONES_MAGIC: Final = 0x0130BA30
 PART_CHUNKS: Final = 50_000
 """How many chunks, of 120 samples usually, are read at a time."""
 
-Report = Callable[[Damage], None]
+Report = Callable[[Corruption], None]
 Chunk = tuple[int, int, memoryview]
 """A chunk as series reference, encoding and data."""
 
@@ -35,7 +35,7 @@ def read_block(directory: Path, report: Report) -> Iterator[Head]:
     Corrupt chunks are reported and skipped.
 
     Raises:
-        DamagedError: the index cannot be read.
+        CorruptionError: the index cannot be read.
 
     """
     files = [map_file(path) for path in sorted((directory / "chunks").iterdir())]
@@ -68,7 +68,9 @@ def _head(
                 data = files[place.file][decoder.at : decoder.at + 1 + size + 4]
                 chunks.append((ref, data[0], data))
             except (IndexError, struct.error):
-                report(Damage(str(directory / "chunks"), place.offset, 0, f"file {place.file + 1} has no chunk there"))
+                report(
+                    Corruption(str(directory / "chunks"), place.offset, 0, f"file {place.file + 1} has no chunk there")
+                )
     add_samples(head, decode_chunks(_whole(chunks, str(directory / "chunks"), report)))
     for ref, one in enumerate(series):
         for start, end in deleted.get(one.ref, ()):
@@ -89,7 +91,7 @@ def _whole(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
         if int.from_bytes(data[-4:], "big") == checksum:
             kept.append((ref, encoding, data[1:-4]))
         else:
-            report(Damage(path, 0, len(data), "the checksum of a chunk is wrong"))
+            report(Corruption(path, 0, len(data), "the checksum of a chunk is wrong"))
     return kept
 
 
@@ -106,7 +108,7 @@ def read_tombstones(path: Path) -> dict[int, list[tuple[int, int]]]:
     data = path.read_bytes()
     decoder = Decoder(data)
     if decoder.number(4) != TOMBSTONES_MAGIC or decoder.byte() != 1:
-        raise DamagedError(f"{path} is not a file of tombstones")
+        raise CorruptionError(f"{path} is not a file of tombstones")
     deleted: dict[int, list[tuple[int, int]]] = {}
     while decoder.at < len(data) - 4:
         deleted.setdefault(decoder.uvarint(), []).append((decoder.varint(), decoder.varint()))

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 
@@ -13,7 +13,7 @@ MAGIC: Final = 0x0130BC91
 _HEADER_BYTES: Final = 8
 
 
-def read_head_chunks(directory: Path, report: Callable[[Damage], None]) -> Iterator[tuple[int, int, memoryview]]:
+def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> Iterator[tuple[int, int, memoryview]]:
     """Yield each chunk as WAL series reference, encoding and data. Corruption is reported."""
     if not directory.is_dir():
         return
@@ -22,7 +22,7 @@ def read_head_chunks(directory: Path, report: Callable[[Damage], None]) -> Itera
             continue
         data = map_file(path)
         if int.from_bytes(data[:4], "big") != MAGIC or data[4] != 1:
-            report(Damage(str(path), 0, len(data), "this is no file of head chunks"))
+            report(Corruption(str(path), 0, len(data), "this is no file of head chunks"))
             continue
         decoder = Decoder(data, _HEADER_BYTES)
         while not decoder.is_at_end:
@@ -31,7 +31,7 @@ def read_head_chunks(directory: Path, report: Callable[[Damage], None]) -> Itera
                 series, _, _, encoding = decoder.number(8), decoder.number(8), decoder.number(8), decoder.byte()
                 size = decoder.uvarint()
             except (IndexError, struct.error):
-                report(Damage(str(path), start, len(data) - start, "the last chunk is not whole"))
+                report(Corruption(str(path), start, len(data) - start, "the last chunk is not whole"))
                 break
             if not series:
                 # room that was reserved

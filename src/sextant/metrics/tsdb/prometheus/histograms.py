@@ -9,7 +9,7 @@ from typing import Final
 from sextant.metrics.model.samples import STALE, STALE_BITS
 from sextant.metrics.tsdb.core.counter_resets import continues
 from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 
 Sample = tuple[int, Histogram | float]
 """A sample of a histogram chunk: a timestamp, and a histogram or the stale marker."""
@@ -127,7 +127,9 @@ class _Reader:
             {bucket: value for bucket, value in zip(buckets, side, strict=True) if value}
             for buckets, side in zip((self.positive, self.negative), sides, strict=True)
         )
-        hint = ResetHint.GAUGE if self.is_gauge else ResetHint.NO_RESET if step else ResetHint.UNKNOWN
+        hint = (
+            CounterResetHint.GAUGE if self.is_gauge else CounterResetHint.NO_RESET if step else CounterResetHint.UNKNOWN
+        )
         return Histogram(schema, values[0], _float(total.value), threshold, values[1], positive, negative, custom, hint)
 
     def _threshold(self) -> float:
@@ -207,7 +209,7 @@ def _encode(samples: Sequence[tuple[int, Histogram]]) -> bytes:
             for window, value in zip(numbers, values, strict=True):
                 window.put(bits, value)
         time = now
-    flags = _GAUGE if one.reset_hint is ResetHint.GAUGE else 0
+    flags = _GAUGE if one.reset_hint is CounterResetHint.GAUGE else 0
     return len(samples).to_bytes(2, "big") + bytes((flags,)) + bits.bytes()
 
 

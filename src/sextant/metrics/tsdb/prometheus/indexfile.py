@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.prometheus.model.labels import Labels
@@ -35,19 +35,19 @@ def read_index(path: Path) -> Iterator[IndexedSeries]:
     """Yield the series of a version 1 or 2 index, in order.
 
     Raises:
-        DamagedError: the file is not an index, or is corrupt.
+        CorruptionError: the file is not an index, or is corrupt.
 
     """
     data = map_file(path)
     if len(data) < 5 + TOC_BYTES or int.from_bytes(data[:4], "big") != MAGIC:
-        raise DamagedError(f"{path} is not an index of Prometheus")
+        raise CorruptionError(f"{path} is not an index of Prometheus")
     version = data[4]
     if version not in (1, 2):
-        raise DamagedError(f"{path} has version {version}; this program reads 1 and 2")
+        raise CorruptionError(f"{path} has version {version}; this program reads 1 and 2")
     try:
         yield from _series(data, version)
     except (IndexError, struct.error, KeyError) as exc:
-        raise DamagedError(f"{path} is damaged: {exc}") from exc
+        raise CorruptionError(f"{path} is damaged: {exc}") from exc
 
 
 def _series(data: memoryview, version: int) -> Iterator[IndexedSeries]:

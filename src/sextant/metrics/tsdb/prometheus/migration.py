@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import fsync_dir, make_dir
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.disk.ulids import ULID
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.blockfiles import is_prometheus_block, read_block
@@ -31,11 +31,11 @@ def has_prometheus_log(directory: Path) -> bool:
     return (directory / "wal").is_dir()
 
 
-def read_log(directory: Path, report: Callable[[Damage], None]) -> WalReplayer:
+def read_log(directory: Path, report: Callable[[Corruption], None]) -> WalReplayer:
     """Read Prometheus' head data: its write-ahead logs and head chunks."""
 
     def report_record(text: str) -> None:
-        report(Damage(str(directory / "wal"), 0, 0, text))
+        report(Corruption(str(directory / "wal"), 0, 0, text))
 
     content = WalReplayer(report_record)
     content.read(read_records(directory / "wal", report))
@@ -43,16 +43,16 @@ def read_log(directory: Path, report: Callable[[Damage], None]) -> WalReplayer:
     try:
         content.add_chunks(read_head_chunks(directory / "chunks_head", report))
     except ValueError as exc:
-        report(Damage(str(directory / "chunks_head"), 0, 0, f"chunks are left out: {exc}"))
+        report(Corruption(str(directory / "chunks_head"), 0, 0, f"chunks are left out: {exc}"))
     return content
 
 
-def read_heads(block: Path, report: Callable[[Damage], None]) -> Iterator[Head]:
+def read_heads(block: Path, report: Callable[[Corruption], None]) -> Iterator[Head]:
     """Read a Prometheus block into in-memory heads. An unreadable block is reported and skipped."""
     try:
         yield from read_block(block, report)
-    except (DamagedError, ValueError) as exc:
-        report(Damage(str(block), 0, 0, f"the block is left out: {exc}"))
+    except (CorruptionError, ValueError) as exc:
+        report(Corruption(str(block), 0, 0, f"the block is left out: {exc}"))
 
 
 def put_aside(directory: Path, *names: str) -> None:

@@ -8,7 +8,7 @@ import cramjam
 import numpy as np
 import zstandard
 
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import checksums
 
@@ -22,7 +22,7 @@ _SNAPPY: Final = 0x08
 _ZSTD: Final = 0x10
 
 
-def read_records(directory: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
+def read_records(directory: Path, report: Callable[[Corruption], None]) -> Iterator[bytes]:
     """Yield the records of a Prometheus WAL, starting with its newest checkpoint.
 
     Corrupt records are reported and skipped.
@@ -40,14 +40,14 @@ def read_records(directory: Path, report: Callable[[Damage], None]) -> Iterator[
     yield from _files(directory, first, report)
 
 
-def _files(directory: Path, first: int, report: Callable[[Damage], None]) -> Iterator[bytes]:
+def _files(directory: Path, first: int, report: Callable[[Corruption], None]) -> Iterator[bytes]:
     paths = sorted((path for path in directory.iterdir() if path.name.isdecimal()), key=lambda path: int(path.name))
     for path in paths:
         if int(path.name) >= first and path.stat().st_size:
             yield from _read_file(path, report)
 
 
-def _read_file(path: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
+def _read_file(path: Path, report: Callable[[Corruption], None]) -> Iterator[bytes]:
     data = map_file(path)
     fragments = list(_fragments(data))
     starts = np.array([at + _HEAD_BYTES for at, _ in fragments], np.int64)
@@ -61,7 +61,7 @@ def _read_file(path: Path, report: Callable[[Damage], None]) -> Iterator[bytes]:
             continue
         if checksum != int.from_bytes(data[at + 3 : start], "big"):
             rest = PAGE_BYTES - at % PAGE_BYTES
-            report(Damage(str(path), at, rest, "a record's checksum is wrong; the rest of the page is left out"))
+            report(Corruption(str(path), at, rest, "a record's checksum is wrong; the rest of the page is left out"))
             damaged_page = at // PAGE_BYTES
             pieces = []
             continue

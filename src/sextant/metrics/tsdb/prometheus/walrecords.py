@@ -19,7 +19,7 @@ from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.metrics.tsdb.prometheus.samplerecords import SampleHeaderDecoder, decode_samples, decode_samples_2
 from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram, ResetHint
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels
 
 MAX_WAITING_BYTES: Final = 32 << 20
@@ -205,4 +205,4 @@ def read_histogram(decoder: Decoder, *, is_float: bool) -> Histogram:
         sides.append({bucket: value for bucket, value in zip(buckets, counts, strict=True) if value})
     custom = tuple(decoder.float() for _ in range(decoder.uvarint())) if schema == CUSTOM_BUCKETS else ()
     positive, negative = sides
-    return Histogram(schema, count, total, threshold, zero_count, positive, negative, custom, ResetHint(hint))
+    return Histogram(schema, count, total, threshold, zero_count, positive, negative, custom, CounterResetHint(hint))

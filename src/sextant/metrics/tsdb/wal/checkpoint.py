@@ -8,7 +8,7 @@ import msgspec
 from isal.isal_zlib import crc32
 
 from sextant.foundation.files import write_atomic
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 from sextant.metrics.tsdb.wal.records import read_exemplars
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.labels import Labels
@@ -27,16 +27,16 @@ def load(path: Path) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]
     """Load the checkpoint of exemplars and metric metadata. Both are empty if the file does not exist.
 
     Raises:
-        DamagedError: the file is corrupt, or has another format version.
+        CorruptionError: the file is corrupt, or has another format version.
 
     """
     if not path.exists():
         return [], {}
     data = path.read_bytes()
     if crc32(data[4:]) != int.from_bytes(data[:4], "little"):
-        raise DamagedError(f"{path}: its checksum is wrong")
+        raise CorruptionError(f"{path}: its checksum is wrong")
     version, *fields = msgspec.msgpack.decode(data[4:])
     if version != VERSION:
-        raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
+        raise CorruptionError(f"{path} has version {version} of the format; this program reads {VERSION}")
     exemplars, described = fields
     return read_exemplars(exemplars), {metric: Metadata(*found) for metric, found in described.items()}

@@ -12,7 +12,7 @@ from typing import Final, cast
 from isal.isal_zlib import crc32
 
 from sextant.foundation.recordscan import intact_records
-from sextant.metrics.tsdb.core.errors import DamagedError
+from sextant.metrics.tsdb.core.errors import CorruptionError
 
 MAGIC: Final = b"sxtmlog\0"
 VERSION: Final = 1
@@ -31,16 +31,16 @@ def decode_header(data: bytes, path: object) -> int:
     """Validate a WAL file's header and return its salt, the random marker that starts each frame.
 
     Raises:
-        DamagedError: the file is not a WAL file, or has another version.
+        CorruptionError: the file is not a WAL file, or has another version.
 
     """
     if len(data) < HEADER.size or data[:8] != MAGIC:
-        raise DamagedError(f"{path} is not a log of samples")
+        raise CorruptionError(f"{path} is not a log of samples")
     _, version, salt, _, crc = HEADER.unpack_from(data)
     if crc32(data[: HEADER.size - 4]) != crc:
-        raise DamagedError(f"{path}: the header's checksum is wrong")
+        raise CorruptionError(f"{path}: the header's checksum is wrong")
     if version != VERSION:
-        raise DamagedError(f"{path} has version {version} of the format; this program reads {VERSION}")
+        raise CorruptionError(f"{path} has version {version} of the format; this program reads {VERSION}")
     return int(salt)
 
 

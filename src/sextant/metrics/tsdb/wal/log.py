@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from sextant.metrics.tsdb.core.errors import Damage
+from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.wal.frames import (
     HEADER,
     Frame,
@@ -94,11 +94,11 @@ class WalWriter:
         self.size = at
 
 
-def read_log(path: Path, damages: list[Damage]) -> Iterator[Frame]:
+def read_log(path: Path, damages: list[Corruption]) -> Iterator[Frame]:
     """Yield a WAL file's intact frames, and add corrupt, missing and torn regions to ``damages``.
 
     Raises:
-        DamagedError: the file's header cannot be read.
+        CorruptionError: the file's header cannot be read.
 
     """
     with path.open("rb") as file:
@@ -108,12 +108,12 @@ def read_log(path: Path, damages: list[Damage]) -> Iterator[Frame]:
     view = memoryview(data)
     end, number = HEADER.size, 0
     if salt := rescued_salt(view):
-        damages.append(Damage(str(path), 0, HEADER.size, "the header's checksum is wrong"))
+        damages.append(Corruption(str(path), 0, HEADER.size, "the header's checksum is wrong"))
     for frame in frames(view, salt or decode_header(bytes(view[: HEADER.size]), path)):
         if frame.start != end or frame.number != number:
             reason = f"{frame.number - number} records cannot be read"
-            damages.append(Damage(str(path), end, frame.start - end, reason))
+            damages.append(Corruption(str(path), end, frame.start - end, reason))
         end, number = frame.end, frame.number + 1
         yield frame
     if end < len(view):
-        damages.append(Damage(str(path), end, len(view) - end, TORN))
+        damages.append(Corruption(str(path), end, len(view) - end, TORN))

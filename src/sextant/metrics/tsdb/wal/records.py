@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.head.index import NewSeries
 from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import Histogram, ResetHint
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
 
 
@@ -168,5 +168,5 @@ def _histogram(
         positive,
         negative,
         tuple(custom_values),
-        ResetHint(reset_hint),
+        CounterResetHint(reset_hint),
     )

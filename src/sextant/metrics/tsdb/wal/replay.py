@@ -9,7 +9,7 @@ import msgspec
 import numpy as np
 
 from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.tsdb.core.errors import Damage, DamagedError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.series_set import Values
 from sextant.metrics.tsdb.head.column_block import KEY_ROWS
 from sextant.metrics.tsdb.head.head import Head
@@ -27,7 +27,7 @@ class ReplayResult:
     head: Head = field(default_factory=Head)
     metadata: dict[str, Metadata] = field(default_factory=dict)
     exemplars: list[tuple[Labels, Exemplar]] = field(default_factory=list)
-    damages: list[Damage] = field(default_factory=list)
+    damages: list[Corruption] = field(default_factory=list)
 
 
 def replay(path: Path) -> ReplayResult:
@@ -39,10 +39,10 @@ def replay(path: Path) -> ReplayResult:
                 reader.take(msgspec.msgpack.decode(frame.payload))
             except (ValueError, LookupError, TypeError) as exc:
                 # its checksum is right: it builds on a record that is lost
-                damage = Damage(str(path), frame.start, frame.end - frame.start, f"cannot be used: {exc}")
+                damage = Corruption(str(path), frame.start, frame.end - frame.start, f"cannot be used: {exc}")
                 reader.result.damages.append(damage)
-    except (DamagedError, OSError) as exc:
-        reader.result.damages.append(Damage(str(path), 0, path.stat().st_size, str(exc)))
+    except (CorruptionError, OSError) as exc:
+        reader.result.damages.append(Corruption(str(path), 0, path.stat().st_size, str(exc)))
     return reader.result
 
 

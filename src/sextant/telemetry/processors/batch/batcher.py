@@ -23,7 +23,7 @@ class Shard:
         """Set when the batch in flight has been consumed."""
 
 
-class Batcher(Processor):
+class BatchProcessor(Processor):
     """The ``batch`` processor. As in the Collector, ``consume`` returns once the payload is added to a batch.
 
     The next batch can fill while a full one is in flight. After that, callers wait.

@@ -55,7 +55,7 @@ _SERVICE_NAMES: Final = ("deployment", "replicaset", "statefulset", "daemonset",
 _IGNORE: Final = "opentelemetry.io/k8s-processor/ignore"
 
 
-class ClusterView:
+class PodCache:
     """Watches pods, and the other objects that the configuration needs."""
 
     def __init__(self, config: K8sAttributesConfig, factory: InformerFactory, clock: Clock) -> None:

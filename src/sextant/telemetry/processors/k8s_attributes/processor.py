@@ -10,7 +10,7 @@ from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConfig
 from sextant.telemetry.processors.k8s_attributes.containers import add_container, add_missing
 from sextant.telemetry.processors.k8s_attributes.owners import Object
-from sextant.telemetry.processors.k8s_attributes.pods import ClusterView, Identifier, check_environment
+from sextant.telemetry.processors.k8s_attributes.pods import Identifier, PodCache, check_environment
 
 _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
@@ -26,7 +26,7 @@ class K8sAttributes(Processor):
         self._config = config
         self._settings = settings
         self._client: RestClient | None = None
-        self._view: ClusterView | None = None
+        self._view: PodCache | None = None
 
     async def start(self, host: Host) -> None:
         if self._config.passthrough:
@@ -34,7 +34,7 @@ class K8sAttributes(Processor):
         check_environment(self._config)
         self._client = self._config.client(self._settings.clock)
         factory = InformerFactory(self._client)
-        self._view = ClusterView(self._config, factory, self._settings.clock)
+        self._view = PodCache(self._config, factory, self._settings.clock)
         host.spawn(factory.run(), name="pods")
         if self._config.wait_for_metadata:
             await factory.wait_synced(self._config.wait_for_metadata_timeout)
@@ -66,7 +66,7 @@ class K8sAttributes(Processor):
         self._count(identifier, is_found=pod is not None)
         self._relate(attributes, pod, view)
 
-    def _relate(self, attributes: Map, pod: Object | None, view: ClusterView) -> None:
+    def _relate(self, attributes: Map, pod: Object | None, view: PodCache) -> None:
         """Add labels and annotations of the namespace, the node and the owners."""
         namespace = pod["metadata"].get("namespace", "") if pod else _text(attributes, "k8s.namespace.name")
         if namespace and "service.namespace" in view.wanted:

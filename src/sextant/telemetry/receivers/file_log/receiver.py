@@ -16,7 +16,7 @@ from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint, Checkpo
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.file_log.matcher import FileMatcher
 from sextant.telemetry.receivers.file_log.reader import LogFile, Record
-from sextant.telemetry.receivers.stanza.emitter import LogSender
+from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
@@ -31,7 +31,7 @@ class FileLog:
         self._config = config
         self._settings = settings
         self._clock = settings.clock
-        self._sender = LogSender(next_[Signal.LOGS], settings, config.retry_on_failure)
+        self._sender = LogEmitter(next_[Signal.LOGS], settings, config.retry_on_failure)
         self._matcher = FileMatcher(config.criteria)
         self._splitter = config.splitter()
         self._pipeline = LogPipeline(config.operators, settings.logger)

@@ -52,7 +52,7 @@ class PrometheusReceiver:
         if self._allocation is not None:
             await self._allocation.close()
 
-    def target(self, labels: Labels) -> "TargetWriter":
+    def target(self, labels: Labels) -> "TargetAppender":
         """Return the appender for a target."""
         conversion = Conversion(
             dict(labels),
@@ -60,9 +60,9 @@ class PrometheusReceiver:
             lambda: self._discovered(labels),
             trims_suffixes=self._config.trim_metric_suffixes,
         )
-        return TargetWriter(self, conversion)
+        return TargetAppender(self, conversion)
 
-    def spawn(self, writer: "TargetWriter") -> None:
+    def spawn(self, writer: "TargetAppender") -> None:
         """Start a task that delivers a writer's pending batches."""
         self._tasks.spawn(writer.deliver(), name="scraped metrics")
 
@@ -91,7 +91,7 @@ class PrometheusReceiver:
         self._settings.logger.error("%s", one_sentence(error), exc_info=error)
 
 
-class TargetWriter:
+class TargetAppender:
     """The appender of one target. It forwards batches in order, once their metadata has arrived."""
 
     def __init__(self, receiver: PrometheusReceiver, conversion: Conversion) -> None:

@@ -116,7 +116,7 @@ class ReceiverCreator:
         if not signals:
             self._settings.logger.info("%s makes nothing that its pipelines carry", wanted.id)
             return
-        next_ = {signal: _Describing(wanted.attributes, self._next[signal]) for signal in signals}
+        next_ = {signal: _EnhancingConsumer(wanted.attributes, self._next[signal]) for signal in signals}
         settings = replace(self._settings, id=wanted.id, signals=signals)
         MAY_READ_ENVIRONMENT.set(not wanted.is_from_annotations)
         receiver = wanted.factory.create(wanted.config, {"settings": settings, "next": next_})
@@ -161,7 +161,7 @@ class ReceiverCreator:
 
 
 @dataclass(frozen=True, slots=True)
-class _Describing:
+class _EnhancingConsumer:
     """A consumer that adds an endpoint's attributes to resources that lack them."""
 
     attributes: Mapping[str, str]

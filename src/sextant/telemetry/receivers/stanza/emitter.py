@@ -9,7 +9,7 @@ from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.records import log_records
 
 
-class LogSender:
+class LogEmitter:
     """Sends entries to the next consumer. Rejected ones are retried if so configured, and otherwise dropped."""
 
     def __init__(self, next_: Consumer, settings: Settings, retry: RetryConfig, transport: str = "") -> None:

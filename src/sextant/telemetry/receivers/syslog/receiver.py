@@ -12,7 +12,7 @@ from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.receivers.sockets.datagrams import DatagramServer
 from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
-from sextant.telemetry.receivers.stanza.emitter import LogSender
+from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.syslog.config import SyslogConfig
@@ -33,7 +33,7 @@ class SyslogReceiver:
         self._config = config
         self._settings = settings
         self._pipeline = config.pipeline(settings.logger)
-        self._sender = LogSender(next_[Signal.LOGS], settings, config.retry_on_failure)
+        self._sender = LogEmitter(next_[Signal.LOGS], settings, config.retry_on_failure)
         self._attributes = {key: template(value) for key, value in config.attributes.items()}
         self._resource = {key: template(value) for key, value in config.resource.items()}
         self._tasks = TaskSet(self._on_failure)

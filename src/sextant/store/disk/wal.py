@@ -1,4 +1,4 @@
-"""The durable log, as a directory of append-only segment files.
+"""The write-ahead log (WAL), which is also the only copy of the data: a directory of append-only segment files.
 
 A commit is one write and one sync of the active segment, into preallocated blocks, so no file system metadata needs
 syncing. Mostly obsolete segments are merged with their neighbours in the background. The format is described in
