@@ -46,12 +46,12 @@ WRITER = textwrap.dedent(
     from pathlib import Path
     from sextant.foundation.clock import SystemClock
     from sextant.foundation.lifecycle import StandaloneHost
-    from sextant.store.disk import segmentlog
+    from sextant.store.disk import wal
     from sextant.store.engine import DeleteRangeRequest, PutRequest, TxnRequest
     from sextant.store.local import local_engine
 
     # so that files begin and are replaced all the time
-    segmentlog.SEGMENT_BYTES = 20_000
+    wal.SEGMENT_BYTES = 20_000
 
     async def write(store, name):
         number = 0
