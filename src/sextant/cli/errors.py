@@ -26,7 +26,10 @@ def explain(error: BaseException, doing: str = "") -> str | None:
 
 
 def report(error: BaseException, doing: str = "") -> None:
-    """Print a non-fatal error. An unexpected one is re-raised."""
+    """Print a non-fatal error to stderr in kubectl's format; ``doing`` describes the failed operation.
+
+    An unexpected error, which is a bug, is re-raised.
+    """
     text = explain(error, doing)
     if text is None:
         raise error

@@ -208,7 +208,10 @@ def _own_certificate(directory: Path) -> tuple[Path, Path]:
 
 
 def stage(flags: Values, config: StoreServerConfig) -> Mapping[str, StoreServerConfig]:
-    """Create the data directory, log the ignored flags, and return the systems to run."""
+    """Prepare to run as etcd: create the data directory and log the ignored flags.
+
+    Return the store server's configuration, keyed by its system name.
+    """
     config.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     certificate, key = _own_certificate(config.directory)
     if config.cert_file == str(certificate):

@@ -91,9 +91,10 @@ def system_command(factory: Factory[Any, Any]) -> click.Command:
 
 
 def read_configuration(factory: Factory[Any, Any], default: Any, file: Path | None, flags: Mapping[str, Any]) -> Any:
-    """Load a component's configuration: defaults, then the file, ``SEXTANT_NAME_FIELD`` variables and flags.
+    """Load a component's configuration from ``default``, ``file``, the environment and ``flags``.
 
-    If the configuration is a plain mapping, each top-level key of the file replaces the default's.
+    Later sources override earlier ones. Variables are named ``SEXTANT_NAME_FIELD``. If the configuration is a plain
+    mapping, each top-level key of the file replaces the default's.
     """
     if config.is_configuration(type(default)):
         prefix = f"sextant_{factory.type}".replace("-", "_")
@@ -108,7 +109,7 @@ def read_configuration(factory: Factory[Any, Any], default: Any, file: Path | No
 
 
 def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
-    """Return an option decorator, by flag, for each scalar or list field."""
+    """Return a click option decorator, by flag, for each scalar or list field of the configuration ``default``."""
     if not config.is_configuration(type(default)):
         return {}
     options = {}
@@ -137,7 +138,7 @@ def _parameter(path: str) -> str:
 
 
 def _described(kind: Any) -> tuple[Any, str]:
-    """Return a field's type without annotations, and its ``msgspec.Meta`` information."""
+    """Unwrap an ``Annotated`` field type. Return the plain type and its ``msgspec.Meta`` description, or ""."""
     if get_origin(kind) is not Annotated:
         return kind, ""
     plain, *notes = get_args(kind)

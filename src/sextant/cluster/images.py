@@ -64,7 +64,10 @@ class NodeImageStore:
             await self.call("ImportImage", {"path": archive.name})
 
     async def prune(self, is_unwanted: Callable[[list[str]], bool]) -> list[str]:
-        """Remove the images, pinned or not, that no container uses and whose tags are unwanted; return their names."""
+        """Remove the node's images, pinned or not, that no container uses, and return their names.
+
+        Only those are removed for whose list of tags ``is_unwanted`` returns True.
+        """
         containers = (await self.call("ListContainers", {}, RUNTIME)).get("containers") or ()
         used = {container.get(field) for container in containers for field in ("imageRef", "imageId")}
         removed: list[str] = []

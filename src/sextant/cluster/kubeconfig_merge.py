@@ -15,7 +15,7 @@ _AUTHORITY = "certificate-authority-data"
 
 
 def merge_cluster(layout: Layout, target: Path) -> str:
-    """Add the cluster to ``target`` as the current context, and return the context's name.
+    """Add the local cluster to the kubeconfig file ``target`` as its current context, and return the context's name.
 
     An existing entry with the same CA is updated under its existing name.
     """
@@ -48,6 +48,6 @@ def _subject(user: JSONObject) -> x509.Name | None:
 
 
 def _free(wanted: str, taken: Collection[str], suffix: str) -> str:
-    """Return an unused name: ``wanted``, else with the data directory's name appended, else numbered."""
+    """Return a kubeconfig entry name that is not in ``taken``: ``WANTED``, ``WANTED-SUFFIX`` or ``WANTED-SUFFIX-N``."""
     candidates = [wanted, f"{wanted}-{suffix}", *(f"{wanted}-{suffix}-{number}" for number in range(2, 1000))]
     return next(name for name in candidates if name not in taken)

@@ -92,10 +92,11 @@ class _Padded:
 def add_changing(
     tar: tarfile.TarFile, path: Path, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None
 ) -> None:
-    """Add a directory tree to a tar archive while another process, such as a pod, may be writing to it.
+    """Add the tree at ``path`` to a tar archive as ``name``, while another process may be writing to it.
 
-    Symlinks are never followed, even if they appear during the walk. Entries are added in reverse name order, so that a
-    registry's tags come before its manifests, and those before its blobs.
+    ``adjust``, if given, transforms each member's header. Symlinks are never followed, even if they appear during the
+    walk. Entries are added in reverse name order, so that a registry's tags come before its manifests, and those before
+    its blobs.
     """
     parent = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
     try:

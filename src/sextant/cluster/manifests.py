@@ -46,7 +46,10 @@ def read_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Man
 
 
 async def fetch_manifests(names: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
-    """As ``read_manifests``, but a name may be an HTTP or HTTPS URL as well."""
+    """Read all Kubernetes objects from the named files, directories, HTTP(S) URLs and standard input (``-``).
+
+    With ``recursive``, subdirectories are read too.
+    """
     found: list[Manifest] = []
     for name in names:
         if name.startswith(("http://", "https://")):

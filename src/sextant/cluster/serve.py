@@ -63,8 +63,9 @@ def serve(
 ) -> int:
     """Run components until SIGTERM or SIGINT and return the exit code.
 
-    They start in stages. Each stage is a function that returns configurations by component name. It is called, and its
-    components are imported, only once the earlier stages are serving, so it may depend on them.
+    They start in ``stages``. Each stage is a function that returns configurations by component name. It is called, and
+    its components are imported, only once the earlier stages are serving, so it may depend on them. ``provided`` holds
+    existing dependencies by name, and ``chores`` are background tasks that run while the components serve.
     """
     logs.configure(format="json" if log_format == "json" else "text", level=level)
     sys.setswitchinterval(SWITCH_SECONDS)
@@ -79,7 +80,10 @@ def serve(
 
 
 def serve_systems(systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:
-    """Like ``serve`` with a single stage. This is the ``Serve`` callback passed to drop-in programs."""
+    """Run the ``systems``, given as configurations by name, until SIGTERM or SIGINT, and return the exit code.
+
+    This is the ``Serve`` callback passed to drop-in programs.
+    """
     return serve([lambda: systems], log_format=log_format, level=level)
 
 

@@ -18,9 +18,10 @@ def require_current_store(layout: Layout, store: str) -> None:
 
 
 def require_usable_store(layout: Layout, store: str) -> None:
-    """Check the store selected for ``sextant up``, including the check of ``require_current_store``.
+    """Check that ``sextant up`` may use ``store``: an ``etcd://`` URL, or "" for the embedded store.
 
-    Raise if etcd is selected before the embedded store was migrated, or if its TLS files are missing.
+    Raise if the embedded store is selected after it was migrated to etcd, if etcd is selected before that migration, or
+    if etcd's TLS files are missing.
     """
     require_current_store(layout, store)
     if not store:

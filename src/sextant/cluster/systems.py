@@ -1,4 +1,4 @@
-"""The table of a cluster's systems ("systems"), each of which runs as one process.
+"""The table of a cluster's systems, such as the control plane and the node. Each runs as one process.
 
 Used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs.
 """
@@ -54,22 +54,22 @@ class System:
     name: str
     summary: str
     stands_for: tuple[str, ...] = ()
-    """The upstream programs that it replaces."""
+    """The upstream programs that the system replaces."""
     ports: tuple[int, ...] = ()
-    """Its default loopback ports."""
+    """The system's default loopback ports."""
     needs: tuple[str, ...] = ()
-    """The host programs that it requires."""
+    """The host programs that the system requires."""
     after: tuple[str, ...] = ()
-    """The systems that must start before it."""
+    """The systems that must start before this one."""
     factory: tuple[str, str] = ("", "")
     """The kind and type of the factory that must be registered for this system to be available.
 
     Empty if it is always available.
     """
     arguments: Callable[[Layout], list[str]] | None = None
-    """Builds its command line, if that is not ``run NAME --data-dir DIRECTORY``."""
+    """Builds the system's command line, if that is not ``run NAME --data-dir DIRECTORY``."""
     is_optional: bool = False
-    """Whether it starts only where ``up`` was given ``--with NAME``."""
+    """Whether the system starts only if ``up`` was given ``--with NAME``."""
     extra: str = ""
     """The Python package extra that must be installed for this system."""
     confinement: Confinement | None = None

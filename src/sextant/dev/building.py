@@ -85,7 +85,7 @@ def source_snapshot(source: Source) -> Snapshot:
 
 
 async def build_artifact(source: Source, options: BuildOptions, cache: BuildCache) -> Artifact:
-    """Build the source's image into the cache, which the caller has locked."""
+    """Build a source folder's container image into the build cache, which the caller must have locked."""
     snapshot = await asyncio.to_thread(source_snapshot, source)
     if source.kind is BuildKind.PYTHON:
         image, destinations = await _build_python(PythonProject(source.directory), snapshot, cache)

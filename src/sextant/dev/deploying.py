@@ -51,7 +51,10 @@ class Deployer:
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
 
     async def apply(self, objects: Sequence[JSONObject], applied: list[Applied]) -> None:
-        """Apply the objects, workloads last. Each is appended to ``applied`` at once, for ``roll_back``."""
+        """Apply a project's Kubernetes objects, workloads last.
+
+        Each result is appended to ``applied`` at once, so that the caller can roll back after a failure partway.
+        """
         if await self._get(NAMESPACES, self._namespace, "") is None:
             await self._create_namespace()
         has_definitions = any(obj["kind"] == "CustomResourceDefinition" for obj in objects)

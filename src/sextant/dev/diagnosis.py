@@ -55,7 +55,10 @@ def is_rolled_out(obj: JSONObject) -> bool:
 
 
 def find_problem(obj: JSONObject, pods: Sequence[JSONObject]) -> Problem:
-    """Return the gravest problem of a workload that is not rolled out. ``pods`` are those of its newest revision."""
+    """Return the most serious reason why the workload ``obj`` is not rolled out.
+
+    ``pods`` are those of its newest revision.
+    """
     problems = [problem for pod in pods for problem in _pod_problems(pod)]
     if obj["kind"] == "Job":  # its own backoffLimit says how often it may crash
         failed = _condition(obj, "Failed", "True")

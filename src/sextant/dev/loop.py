@@ -124,7 +124,10 @@ class WatchLoop:
             self._progress("watching for changes; Ctrl-C ends that and leaves the application running")
 
     async def _sync(self, name: str, files: JSONObject) -> bool:
-        """Send the files to the source's containers. Return False if only a rebuild can deliver them."""
+        """Sync changed files into the running containers built from the source folder ``name``.
+
+        Return False if only a rebuild can deliver them.
+        """
         assert self._release is not None
         async with self._sync_lock:
             containers = self._containers(name, await self._pods())

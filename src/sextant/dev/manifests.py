@@ -66,7 +66,11 @@ def _is_manifest(file: Path) -> bool:
 
 
 def input_files(place: Path, root: Path) -> Snapshot:
-    """Return the files that rendering ``place`` may read. An overlay's bases are beside it, in the same top folder."""
+    """Return a snapshot of the files that rendering the manifest, chart or kustomization at ``place`` may read.
+
+    For a Kustomize overlay this is its whole top-level manifest folder below the project ``root``, since its bases are
+    beside it.
+    """
     if place.is_file():
         return snapshot_of_files([place])
     if place == root or (place / "Dockerfile").exists():  # the sources are here too

@@ -100,9 +100,9 @@ class Pipeline:
         self._deployer = Deployer(client, options.name, target.namespace)
 
     async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
-        """Build and deploy the project.
+        """Build and deploy the project, and return the new release.
 
-        Images of the previous release ``last`` are reused, except for the ``stale`` sources.
+        Images of the previous release ``last``, if any, are reused, except for the source folders named in ``stale``.
         """
         release = Release(await read_project(self.options, self.target.namespace), {}, {})
         try:
@@ -169,7 +169,10 @@ class Pipeline:
                 await self.client.clock.sleep(_POLL_SECONDS)
 
     async def _known_ports(self, release: Release, generated: list[str]) -> dict[str, int | None]:
-        """Return each generated workload's port: from the flag, the image, or the Service of an earlier run."""
+        """Return the container port of each workload in ``generated``, those that have no manifest.
+
+        It comes from ``--port``, the image, or the Service of an earlier run, and is None if unknown.
+        """
         selection = Selection(labels=f"{workloads.PROJECT_LABEL}={self.options.name}")
         services = (await self.client.list(SERVICES, self.target.namespace, selection=selection))["items"]
         earlier = {obj["metadata"]["name"]: [port["port"] for port in obj["spec"].get("ports", ())] for obj in services}

@@ -45,7 +45,7 @@ class LocalPorts:
         self._given: set[int] = set()
 
     def claim(self, port: int, wanted_by: JSONObject) -> int:
-        """Reserve a port for a Service.
+        """Reserve a localhost port for the Service ``wanted_by``, and return it.
 
         Raises:
             PortInUseError: another program or Service has it.
@@ -70,7 +70,10 @@ class LocalPorts:
         return labels.get(PROJECT_LABEL) == self._project and _key(holder)[0] == _key(wanted_by)[0]
 
     def choose(self, preferred: int, wanted_by: JSONObject) -> int:
-        """Reserve the port that the Service has already, else the preferred one, else the first free one from 8080."""
+        """Choose and reserve a localhost port for the Service ``wanted_by``.
+
+        It is the port that the Service already has, else ``preferred``, else the first free one from 8080.
+        """
         current = [port for port, holder in self._holders.items() if _key(holder) == _key(wanted_by)]
         for port in (*current, *([preferred] if preferred >= FIRST_UNPRIVILEGED_PORT else []), *_FALLBACK_PORTS):
             if port in current or port not in self._holders:
@@ -85,8 +88,8 @@ def expose(
     """Expose a project's workloads on localhost, adding the necessary LoadBalancer Services to ``objects``.
 
     Return the endpoints, the main one first. ``workloads`` are those that run the built images, by source name, the
-    main one first. The manifests' own LoadBalancers keep their ports. Every other workload with a port gets the Service
-    ``NAME-localhost``.
+    main one first. ``main_port`` is the localhost port requested for the main endpoint, if any. The manifests' own
+    LoadBalancers keep their ports. Every other workload with a port gets the Service ``NAME-localhost``.
     """
     balancers, endpoints = [], []
     for obj in filter(_is_load_balancer, objects):
@@ -122,7 +125,11 @@ def _published_ports(obj: JSONObject) -> list[int]:
 
 
 def _target(workload: JSONObject, objects: Sequence[JSONObject]) -> tuple[JSONObject, int, int | str] | None:
-    """Return a selector of the workload's pods, the port to prefer at localhost, and the pods' port."""
+    """Return the pod selector, preferred localhost port and target port for exposing a workload.
+
+    They come from a Service in ``objects`` that selects it, else from its containers' ports. Return None if neither
+    gives them.
+    """
     template = pod_template(workload) or {}
     declared = [port for container in template["spec"]["containers"] for port in container.get("ports") or ()]
     numbers = [port["containerPort"] for port in declared if _is_tcp(port, "containerPort")]

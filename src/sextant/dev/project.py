@@ -47,9 +47,10 @@ def find_sources(root: Path, name: str) -> list[Source]:
 
 
 def select_sources(sources: list[Source], root: Path, named_images: Collection[str]) -> list[Source]:
-    """Select the source folders to build.
+    """Select the source folders to build into images.
 
-    If the root folder is built, a subfolder is built only if a manifest refers to its image.
+    If the project's ``root`` folder is built, a subfolder is built only if its name is in ``named_images``, the images
+    that the manifests refer to.
     """
     if sources and sources[0].directory == root:
         others = (source for source in sources[1:] if source.name in named_images and source.name != sources[0].name)

@@ -31,7 +31,7 @@ def reloader_config_map(name: str, namespace: str) -> JSONObject:
 
 
 def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | None:
-    """Build the ``files`` of a sync request for the changed files.
+    """Build the ``files`` payload that syncs the ``changed`` files into containers running ``artifact``.
 
     Return None if any change requires an image rebuild.
     """
@@ -54,7 +54,11 @@ def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | Non
 
 
 async def send_files(client: RestClient, pod: JSONObject, container: str, files: JSONObject) -> tuple[str, str]:
-    """Sync files to the reloader process in a container, and return the status and the detail of its reply."""
+    """Send changed files to the reloader process that runs the application in a container.
+
+    ``files`` maps container paths to their base64 data and mode. Return the reply's status (``restarted``,
+    ``unchanged``, ``invalid`` or ``failed``) and its detail message.
+    """
     request_id = uuid.uuid4().hex[:8]
     # The first line end terminates what a broken connection may have left of an earlier request.
     request = b"\n" + orjson.dumps({"id": request_id, "files": files}) + b"\n"

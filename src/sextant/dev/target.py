@@ -39,7 +39,10 @@ def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -
 
 
 def start_cluster(layout: Layout, *, may_install: bool) -> None:
-    """Return when the local cluster is ready and has a node, starting it if it does not run."""
+    """Start the local cluster unless it is running, and raise if it has no node.
+
+    With ``may_install``, the programs that a node needs are installed first if they are missing.
+    """
     is_running = supervisor_pid(layout) is not None
     if may_install and not is_running:
         preflight.install_programs(preflight.NODE_PROGRAMS)
@@ -91,7 +94,10 @@ class Target:
             await NodeImageStore(self.layout).load(image, name)
 
     async def remove_unused_images(self, sources: Sequence[str], keep: Sequence[str]) -> None:
-        """Remove from the node the earlier builds of these sources that no container uses."""
+        """Remove from the local node the unused images built earlier from the source folders named in ``sources``.
+
+        The image names in ``keep`` are spared.
+        """
         prefixes = tuple(f"{_LOCAL_REPOSITORY}/{self.namespace}/{source}:" for source in sources)
         if self.is_local:
             await NodeImageStore(self.layout).prune(

@@ -85,7 +85,7 @@ def service(name: str, selector: JSONObject, port: int, target_port: int | str) 
 
 
 def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> None:
-    """Set a container's image to the built one, and enable OpenTelemetry SDK injection.
+    """Set ``image`` on a container of the workload ``obj``, and enable OpenTelemetry SDK injection.
 
     If ``node`` is given, the pod is pinned to it, as only that node has the image.
     """
@@ -113,7 +113,11 @@ def can_reload(container: JSONObject) -> bool:
 def add_reloader(
     obj: JSONObject, container: JSONObject, process: JSONObject, python: str, config_map: str, sync_token: str
 ) -> None:
-    """Start the container's command through ``reloader.py`` from ``config_map``. ``process`` is the image's config."""
+    """Wrap a container of the workload ``obj`` in ``reloader.py``, which restarts its command after a file sync.
+
+    The script is mounted from ``config_map`` and run by the image's interpreter ``python``. ``process`` is the image's
+    OCI config. ``sync_token`` identifies the build in a pod annotation.
+    """
 
     def literal(field: str) -> list[str]:
         return [word.replace("$", "$$") for word in process.get(field) or ()]  # Kubernetes expands $(NAME)
@@ -130,7 +134,10 @@ def add_reloader(
 
 
 def mark_objects(objects: Sequence[JSONObject], project: str) -> None:
-    """Label objects and pods as the project's, and give each pod template its revision."""
+    """Label objects and their pods with the ``project`` name.
+
+    Each pod template also gets a revision annotation: a hash of it and of the ConfigMaps and Secrets that it refers to.
+    """
     configuration = [obj for obj in objects if obj["kind"] in ("ConfigMap", "Secret")]
     for obj in objects:
         section(obj, "metadata", "labels")[PROJECT_LABEL] = project

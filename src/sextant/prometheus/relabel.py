@@ -94,7 +94,9 @@ class Rule(Settings):
     """The name validation scheme (UTF-8 or legacy) that applies to this rule. Set by ``validate``."""
 
     def validate(self, names: ValidationScheme) -> None:
-        """Check that the rule's fields are valid for its action.
+        """Check that the relabeling rule's fields are valid for its action.
+
+        ``names`` is the label name validation scheme to use if the rule has none yet.
 
         Raises:
             SettingsError: with Prometheus' message.
@@ -157,7 +159,10 @@ class Step:
 
 
 def explain(rules: Sequence[Rule], labels: Mapping[str, str]) -> list[Step]:
-    """Return the labels after each rule, up to the one that drops them."""
+    """Apply relabeling rules to a copy of ``labels``, and return the result of each rule.
+
+    The list ends with the rule that drops the label set, if one does.
+    """
     steps: list[Step] = []
     current = dict(labels)
     for rule in rules:

@@ -64,7 +64,10 @@ Policy = AdmissionPolicy | ClusterAdmissionPolicy
 
 
 def unique_name(policy: Policy) -> str:
-    """Return a policy's webhook name. It joins with a dot, as Kubewarden's dash would let two namespaces collide."""
+    """Return a policy's webhook name: ``namespaced-NAMESPACE.NAME`` or ``clusterwide-NAME``.
+
+    Kubewarden joins namespace and name with a dash, which would let policies of two namespaces collide.
+    """
     return f"namespaced-{policy.namespace}.{policy.name}" if policy.namespace else f"clusterwide-{policy.name}"
 
 

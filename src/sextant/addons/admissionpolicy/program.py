@@ -24,9 +24,10 @@ class ProgramGuest(Guest):
         return data
 
     def call_host(self, *places: int) -> int:
-        """Handle a call from the WASI policy to the host.
+        """Handle a call from the WASI policy to the host, and return 0 on success or 1 on error.
 
-        The response or error replaces the rest of its standard input.
+        ``places`` holds a pointer and a length for each of binding, namespace, operation and payload. The response or
+        error replaces the rest of the policy's standard input.
         """
         response, error = ask_host(self._host_call, self.memory, places)
         self._input = bytearray(error or response)

@@ -52,7 +52,7 @@ def check_policy(review: Review[object]) -> None:
 
 @admission_rule(*_POD_SPECS, name="image-policy-digests", mutating=True, timeout_seconds=30)
 async def pin_digests(review: Review[object]) -> None:
-    """Pin each tag to its digest if a policy's decision depends on the digest."""
+    """Rewrite each new image tag in the admitted object to a digest, if an image policy needs the digest."""
     policies = await _policies(review)
     for use, image in _new_images(review) if policies else ():
         asking = [policy for policy in policies if not image.digest and policy.needs_digest(image)]
@@ -68,7 +68,10 @@ async def pin_digests(review: Review[object]) -> None:
 
 @admission_rule(*_POD_SPECS, name="image-policy", timeout_seconds=30)
 async def verify_images(review: Review[object]) -> None:
-    """Verify new images. In a namespace with the include label, images that no policy matches are denied too."""
+    """Verify the images that an admission request introduces against the ClusterImagePolicies.
+
+    In a namespace that opts in with sigstore's ``include`` label, images that no policy matches are denied too.
+    """
     policies = await _policies(review)
     namespace = await review.objects.find("", "namespaces", "", review.namespace)
     is_strict = namespace is not None and (namespace["metadata"].get("labels") or {}).get(INCLUDE_LABEL) == "true"
@@ -137,9 +140,10 @@ def _uses(spec: JSONObject) -> Iterator[_Use]:
 
 
 def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
-    """Yield the images that this request introduces, so that older objects can still be scaled and deleted.
+    """Yield the images that an admission request introduces, each with the field that holds it.
 
-    A workload owned by a controller must keep its owner's template. Its pods are checked like all others.
+    Unchanged images are skipped, so that older objects can still be scaled and deleted. A workload owned by a
+    controller is skipped too, as it must keep its owner's template; its pods are checked like all others.
     """
     owners = review.object["metadata"].get("ownerReferences") or ()
     if not review.resource.startswith("pods") and any(owner.get("controller") for owner in owners):

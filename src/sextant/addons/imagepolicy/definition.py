@@ -9,7 +9,10 @@ _RBAC = "rbac.authorization.k8s.io"
 
 
 def manifests() -> list[JSONObject]:
-    """Return the manifests. The CRD keeps unknown fields for admission to reject, as pruning could weaken a policy."""
+    """Return the ClusterImagePolicy CRD and the RBAC objects that let nodes read it.
+
+    The CRD keeps unknown fields for admission to reject, as pruning them could weaken a policy.
+    """
     schema = {
         "type": "object",
         "properties": {"spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},

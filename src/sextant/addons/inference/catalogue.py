@@ -71,7 +71,7 @@ class Catalogue:
         self.problems.pop(name, None)
 
     def find(self, name: str, version: str = "") -> Version:
-        """Return the named version, or by default the newest."""
+        """Return the given version of the model ``name``, or its newest if ``version`` is empty."""
         if name not in self.rollouts:
             cause = f"is unavailable: {self.problems[name]}" if name in self.problems else "is not found"
             raise UnknownModelError(f"Request for unknown model: '{name[:200]}' {cause}")
@@ -81,7 +81,10 @@ class Catalogue:
         raise UnknownModelError(f"Request for unknown model: '{name}' version {version[:40]} is not found")
 
     def choose(self, name: str, version: str = "") -> Version:
-        """Return the named version, or by default the next one according to the traffic split."""
+        """Return the version of the model ``name`` that serves a request.
+
+        If ``version`` is empty, the canary traffic split decides.
+        """
         found = self.find(name, version)
         return found if version else self.rollouts[name].next()
 
@@ -94,9 +97,10 @@ class Catalogue:
         arrival: float | None = None,
         max_wait: float = math.inf,
     ) -> Prediction:
-        """Run inference on a model version.
+        """Run a model version on the ``inputs`` tensors, and return the outputs named in ``outputs``.
 
-        The request is dropped if it has not started within ``max_wait`` seconds of ``arrival``, which defaults to now.
+        The request is dropped if it has not started within ``max_wait`` seconds of ``arrival``, a monotonic time that
+        defaults to now.
         """
         arrival = self.clock.monotonic() if arrival is None else arrival
         try:

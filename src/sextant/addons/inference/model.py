@@ -101,9 +101,9 @@ class Model:
 
 
 def _fits(wanted: tuple[int, ...], given: tuple[int, ...]) -> bool:
-    """Whether a shape matches the declared one.
+    """Whether the tensor shape ``given`` matches the declared shape ``wanted``, in which -1 matches any size.
 
-    An empty declaration may mean scalar or unknown; onnxruntime decides.
+    An empty declaration may mean scalar or unknown, so it matches here and onnxruntime decides.
     """
     return not wanted or (len(wanted) == len(given) and all(a in (-1, b) for a, b in zip(wanted, given, strict=True)))
 

@@ -99,7 +99,7 @@ def places_in(directory: Path) -> dict[str, Path]:
 
 
 def model_files(place: Path) -> dict[str, Path]:
-    """Return the files of one model by version, oldest first."""
+    """Return a model's ONNX files by version, oldest first. ``place`` is its file or folder in the repository."""
     if place.is_file():
         return {"1": place}
     config = _read_config(place / "config.pbtxt")

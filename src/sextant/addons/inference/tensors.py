@@ -75,7 +75,10 @@ def _texts(declared: TensorType, data: bytes | memoryview, count: int) -> list[b
 
 
 def from_values(declared: TensorType, values: Sequence[Any]) -> Tensor:
-    """Build a tensor from flat or nested values in row-major order. Values are never truncated or wrapped to fit."""
+    """Build a tensor of the ``declared`` type and shape from flat or nested values in row-major order.
+
+    Values are never truncated or wrapped to fit the type.
+    """
     dtype, count = declared.layout()
     while (types := set(map(type, values))) == {list}:
         values = list(chain.from_iterable(values))

@@ -26,7 +26,10 @@ class WorkerPool:
     async def run(
         self, model: Model, inputs: Mapping[str, Tensor], outputs: Sequence[str], deadline: float
     ) -> dict[str, Tensor]:
-        """Run a model. ``deadline`` is the latest monotonic time at which it may start."""
+        """Run a model on a worker thread, and return the output tensors named in ``outputs``.
+
+        The request is dropped if it has not started by ``deadline``, a monotonic time.
+        """
 
         def compute() -> dict[str, Tensor]:
             if self._clock.monotonic() > deadline:

@@ -30,7 +30,7 @@ _DOWNWARD_API = {
 
 @admission_rule("pods", name="otel-sdk", operations=("CREATE",), mutating=True)
 async def inject_sdk(review: Review[Any]) -> None:
-    """Configure the OpenTelemetry SDKs of a pod if it or its namespace asks for that."""
+    """Set the ``OTEL_*`` variables of a pod's containers, if it or its namespace has the ``inject-sdk`` annotation."""
     namespace = await review.objects.find("", "namespaces", "", review.namespace)
     annotations = {**meta.annotations(namespace or {"metadata": {}}), **meta.annotations(review.object)}
     choice = annotations.get(INJECT_SDK, "").lower()
@@ -46,7 +46,7 @@ async def inject_sdk(review: Review[Any]) -> None:
 
 
 def _chosen_containers(review: Review[Any], annotations: Mapping[str, str]) -> list[JSONObject]:
-    """Return the containers that the annotations name, or else the first."""
+    """Return the pod's containers that get SDK variables: those that its annotations name, or else the first."""
     spec = review.object.get("spec") or {}
     containers: list[JSONObject] = spec.get("containers") or []
     listed = next((annotations[key] for key in _CONTAINER_NAMES if annotations.get(key)), "")
@@ -111,7 +111,7 @@ def _resource_attributes(pod: JSONObject, namespace: str, container: str) -> dic
 
 
 def _workloads(pod: JSONObject) -> dict[str, str]:
-    """Return the name attributes of the pod's owners, the outermost first."""
+    """Return OpenTelemetry attributes such as ``k8s.deployment.name`` for a pod's owners, the outermost first."""
     found = {}
     for owner in pod["metadata"].get("ownerReferences") or ():
         kind, name = owner.get("kind", "").lower(), owner.get("name", "")

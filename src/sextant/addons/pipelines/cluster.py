@@ -71,7 +71,7 @@ class Cluster:
         ]
 
     async def find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
-        """Get an object from the API server, bypassing the cache."""
+        """Get an object from the API server, bypassing the cache. Return None if it is missing or ``name`` is empty."""
         try:
             return await self.client.get(resource, name, namespace) if name else None
         except StatusError as problem:
@@ -106,9 +106,9 @@ class Cluster:
         return await self._cached(resource, await self.client.patch(resource, own["name"], change, own["namespace"]))
 
     async def secrets_of(self, run: JSONObject, *lists: str) -> list[JSONObject]:
-        """Return the Secrets that a run's service account and pod template list in the given fields.
+        """Return the existing Secrets that a run's service account and pod template refer to.
 
-        An example of such a field is ``imagePullSecrets``.
+        ``lists`` names the fields to read, such as ``imagePullSecrets``.
         """
         namespace, spec = run["metadata"]["namespace"], run["spec"].get("taskRunTemplate", run["spec"])
         account = await self.find(SERVICEACCOUNTS, spec.get("serviceAccountName") or "default", namespace) or {}
@@ -130,9 +130,10 @@ class Cluster:
     async def advance(
         self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]
     ) -> Result | None:
-        """Reconcile one unfinished TaskRun or PipelineRun.
+        """Reconcile the unfinished TaskRun or PipelineRun whose ``NAMESPACE/NAME`` is ``key``.
 
-        ``step`` modifies a copy of the run and returns when to requeue it; the copy is then written to the API server.
+        ``step`` modifies a copy of the run and returns the Unix time at which to requeue it; the copy is then written
+        to the API server. Return None if no requeue is needed.
         """
         seen = self.caches[resource].store.get(key)
         if seen is None or is_done(seen) or seen["metadata"].get("deletionTimestamp"):
@@ -150,7 +151,10 @@ class Cluster:
         return None if is_done(run) or wake == math.inf else Result(max(wake - self.now(), 0.01))
 
     async def _attempt(self, run: JSONObject, step: Callable[[JSONObject], Awaitable[float]]) -> float:
-        """Call ``step``, reporting a transient error in the run's condition while its timeout keeps running."""
+        """Call the reconcile function ``step`` on a run, and return the Unix time at which to requeue it.
+
+        A transient error is reported in the run's condition, and the run's timeout keeps running.
+        """
         try:
             return await step(run)
         except (StatusError, CodedError) as problem:

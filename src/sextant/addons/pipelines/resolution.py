@@ -46,7 +46,7 @@ class Resolved:
 async def resolve(
     cluster: Cluster, run: JSONObject, resource: ResourceType, reference: JSONObject, reason: str
 ) -> Resolved:
-    """Fetch the Task, Pipeline or StepAction that ``run`` refers to.
+    """Fetch the Task, Pipeline or StepAction that ``reference``, such as a ``taskRef`` of ``run``, names.
 
     Raise ``RunError`` with ``reason`` if it is not found.
     """

@@ -156,7 +156,10 @@ def settings_for(
     advertise_address: str | None = None,
     store: str | None = None,
 ) -> ClusterSettings:
-    """Return the previous ``up``'s settings, overridden by this one's flags."""
+    """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
+
+    Each other parameter is a flag's value, or None if the flag was not given.
+    """
     from sextant.cluster.supervision.preflight import can_run_node
     from sextant.cluster.systems import NODE, systems
 

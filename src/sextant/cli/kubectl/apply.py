@@ -135,7 +135,7 @@ def _same(before: JSONObject, after: JSONObject) -> bool:
 
 
 async def _established(session: Session, name: str) -> None:
-    """Wait until a new CRD is Established, so that its custom resources can be applied by the same command."""
+    """Wait until the new CRD ``name`` is Established, so that the same command can apply its custom resources."""
     deadline = session.clock.monotonic() + ESTABLISHED_SECONDS
     while session.clock.monotonic() < deadline:
         crd = await session.client.get(CUSTOMRESOURCEDEFINITIONS, name)

@@ -195,7 +195,7 @@ class Getter:
             self._show_event("ADDED", target, obj, writer)
 
     async def _follow(self, session: Session, target: Target, namespace: str, query: Query, writer: TableWriter) -> str:
-        """Print watch events until the server ends the watch; return the resourceVersion to resume from."""
+        """Print the events of one watch until the server ends it, and return the resourceVersion to resume from."""
         accept = JSON if self._printer else ACCEPT_TABLE
         asked = [*query, ("watch", "true"), ("allowWatchBookmarks", "true")]
         version = dict(query)["resourceVersion"]

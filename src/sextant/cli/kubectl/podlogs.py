@@ -63,7 +63,7 @@ async def print_logs(session: Session, words: tuple[str, ...], request: LogReque
 
 
 async def _sources(session: Session, words: tuple[str, ...], request: LogRequest) -> list[tuple[JSONObject, str]]:
-    """Return the pods and containers whose logs are requested."""
+    """Return the (pod, container name) pairs whose logs are requested, by the arguments ``words`` or by a selector."""
     if request.selector:
         pods = await pods_of(session, request.selector)
         if not pods:

@@ -62,7 +62,10 @@ def container_names(pod: JSONObject, *, init: bool = True) -> list[str]:
 
 
 def choose_container(pod: JSONObject, wanted: str) -> str:
-    """Return the requested container, or the pod's default, which is noted on stderr if there are several."""
+    """Return the container name ``wanted`` if the pod has it, or the pod's default container if it is empty.
+
+    The default is noted on stderr if the pod has several containers.
+    """
     name = pod["metadata"]["name"]
     if wanted:
         if wanted not in container_names(pod):

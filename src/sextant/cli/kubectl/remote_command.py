@@ -44,7 +44,7 @@ class ExecRequest:
 
 
 async def run_command(session: Session, request: ExecRequest) -> int:
-    """Run the command and return its exit code."""
+    """Run a command in a pod's container, like ``kubectl exec``, and return its exit code."""
     pod = (await named_pods(session, request.target))[0]
     phase = (pod.get("status") or {}).get("phase")
     if phase in {"Succeeded", "Failed"}:

@@ -90,7 +90,10 @@ async def whatif_apply(session: Session, files: Sequence[str], config: Path | No
 
 
 def _tell(moves: Sequence[Move], nothing: str) -> int:
-    """Print each pod's simulated placement. The exit code reports whether all pods are schedulable."""
+    """Print each pod's simulated placement, or the message ``nothing`` if there are no pods.
+
+    Return the exit code, which is a failure if any pod is unschedulable.
+    """
     if not moves:
         click.echo(nothing)
         return exit_codes.OK

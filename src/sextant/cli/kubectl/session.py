@@ -95,7 +95,7 @@ def _timeout(text: str) -> float:
 
 
 def run(connection: Connection, work: Callable[[Session], Awaitable[int]]) -> int:
-    """Run ``work`` on a session that is closed after it; returns the exit code."""
+    """Open an API session with the ``connection`` flags, run ``work`` on it, close it, and return the exit code."""
 
     async def main() -> int:
         session = open_session(connection)

@@ -25,7 +25,10 @@ class Target:
 
 
 async def resolve(session: Session, words: Sequence[str]) -> list[Target]:
-    """Resolve resource arguments to targets, in order. Adjacent arguments of one type are merged."""
+    """Resolve kubectl resource arguments, such as ``pod a b`` or ``deploy/x``, to resource types with names.
+
+    The order is kept, and adjacent arguments of one type are merged.
+    """
     if not words:
         raise click.ClickException(NEED_TYPE)
     if any("/" in word for word in words):
@@ -65,7 +68,7 @@ def _merged(targets: list[Target]) -> list[Target]:
 
 
 def scope(target: Target, namespace: str, *, all_namespaces: bool = False) -> str:
-    """Return the namespace for the target's URL; empty for all namespaces and for cluster-scoped resources."""
+    """Return the namespace for requests about ``target``; "" for all namespaces or a cluster-scoped resource."""
     return "" if all_namespaces or not target.type.namespaced else namespace
 
 

@@ -55,11 +55,11 @@ class Needs:
 
 
 def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_") -> Needs:
-    """Compute the host paths and privileges that a configuration file requires.
+    """Compute the host paths and privileges that a system's configuration file requires in its sandbox.
 
-    Included files and overriding environment variables are read too. Relative paths are resolved against ``base``.
-    Included files at or below ``untrusted`` are not read: the system may write there, and must not widen its own
-    access.
+    Included files are read too, as are overriding environment variables, whose names begin with ``variable_prefix``.
+    Relative paths are resolved against ``base``. Included files at or below ``untrusted`` are not read: the system may
+    write there, and must not widen its own access.
     """
     needs, pending = Needs(), [(file, base)]
     variables = [
@@ -109,7 +109,11 @@ def fixed_part(pattern: Path) -> Path:
 
 
 def _note(needs: Needs, key: str, value: str, base: Path, *, is_rotated: bool) -> list[tuple[Path, Path]]:
-    """Record the access that one value needs, and return any configuration files it includes, with their base paths."""
+    """Add to ``needs`` the host paths and privileges that one configuration ``key`` and ``value`` require.
+
+    A relative path is resolved against ``base``. ``is_rotated`` marks a rotated output file, whose whole directory must
+    be writable. Return the configuration files that the value includes, each with its own base path.
+    """
     included = [(_absolute(name, base), base) for name in _FILE_REFERENCE.findall(value)]
     if _LISTENERS.fullmatch(key) and (port := _LOCAL_PORT.fullmatch(value)) and 0 < int(port[1]) < 1024:
         needs.has_privileged_port = True

@@ -55,6 +55,8 @@ class Follower:
     def update(self, pid: int, named_by_objects: list[Path]) -> None:
         """Bind-mount new or replaced host paths into the sandbox of ``pid``, and unmount deleted ones.
 
+        ``named_by_objects`` lists extra host paths that API objects refer to, such as models.
+
         Raises:
             ConfigError: an output path cannot be created; all other mounts have been updated.
 

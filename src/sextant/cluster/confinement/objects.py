@@ -29,6 +29,7 @@ async def model_paths(client: RestClient, own_volumes: Path | None = None) -> li
     """Return the host paths to mount into the inference server's sandbox.
 
     Those are the paths that the egress policy allows, and the volumes that InferenceServices name with ``pvc://``.
+    ``own_volumes`` is the directory of the node's provisioned volumes.
     """
     claims = {
         (service["metadata"]["namespace"], uri.removeprefix("pvc://").partition("/")[0])

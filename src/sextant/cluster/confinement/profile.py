@@ -80,7 +80,8 @@ def profile_of(
 ) -> Profile:
     """Compute a system's current sandbox profile, and create the missing files and directories that it will write.
 
-    With ``is_update``, installed software is left out, except for files that get replaced on a running machine.
+    ``named_by_objects`` lists extra host paths that API objects refer to, such as models. With ``is_update``, for a
+    sandbox that already runs, installed software is left out, except for files that get replaced on a running machine.
     """
     declared, override = system.confinement, load_overrides(layout).get(system.name, Override())
     assert declared is not None, "only asked for a system that is confined"
@@ -121,9 +122,10 @@ def _registry_hosts() -> set[Path]:
 
 
 def _named_grants(needs: Needs, layout: Layout, own: tuple[Path, ...], problems: list[str]) -> Iterator[Grant]:
-    """Yield the sandbox mounts for paths named in the configuration.
+    """Yield the sandbox mounts for the paths that a system's configuration names.
 
-    Paths in writable directories are skipped, as the system could plant symlinks there.
+    ``own`` lists the system's own writable directories. Paths in writable directories are skipped, as the system could
+    plant symlinks there. Errors for output paths that cannot be created are appended to ``problems``.
     """
     written = {*own, *(path for path in needs.written_directories if not layout.root.is_relative_to(path))}
 
@@ -179,9 +181,9 @@ def _with_real_path(grant: Grant) -> set[Grant]:
 
 
 def _around(grant: Grant, data_directory: Path) -> Iterator[Grant]:
-    """Yield a sandbox mount without exposing the data directory.
+    """Yield the sandbox mount ``grant``, or substitutes if it would expose the cluster's data directory.
 
-    A directory that contains it is replaced by mounts of its other entries.
+    A directory that contains the data directory is replaced by mounts of its other entries.
     """
     real = Path(os.path.realpath(grant.path))
     if not data_directory.is_relative_to(real):

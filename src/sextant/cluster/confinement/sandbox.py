@@ -153,7 +153,8 @@ def drop_privileges(kept: Collection[str] = ()) -> None:
 def _enter_landlock_domain(abi: int) -> None:
     """Restrict this process with Landlock, which blocks ptrace and ``/proc/PID/root`` access to outside processes.
 
-    The ruleset handles one file access right, because that also forbids mounting.
+    ``abi`` is the kernel's Landlock version. The ruleset handles one file access right, because that also forbids
+    mounting.
     """
     scopes = _LANDLOCK_SCOPE_SIGNAL if abi >= LANDLOCK_SCOPES_ABI else 0
     attributes = struct.pack("=3Q", _LANDLOCK_ACCESS_FS_REFER, 0, scopes)
@@ -176,7 +177,7 @@ def _furnish(root: Path, working_directory: Path) -> None:
 def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Grant, int]:
     """Create a detached bind mount for each granted path that exists, parent directories first.
 
-    Return their descriptors.
+    Return each mount's file descriptor, which is closed when ``stack`` exits.
     """
     trees = {}
     for grant in sorted(grants, key=lambda grant: (grant.path.resolve() != grant.path, grant)):
@@ -192,9 +193,10 @@ def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Gra
 
 
 def _attach_all(trees: dict[Grant, int], revoked: Collection[Path]) -> None:
-    """Attach the detached mounts and unmount the ``revoked`` paths. Must run inside the sandbox's mount namespace.
+    """Attach the detached bind mounts ``trees`` (descriptors by grant) and unmount the ``revoked`` paths.
 
-    Mount points are created through a private, writable clone of the read-only root.
+    Must run inside the sandbox's mount namespace. Mount points are created through a private, writable clone of the
+    read-only root.
     """
     skeleton = _open_tree(Path("/"), 0)
     try:

@@ -44,7 +44,10 @@ def _static(name: str, address: str, **settings: object) -> JSONObject:
 
 
 def _kubelet(layout: Layout, server: str, path: str) -> JSONObject:
-    """Return a kubelet scrape job that goes through the API server's proxy, so one certificate works for all nodes."""
+    """Return the scrape job for the kubelets' metrics ``path``.
+
+    It goes through the node proxy of the API server at ``server``, so one certificate works for all nodes.
+    """
     labels = {
         "__address__": server,
         "__metrics_path__": f"/api/v1/nodes/$1/proxy{path}",

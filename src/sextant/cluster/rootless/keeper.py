@@ -31,7 +31,10 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 def fork(work: Callable[[], None]) -> int:
-    """Run ``work`` in a forked child, printing any failure to standard error."""
+    """Run ``work`` in a forked child and return the child's pid.
+
+    If ``work`` raises, the child prints the error and exits with 1.
+    """
     pid = os.fork()
     if pid:
         return pid
@@ -48,7 +51,10 @@ def succeeded(pid: int) -> bool:
 
 
 def take_lock(lock: int) -> None:
-    """Acquire the lock, waiting for processes that only probe it. Exit if another process holds it."""
+    """Take an exclusive flock on the descriptor ``lock``, waiting for processes that only test it.
+
+    Exit if another process keeps holding it.
+    """
     for _ in range(LOCK_SECONDS * 100):
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -85,7 +91,10 @@ def main(directory: str, uid_map: str, gid_map: str) -> int:
 
 
 def make_pid_namespace(lock: int) -> None:
-    """Fork the init process of a new PID namespace, write its pid to the lock file, and wait until it is ready."""
+    """Fork the init process of a new PID namespace, and wait until it is ready.
+
+    Its pid is written to the lock file that is open as the descriptor ``lock``.
+    """
     check(libc.unshare(CLONE_NEWPID | CLONE_NEWNS), "make pid and mount namespaces")
     reader, writer = os.pipe()
     keeper = fork(lambda: keep(writer, lock))
@@ -122,7 +131,11 @@ def separate_mounts() -> None:
 
 
 def connect_outside(unshared: int, connected: int) -> None:
-    """Exec slirp4netns, which gives the network namespace outbound connectivity."""
+    """Exec slirp4netns, which gives the network namespace outbound connectivity.
+
+    It first waits on the pipe ``unshared`` for the namespace to exist. slirp4netns reports readiness on the pipe
+    ``connected``.
+    """
     os.read(unshared, 1)
     os.set_inheritable(connected, True)
     os.execvp(SLIRP[0], [*SLIRP, f"--ready-fd={connected}", "/proc/1/ns/net", "tap0"])  # noqa: S606 - fixed words
@@ -147,7 +160,10 @@ def reap() -> None:
 
 
 def attempt() -> int:
-    """Test whether the namespaces can be created. Distributions restrict them in different ways, some partly."""
+    """Test whether this user can create the rootless namespaces, and return the exit code: 0 if so.
+
+    Distributions restrict them in different ways, some only partly.
+    """
     maps = {"setgroups": "deny", "uid_map": f"0 {os.getuid()} 1", "gid_map": f"0 {os.getgid()} 1"}
     check(libc.unshare(CLONE_NEWUSER | CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET), "make namespaces")
     for name, text in maps.items():

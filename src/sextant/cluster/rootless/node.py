@@ -107,7 +107,10 @@ async def _run(keeper: int, layout: Layout, settings: ClusterSettings, arguments
 
 
 def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterator[PortForwarder]:
-    """Yield the port forwarders through which a rootless node and its pods reach the systems on the host."""
+    """Yield the port forwarders through which a rootless node and its pods reach the systems on the host.
+
+    ``inside`` opens a socket in the node's network namespace.
+    """
 
     def before_the_bridge() -> socket.socket:
         sock = inside()
@@ -126,7 +129,8 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
 def _sockets_inside(keeper: int) -> SocketMaker:
     """Join the rootless node's user namespace as root.
 
-    Return a function that opens sockets in its network namespace.
+    ``keeper`` is the pid of the process that holds the node's namespaces. Return a function that opens sockets in its
+    network namespace.
     """
     handle = os.open(f"/proc/{keeper}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
     try:

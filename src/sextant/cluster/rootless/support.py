@@ -68,7 +68,10 @@ def user_name() -> str:
 
 
 def id_range(kind: str) -> tuple[int, int]:
-    """Return the first id and size of the user's largest range in /etc/subuid or /etc/subgid, or (0, 0)."""
+    """Return the first id and size of the user's largest subordinate id range, or (0, 0) if there is none.
+
+    ``kind`` is ``subuid`` or ``subgid``, the file in /etc to read.
+    """
     names = {user_name(), str(os.getuid())}
     own = [(first, size) for owner, first, size in _ranges(kind) if owner in names]
     return max(own, key=lambda found: found[1], default=(0, 0))

@@ -128,7 +128,10 @@ def _is_on_etcd(layout: Layout) -> bool:
 
 @contextmanager
 def _running_store(layout: Layout) -> Iterator[Path | None]:
-    """Yield a copy of the store if the cluster runs, else None. Afterwards, warn of volumes that were written to."""
+    """Yield the path of a copy of the running cluster's store, or None if the cluster is stopped.
+
+    On exit, warn of the persistent volumes that were written to in the meantime.
+    """
     if supervisor_pid(layout) is None:
         yield None
         return
@@ -212,9 +215,9 @@ def _undo_unfinished(layout: Layout) -> None:
 
 
 def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
-    """Record the paths that the restore will create.
+    """Write the restore journal: the paths that extracting ``members`` will create, so that a retry can delete them.
 
-    A new directory covers its contents; existing ones are excluded.
+    A new directory stands for all its contents; existing directories are not listed.
     """
     paths = set()
     for member in members:
@@ -292,7 +295,10 @@ def _delete(path: Path) -> None:
 
 
 def done_as_root(layout: Layout, *words: str) -> bool:
-    """Rerun ``sextant WORDS`` as root of a user namespace, if rootless; return False if that is unnecessary.
+    """Run ``sextant WORDS`` as root of the rootless node's user namespace, and return True.
+
+    Return False without running it if this user is root or cannot run a rootless node; the caller then does the work
+    itself.
 
     Raises:
         BackupError: the command failed; the message is its output.

@@ -12,9 +12,9 @@ from sextant.cluster.supervision.reserve import DiskReserve, is_full
 from sextant.foundation.clock import Clock
 
 RESERVE_SECONDS = 5.0
-"""The interval between checks of the disk reserve.
+"""The interval between checks of the disk reserve, the ballast files that are deleted when the disk is full.
 
-It gives the node time to evict a pod that would otherwise fill the next released piece too.
+It gives the node time to evict a pod that would otherwise fill the next freed space too.
 """
 LOG_SECONDS = 10.0
 MAX_LOG_BYTES = 10 << 20
@@ -43,9 +43,10 @@ async def keep_logs_short(files: list[Path], clock: Clock) -> None:
 
 
 def rotate_log(file: Path, max_bytes: int = MAX_LOG_BYTES) -> None:
-    """Copy the end of a long log to ``NAME.1`` and truncate it, as logrotate's ``copytruncate`` does.
+    """Rotate a log that has reached ``max_bytes``: copy its end to ``NAME.1`` and truncate it.
 
-    The writer keeps its descriptor, so it can outlive the supervisor. Lines written during the copy may be lost.
+    As with logrotate's ``copytruncate``, the writer keeps its descriptor, so it can outlive the supervisor. Lines
+    written during the copy may be lost.
     """
     if not file.exists() or (size := file.stat().st_size) < max_bytes:
         return

@@ -148,7 +148,7 @@ def require_node(settings: ClusterSettings, layout: Layout) -> None:
 
 
 def require_ports(settings: ClusterSettings, layout: Layout | None = None) -> None:
-    """Raise if a port is in use, since the process that needs it would only crash-loop."""
+    """Raise if the API server's or the kubelet's port is in use, since that process would only crash-loop."""
     names = [system.name for system in chosen(settings)]
     last = (load_settings(layout) if layout else None) or ClusterSettings()
     if CONTROL_PLANE in names:

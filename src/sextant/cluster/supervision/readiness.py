@@ -95,7 +95,10 @@ async def check_pods_can_start(layout: Layout, name: str) -> None:
 
 
 async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:
-    """Check that the API server and the local node, if any, are ready."""
+    """Raise unless the API server and the local node, if any, are ready.
+
+    The node must have renewed its Lease after the Unix time ``since``.
+    """
     names = [system.name for system in chosen(settings)]
     if CONTROL_PLANE in names:
         await check_api(layout)

@@ -43,7 +43,7 @@ The supervisor, control plane and node are killed last of all; other systems are
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
-    """Start the supervisor in a session of its own and wait until the cluster is ready."""
+    """Start the supervisor in a session of its own, wait until the cluster is ready, and return the exit code."""
     arguments = [sys.executable, "-P", "-m", "sextant", "up", "--supervise", "--data-dir", str(layout.root)]
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
@@ -64,7 +64,10 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
 
 
 def join_running(layout: Layout) -> int:
-    """Wait for the cluster that a concurrent ``up`` started to become ready."""
+    """Wait until the cluster that a concurrent ``up`` started is ready, and return the exit code.
+
+    On success, print the path of its kubeconfig.
+    """
     settings = load_settings(layout) or ClusterSettings()
     code = wait_for_cluster(layout, settings, 0.0, lambda: None)
     if code == exit_codes.OK:

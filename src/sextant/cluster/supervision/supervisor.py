@@ -98,7 +98,7 @@ class ProcessSpec:
             process.kill()
 
     async def wait_ready(self, since: float) -> None:
-        """Wait until the most recently spawned process is ready."""
+        """Wait until the supervised process, last started at the Unix time ``since``, is ready."""
         if self.ready is not None:
             await self.ready(since)
         elif self._channel is not None:
@@ -110,7 +110,7 @@ class ProcessSpec:
             self._channel = None
 
     def why_ended(self, code: int) -> str:
-        """Return the exit reason: the fatal signal, or else the last line that this run logged."""
+        """Describe why the process exited with the return code ``code``: a hang, a signal, or its last log line."""
         if self.has_hung:
             return f"did not answer for {self.watchdog_seconds:.0f} s and was killed; its stacks are in {self.log_file}"
         if code < 0:

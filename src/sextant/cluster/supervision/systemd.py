@@ -42,7 +42,9 @@ def unit_path(name: str, *, is_user: bool) -> Path:
 
 
 def unit_text(layout: Layout, *, is_user: bool) -> str:
-    """Return the unit. It runs ``up`` without flags, so the cluster starts as it did the last time.
+    """Return the text of the systemd unit for the cluster: a user unit if ``is_user``, else a system unit.
+
+    It runs ``up`` without flags, so the cluster starts as it did the last time.
 
     Raises:
         SextantError: a path has characters that a unit file cannot hold.

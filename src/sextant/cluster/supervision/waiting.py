@@ -24,7 +24,7 @@ from sextant.foundation.clock import SystemClock
 READY_SECONDS = 90.0
 """The start-up timeout, which resets whenever another system becomes ready."""
 BROKEN_SECONDS = 5.0
-"""How long a ``BrokenServerError`` is tolerated."""
+"""How long start-up tolerates an API server that drops connections, or a node that cannot run containers."""
 HOPELESS_FAILURES = 3
 SHOWN_LINES = 10
 
@@ -77,7 +77,7 @@ class _Watch:
         self._progress.show(f"starting: {reason}")
 
     async def check(self, since: float) -> None:
-        """Check once that the cluster is ready and its supervisor is still running.
+        """Check once that the cluster started at the Unix time ``since`` is ready, and that its supervisor still runs.
 
         Raises:
             NotReadyError: it is not ready yet, or never will be.
@@ -126,7 +126,11 @@ class _Watch:
 def wait_for_cluster(
     layout: Layout, settings: ClusterSettings, since: float, supervisor_code: Callable[[], int | None]
 ) -> int:
-    """Return the exit code: OK once the cluster is ready, else FAILURE after saying why on stderr."""
+    """Wait until the cluster started at the Unix time ``since`` is ready, and return the exit code.
+
+    On failure the reason is printed to stderr. ``supervisor_code`` returns the supervisor's exit code, or None while it
+    runs.
+    """
     progress = Progress()
     watch = _Watch(layout, settings, supervisor_code, progress)
 

@@ -39,7 +39,10 @@ from sextant.wire.urls import join_host_port
 
 
 def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str = "") -> list[Stage]:
-    """Return the start-up stages: store and API server, then controllers and scheduler. Creates missing keys."""
+    """Return the control plane's start-up stages: store and API server, then controllers and scheduler.
+
+    ``store`` is an ``etcd://`` URL that overrides the one in ``settings``. Missing keys and certificates are created.
+    """
     store = store or settings.store
     require_current_store(layout, store)
     pki = ensure_identity(layout, settings, settings.certificate_names)
@@ -73,7 +76,10 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
-    """Return the scheduler's configuration, with leader election if control planes share an etcd cluster."""
+    """Return the scheduler's configuration.
+
+    ``is_shared`` means that several control planes use one etcd cluster, and enables leader election.
+    """
     from sextant.scheduler.config.file import read_configuration
     from sextant.scheduler.config.settings import SchedulerConfig
 
@@ -144,9 +150,10 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
 
 
 def worker_configs(root_ca: str, signer: ClusterPKI | None = None, *, leader_elect: bool = False) -> dict[str, Any]:
-    """Return the controllers' and scheduler's configurations.
+    """Return the controllers' and scheduler's configurations, by component name.
 
-    ``signer`` signs CSRs; a remote API server has none here.
+    ``root_ca`` is the CA certificate that the controllers publish to pods. ``signer`` is the PKI that signs CSRs, or
+    None if the API server is remote.
     """
     from sextant.controllers.context import ControllersConfig
 
@@ -156,7 +163,10 @@ def worker_configs(root_ca: str, signer: ClusterPKI | None = None, *, leader_ele
 
 
 def remote_controllers(path: Path) -> Stage:
-    """Return the stage for controllers of a remote API server. They publish the kubeconfig's CA as the root CA."""
+    """Return the start-up stage that runs the controllers against the API server in the kubeconfig at ``path``.
+
+    They publish the kubeconfig's CA as the root CA.
+    """
     config = remote_endpoint(path).config
     return lambda: {"controllers": worker_configs((config.ca_data or b"").decode(), leader_elect=True)["controllers"]}
 

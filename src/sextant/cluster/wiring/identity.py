@@ -26,7 +26,11 @@ logger = logging.getLogger("sextant.certificates")
 
 
 def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple[str, ...] = ()) -> ClusterPKI:
-    """Make or renew keys, certificates and the kubeconfigs of the administrator, the systems and this node."""
+    """Create or renew the cluster's keys, certificates and kubeconfigs.
+
+    The kubeconfigs are those of the administrator, the systems and this node. ``host_names`` are the SANs of the API
+    server's certificate.
+    """
     pki = ClusterPKI(layout.pki, SystemClock())
     pki.ensure(host_names)
     pki.front_proxy_client()
@@ -84,7 +88,10 @@ def write_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, us
 
 
 def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
-    """Update a kubeconfig's server, CA and client certificate, keeping the user's own edits."""
+    """Create or update the kubeconfig at ``path``, keeping any other edits made to it.
+
+    It gets the ``server`` URL, the CA, and the client certificate and key ``pair`` for the user entry ``user``.
+    """
     document = _document(path)
     fresh = _sealed(server, ca_file, pair, user).document()
     if not document:

@@ -53,7 +53,10 @@ class Unmarshaler(Decoder):
         self._depth = 0
 
     def section(self, node: Node, kind: type[S]) -> S:
-        """Decode a mapping into a section, and validate it if it had no type errors."""
+        """Decode a YAML mapping into the configuration class ``kind``.
+
+        The result is validated unless it had type errors.
+        """
         known = len(self.problems)
         found = kind(line=_line(node))
         if not isinstance(node, yaml.MappingNode):
@@ -182,7 +185,10 @@ class DiscoveryConfigs(Settings):
 
 
 def load(text: str | bytes, kind: type[S], kinds: Kinds | None = None, *, is_strict: bool = True) -> S:
-    """Decode a YAML document into a section; an empty one gives the defaults. ``is_strict`` rejects unknown fields.
+    """Decode a YAML document into the configuration class ``kind``.
+
+    An empty document gives the defaults. ``kinds`` holds the service discovery configuration classes by YAML key.
+    ``is_strict`` rejects unknown fields.
 
     Raises:
         SettingsError: the text is not YAML, or Prometheus would reject it.

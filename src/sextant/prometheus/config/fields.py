@@ -34,7 +34,7 @@ class Settings:
     """The line on which the section starts."""
 
     def check(self) -> None:
-        """Validate the section.
+        """Validate this configuration section after it is decoded.
 
         Raises:
             SettingsError: with Prometheus' message.
@@ -64,7 +64,7 @@ def without_empty(words: str) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class FieldSpec:
-    """Description of one field of a configuration section."""
+    """The description of one field of a configuration section, such as its YAML key and whether it is inlined."""
 
     name: str
     key: str
@@ -103,7 +103,10 @@ def _declared(section: type[Settings]) -> tuple[FieldSpec, ...]:
 
 
 def place_files(value: Any, directory: str) -> Any:
-    """Resolve all relative file paths against ``directory``, in place, and return the value."""
+    """Resolve the relative file paths in a configuration against ``directory``.
+
+    ``value`` is a section or one of its values. Sections are changed in place, and the resolved value is returned.
+    """
     if isinstance(value, FileName):
         return value.within(directory)
     if isinstance(value, Settings):

@@ -263,7 +263,9 @@ class HttpClient(Settings):
 
 
 def check_headers(headers: dict[str, str], authorization_words: str) -> None:
-    """Reject reserved headers in remote storage and tracing configurations.
+    """Reject reserved HTTP headers in remote storage and tracing configurations.
+
+    ``authorization_words`` is the error message for an ``Authorization`` header.
 
     Raises:
         SettingsError: with Prometheus' message.

@@ -38,7 +38,7 @@ def static_groups(found: DiscoveryConfigs) -> list[StaticGroup]:
 
 
 def discoverers(found: DiscoveryConfigs, registry: Registry) -> Iterator[tuple[str, Discoverer]]:
-    """Yield the discoverers of a job, each with a unique name.
+    """Yield a (unique name, discoverer) pair for each of a job's ``*_sd_configs`` entries in ``found``.
 
     Raises:
         UnsupportedDiscoveryError: the job uses an unimplemented mechanism; the others are yielded first.

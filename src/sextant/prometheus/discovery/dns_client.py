@@ -52,7 +52,7 @@ class ResolverSettings:
         return cls(tuple(servers), search=search, dots=dots)
 
     def names(self, name: str) -> Iterator[str]:
-        """Yield the names to query, in search order."""
+        """Yield the DNS names to try for ``name``, with and without the search domains, in the resolver's order."""
         if name.endswith("."):
             yield name
             return

@@ -38,7 +38,7 @@ class Answer:
 
 
 def make_query(name: str, type_: str) -> "Message":
-    """Return a recursive query with a random id.
+    """Build a recursive DNS query with a random id. ``type_`` is the record type, such as ``SRV``.
 
     Raises:
         MessageError: the name is invalid.

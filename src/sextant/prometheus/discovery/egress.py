@@ -8,11 +8,11 @@ from sextant.wire.egress import EgressPolicy, parse_address
 
 
 def target_egress(group: TargetGroup, target: Mapping[str, str], rules: Iterable[Rule]) -> EgressPolicy | None:
-    """Return the egress policy for scraping a target, or None if its target group has none.
+    """Return the egress policy (allowed addresses) for scraping a target, or None if its group is unrestricted.
 
-    Addresses that no tenant can choose are allowed in addition. One is an address written literally in a relabeling
-    rule, such as a blackbox exporter's. The other is a loopback pod IP: a node reports one only for a host-network pod,
-    which can reach loopback anyway.
+    It is the group's policy plus two kinds of address that no tenant can choose. One is an address written literally in
+    the relabeling ``rules``, such as a blackbox exporter's. The other is a loopback pod IP: a node reports one only for
+    a host-network pod, which can reach loopback anyway.
     """
     if group.egress is None:
         return None

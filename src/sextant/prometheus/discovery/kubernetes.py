@@ -147,7 +147,10 @@ class KubernetesDiscoverer:
         return changed
 
     def _find(self, kind: str, key: str) -> Object | None:
-        """Look up a referenced object and record the dependency."""
+        """Look up an object that the target group being built refers to, or return None if it is unknown.
+
+        The dependency is recorded, so that the group is rebuilt when that object changes.
+        """
         self._needed_by.setdefault((kind, key), set()).add(self._asking)
         self._needs.setdefault(self._asking, set()).add((kind, key))
         found = (informer.store.get(key) for informer in self._others.get(kind, ()))

@@ -31,14 +31,17 @@ def source_of(role: Role, key: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class GroupBuilder:
-    """Builds the target groups of one role. ``find`` looks up referenced objects."""
+    """Builds target groups from the Kubernetes objects of one discovery role, such as ``pod``.
+
+    ``find`` looks up the objects that they refer to.
+    """
 
     role: Role
     attached: AttachedMetadata
     find: Find
 
     def build(self, key: str, obj: Object) -> TargetGroup:
-        """Return the target group of an object."""
+        """Return the target group of the Kubernetes object ``obj``, whose informer cache key is ``key``."""
         make = {
             Role.POD: self._pod,
             Role.SERVICE: self._service,
@@ -92,7 +95,10 @@ class GroupBuilder:
         return labels
 
     def _owner_labels(self, namespace: str, owner: Object) -> Labels:
-        """Return labels that name the owner of a pod's controller, such as its Deployment."""
+        """Return meta labels for a pod's indirect owner, such as the Deployment above its ReplicaSet.
+
+        ``owner`` is the pod's controller owner reference.
+        """
         key = f"{namespace}/{owner.get('name', '')}"
         labels: Labels = {}
         if owner.get("kind") == "ReplicaSet" and self.attached.deployment:
@@ -368,7 +374,10 @@ def _reference_labels(endpoint: Object, kind: str) -> Labels:
 
 
 def _is_secondary(service: Object | None, found: Object) -> bool:
-    """Whether an EndpointSlice holds the secondary IP family of a dual-stack Service, and so duplicates targets."""
+    """Whether the EndpointSlice ``found`` holds the secondary IP family of a dual-stack Service.
+
+    Such a slice would duplicate the targets.
+    """
     spec = {} if service is None else service["spec"]
     families: list[str] = spec.get("ipFamilies") or []
     has_two = spec.get("ipFamilyPolicy") in {"PreferDualStack", "RequireDualStack"} and bool(families)

@@ -17,9 +17,9 @@ async def refresh_loop(
     publish: Publish,
     clock: Clock,
 ) -> None:
-    """Call ``refresh`` every ``interval`` seconds and publish its target groups.
+    """Call ``refresh`` every ``interval`` seconds and pass the target groups that it returns to ``publish``.
 
-    If it fails, the previous targets are kept.
+    If it fails, the previous targets are kept, and a warning names the discovery mechanism ``kind``.
     """
     while True:
         try:

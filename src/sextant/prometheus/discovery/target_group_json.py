@@ -19,10 +19,12 @@ class TargetListError(ValueError):
 def read_groups(
     text: bytes, *, is_yaml: bool, source: Callable[[int], str], labels: dict[str, str]
 ) -> list[TargetGroup]:
-    """Parse a list of target groups, adding ``labels`` to each. ``source`` names a group by its index.
+    """Parse the JSON or YAML target groups of file or HTTP discovery, adding ``labels`` to each.
+
+    ``source`` maps a group's index in the list to its ``source`` identifier.
 
     Raises:
-        TargetListError: the text is not such a list.
+        TargetListError: the text is not a list of target groups.
 
     """
     try:

@@ -178,7 +178,7 @@ class UnsupportedDiscovery(Settings):
 
     @property
     def instead(self) -> str:
-        """The message that suggests an alternative to the user."""
+        """The message that tells the user what to use instead of this unimplemented discovery mechanism."""
         return INSTEAD.format(kind=self.kind)
 
 

@@ -82,7 +82,10 @@ class WebClient:
         largest_reply: int = LARGEST_REPLY,
         egress: EgressPolicy | None = None,
     ) -> Reply:
-        """Send a request and return the response, whatever its status.
+        """Send an HTTP request and return the response, whatever its status.
+
+        ``largest_reply`` limits the response body, in bytes. ``egress``, if given, restricts the addresses that may be
+        contacted.
 
         Raises:
             RequestError: no complete response arrived in time.
@@ -199,6 +202,8 @@ def shown_url(url: str) -> str:
 def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str, str]], length: int) -> bytes:
     """Serialize the request line and headers for ``url``.
 
+    ``way`` is the direct or proxied route to the server, and ``length`` is the size of the body.
+
     Raises:
         RequestError: a header contains invalid characters.
 
@@ -210,7 +215,7 @@ def request_head(method: str, url: str, way: Route, headers: Sequence[tuple[str,
 
 
 async def exchange(connection: ClientConnection, method: str, head: bytes, body: bytes, largest_reply: int) -> Reply:
-    """Send a request on a connection and read the whole response.
+    """Send an HTTP request and read the whole response. ``head`` is the serialized request line and headers.
 
     Raises:
         BrokenConnectionError: the connection closed first.

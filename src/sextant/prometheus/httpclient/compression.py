@@ -18,7 +18,7 @@ _DAMAGE: Final = cast("type[Exception]", isal_zlib.error)
 
 
 async def unpacked(body: bytes, encoding: str, largest: int, clock: Clock) -> bytes:
-    """Decompress ``body``.
+    """Decompress a response body according to its ``Content-Encoding``: gzip, identity or none.
 
     Raises:
         BodyTooLargeError: the result exceeds ``largest`` bytes.

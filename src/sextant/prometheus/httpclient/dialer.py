@@ -67,7 +67,9 @@ class TlsSource:
 
 
 def route(origin: Origin, settings: Proxy, environment: Mapping[str, str] | None = None) -> Route:
-    """Choose between a direct connection and a proxy for an origin.
+    """Choose between a direct connection and a proxy for the server ``origin``.
+
+    ``environment`` maps URL schemes to proxies for ``proxy_from_environment``; None reads the process's variables.
 
     Raises:
         RequestError: the proxy's scheme is not supported.
@@ -91,7 +93,7 @@ def route(origin: Origin, settings: Proxy, environment: Mapping[str, str] | None
 
 
 async def connect(way: Route, tls: TlsSource, server_name: str, limits: ClientLimits) -> ClientConnection:
-    """Open a connection for requests to the origin.
+    """Open an HTTP connection along the route ``way``: directly to the server, or through its proxy.
 
     Raises:
         RequestError: dialing failed.

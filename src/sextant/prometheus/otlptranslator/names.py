@@ -27,7 +27,7 @@ class TranslationError(ValueError):
 
 
 class MetricKind(Enum):
-    """The metric type, as far as it affects the name's suffixes."""
+    """The type of an OTLP metric (counter, gauge or other), which determines the suffix of its Prometheus name."""
 
     GAUGE = 0
     COUNTER = 1
@@ -49,7 +49,7 @@ class Translation:
     """Preserve consecutive underscores in label names."""
 
     def metric(self, name: str, unit: str, kind: MetricKind) -> str:
-        """Translate a metric name.
+        """Translate an OTLP metric name to a Prometheus name. ``unit`` and ``kind`` determine its suffixes.
 
         Raises:
             TranslationError: the result is empty or invalid.
@@ -67,7 +67,7 @@ class Translation:
         return found
 
     def label(self, name: str) -> str:
-        """Translate a label name.
+        """Translate an OTLP attribute name to a Prometheus label name.
 
         Raises:
             TranslationError: the result is empty or invalid.
@@ -101,7 +101,10 @@ def unit_name(unit: str) -> str:
 
 
 def _unit_parts(unit: str) -> tuple[str, str]:
-    """Return the translated main unit and "per" unit. Annotations in braces are ignored."""
+    """Split an OTLP unit at its slash and translate both parts: ``By/s`` gives ``bytes`` and ``per_second``.
+
+    A part with an annotation in braces is ignored.
+    """
     main, _, per = (part.strip() for part in unit.partition("/"))
     main = "" if "{" in main or "}" in main else UNITS.get(main, main)
     per = "" if "{" in per or "}" in per else PER_UNITS.get(per, per)
@@ -128,7 +131,7 @@ def _escaped(name: str, unit: str, kind: MetricKind) -> str:
 
 
 def _with_suffixes(name: str, unit: str, kind: MetricKind) -> str:
-    """Append suffixes to an unescaped name. A suffix that is already present moves to the end."""
+    """Append unit and type suffixes to an unescaped metric name. A suffix that is already present moves to the end."""
     main, per = _unit_parts(unit)
     last = "total" if kind is MetricKind.COUNTER else "ratio" if kind is MetricKind.GAUGE and unit == "1" else ""
     for suffix in filter(None, (last, per)):

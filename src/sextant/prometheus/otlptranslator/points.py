@@ -39,7 +39,7 @@ def kind_of(metric: Any) -> MetricKind:
 
 
 def type_of(metric: Any) -> str:
-    """Return the Prometheus type of a metric that has data."""
+    """Return the Prometheus type, such as ``counter``, of an OTLP metric. The metric's ``data`` field must be set."""
     data: str = metric.WhichOneof("data")
     if data == "sum":
         return "counter" if metric.sum.is_monotonic else "gauge"

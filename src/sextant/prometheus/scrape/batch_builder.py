@@ -44,11 +44,14 @@ class BatchBuilder:
         self._exposed = self._ending = ()
 
     def new(self, columns: Columns) -> Sequence[Labels]:
-        """Return the series that were not in the last batch."""
+        """Return the series of the parsed scrape ``columns`` that were not in the target's last batch."""
         return () if columns.series is self._exposed else missing(columns.series, self._exposed)
 
     def batch(self, time: int, columns: Columns, report: Sequence[float]) -> Batch:
-        """Return the batch of a successful scrape."""
+        """Return the batch of a successful scrape at ``time``, in Unix milliseconds.
+
+        ``columns`` holds the scraped samples, and ``report`` the values of ``up`` and the ``scrape_*`` series.
+        """
         if columns.series is not self._layout.exposed:
             self._layout = _Layout(columns.series, self._reports)
         layout = self._layout
@@ -71,7 +74,10 @@ class BatchBuilder:
         )
 
     def empty(self, time: int, report: Sequence[float]) -> Batch:
-        """Return the batch of a failed scrape: the report series, and stale markers for all scraped series."""
+        """Return the batch of a failed scrape, with a stale marker for every previously scraped series.
+
+        Its only samples are ``up`` and the ``scrape_*`` series, whose values are in ``report``.
+        """
         gone = [labels for labels in self._left if labels not in self._reports]
         return Batch(time, self._reports, np.array(report), [*self._ending, *gone])
 
@@ -82,7 +88,7 @@ class BatchBuilder:
     def written(self, columns: Columns | None) -> None:
         """Update staleness tracking after the sink accepted a batch.
 
-        ``columns`` is None if it had no scraped samples.
+        ``columns`` holds the batch's scraped samples, or is None if there were none.
         """
         self._left = ()
         if columns is None:

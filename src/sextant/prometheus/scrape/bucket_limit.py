@@ -23,7 +23,9 @@ def finest_schema(factor: float) -> int:
 
 
 def limited(histogram: Histogram, max_buckets: int, finest: int) -> Histogram:
-    """Reduce a histogram to the bucket limit (0 means none) and to a schema no finer than ``finest``.
+    """Lower a native histogram's resolution until it has at most ``max_buckets`` buckets (0 means no limit).
+
+    ``finest`` is the highest schema that the result may have.
 
     Raises:
         ExpositionError: the number of buckets cannot be reduced enough.

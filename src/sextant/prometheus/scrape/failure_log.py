@@ -19,7 +19,7 @@ class FailureLogs:
         self._files: dict[str, IO[bytes]] = {}
 
     def open(self, names: Iterable[str]) -> None:
-        """Open these files, and close all others.
+        """Open the scrape failure log files at the paths ``names``, and close all others.
 
         Raises:
             OSError: one cannot be written; the old ones stay open.
@@ -42,7 +42,7 @@ class FailureLogs:
         self._files.clear()
 
     def writer(self, name: str, job: str) -> Callable[[str, str], None]:
-        """Return a function that logs a failed scrape of one of the job's targets."""
+        """Return a function ``(target, error)`` that logs a failed scrape of ``job`` to the file ``name``."""
 
         def failed(target: str, error: str) -> None:
             file = self._files.get(name)

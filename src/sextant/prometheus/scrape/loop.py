@@ -63,7 +63,10 @@ class Options:
 
 
 def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
-    """Return the seconds until the first scrape. A target's offset within the interval is stable across restarts."""
+    """Return the seconds from ``now`` until a target's first scrape.
+
+    Its offset within the scrape interval is a hash of the target and ``seed``, so it is stable across restarts.
+    """
     digest = hashlib.blake2b(f"{seed}\0{target.all_labels}\0{target.url}".encode(), digest_size=8).digest()
     place = int.from_bytes(digest, "big") / 2**64 * interval
     return (place - now) % interval
@@ -116,7 +119,10 @@ class ScrapeLoop:
         return self._is_scraping
 
     async def run(self, seed: str) -> None:
-        """Scrape until cancelled, or until ``finish`` has been called."""
+        """Scrape the target at its interval until cancelled, or until ``finish`` is called.
+
+        ``seed`` is hashed into the offset of the scrapes within the interval.
+        """
         interval = self.target.interval
         await self._clock.sleep(offset_of(self.target, interval, self._clock.now(), seed))
         due, due_wall = self._clock.monotonic(), self._clock.now()
@@ -225,7 +231,10 @@ class ScrapeLoop:
         return self._reader
 
     async def _announce(self, columns: Columns, outcome: report.Report) -> Columns | None:
-        """Register a large number of new series with the sink in advance. Return None if the sink rejects them."""
+        """Register a large scrape's new series with the sink in chunks, so that the event loop is not blocked.
+
+        Return ``columns`` unchanged, or None if the sink rejects the series; that failure is recorded in ``outcome``.
+        """
         sink = self._sink
         if not isinstance(sink, PreregisteringSink) or len(columns.series) <= SERIES_AT_ONCE:
             return columns
@@ -269,7 +278,10 @@ class ScrapeLoop:
             self._sink.set_metadata(family, metadata)
 
     def _with_valid_times(self, columns: Columns, time: int) -> Columns:
-        """Drop explicit timestamps unless ``honor_timestamps`` is set, and drop samples too far in the future."""
+        """Drop explicit timestamps unless ``honor_timestamps`` is set.
+
+        If it is, drop the samples that are more than ten minutes ahead of the scrape's ``time``.
+        """
         if not columns.times:
             return columns
         if not self._job.honor_timestamps:

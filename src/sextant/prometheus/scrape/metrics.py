@@ -58,7 +58,7 @@ class ScrapeMetrics:
 
 
 def labelled(value: float, **labels: str) -> str:
-    """Format the labels and value that follow a metric name in the text format."""
+    """Format the ``{labels} value`` part of a sample line in the text exposition format."""
     return f"{label_text(labels.items())} {value:.16g}"
 
 

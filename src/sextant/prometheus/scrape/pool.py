@@ -112,7 +112,11 @@ class ScrapePool:
     # its life
 
     def start(self, previous: "ScrapePool | None" = None) -> None:
-        """Start the pool. Targets that ``previous`` also scraped keep their state."""
+        """Start discovering and scraping the job's targets.
+
+        ``previous`` is the pool that this one replaces after a reload, if any. Targets that both scrape keep their
+        state.
+        """
         if previous is not None:
             self._heirs = {target.labels: item for target, item in previous.give_away().items()}
         self._finder.start()

@@ -38,6 +38,9 @@ class Report:
 
 
 def series(target: Labels, *, has_extra: bool) -> Sequence[Labels]:
-    """Return the label sets of a target's ``up`` and ``scrape_*`` series."""
+    """Return the label sets of the ``up`` and ``scrape_*`` series of the target with the labels ``target``.
+
+    ``has_extra`` adds the series of the ``extra-scrape-metrics`` feature.
+    """
     names = (*_NAMES, *_EXTRA_NAMES) if has_extra else _NAMES
     return [tuple(sorted((*target, (NAME, name)))) for name in names]

@@ -56,7 +56,7 @@ class Target:
 
 
 def discovered_labels(job: ScrapeConfig, group: TargetGroup, target: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of a target before relabelling."""
+    """Return a target's labels before relabeling: its own, its target group's and the job's defaults."""
     labels = {
         "job": job.job_name,
         INTERVAL: str(job.scrape_interval),

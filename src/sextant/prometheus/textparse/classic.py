@@ -83,7 +83,11 @@ class Grouper:
         self._groups.clear()
 
     def entry(self, labels: Labels, types: Mapping[str, str]) -> Entry:
-        """Return the cache entry for a series, after relabeling. ``types`` gives the type of each family."""
+        """Relabel a scraped series and return its scrape cache entry.
+
+        That is its final labels, None if it is dropped, or a ``Part`` of a histogram, summary or counter. ``types``
+        maps metric family names to their types.
+        """
         name = dict(labels)[NAME]
         role, family = _role_of(name, types)
         kind = types.get(family, "")
@@ -146,7 +150,11 @@ class ClassicHistogram:
 def with_custom_buckets(
     bounds: Sequence[float], cumulative: Sequence[float], count: float | None, total: float, *, is_gauge: bool = False
 ) -> Histogram | None:
-    """Convert a classic histogram to a native one with custom buckets. Return None if its counts are inconsistent."""
+    """Convert a classic histogram to a native one with custom buckets.
+
+    ``bounds`` and ``cumulative`` are the buckets' ``le`` values and counts. ``count`` is ``_count``, or None to use the
+    last bucket's count, and ``total`` is ``_sum``. Return None if the counts are missing or inconsistent.
+    """
     if count is None:
         if not cumulative:
             return None

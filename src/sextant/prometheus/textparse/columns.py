@@ -18,7 +18,10 @@ Integers = NDArray[np.int64]
 
 
 def max_entries(sample_limit: int) -> int:
-    """Return the maximum number of lines or metrics to parse, including comments and those that relabeling drops."""
+    """Return how many lines or metrics of one scrape may be parsed, given the job's ``sample_limit``.
+
+    Comments and samples that relabeling drops count too. A ``sample_limit`` of 0 means no limit.
+    """
     return max(1_500_000, 3 * sample_limit) if sample_limit else 1 << 62
 
 
@@ -93,7 +96,7 @@ class Reader(Protocol):
     """Parses the successive scrape responses of one target."""
 
     def reading(self, body: bytes) -> Reading:
-        """Parse ``body`` incrementally.
+        """Return a generator that parses the scrape response ``body`` in steps, and finally returns the samples.
 
         Raises:
             ExpositionError: it is malformed or exceeds a limit; the reader stays usable.
@@ -103,7 +106,7 @@ class Reader(Protocol):
 
 
 def read(reader: Reader, body: bytes) -> Columns:
-    """Parse ``body`` to completion, without yielding."""
+    """Parse a whole scrape response with ``reader`` in one go, without pausing for the event loop."""
     reading = reader.reading(body)
     while True:
         try:
@@ -126,10 +129,10 @@ class Selection:
     def of(
         cls, labels: Sequence[Labels | None], *, last_counts: Callable[[int], bool] = lambda _: False
     ) -> "Selection":
-        """Select the samples whose labels are not None (dropped), keeping one sample per series.
+        """Select the samples to keep, one per series.
 
-        Series are compared by identity, so equal labels must be the same object. With ``last_counts`` the last
-        duplicate wins, otherwise the first.
+        ``labels`` has each sample's labels, or None if it is dropped. Series are compared by identity, so equal labels
+        must be the same object. With ``last_counts`` the last duplicate wins, otherwise the first.
         """
         flags = [item is not None for item in labels]
         series = [item for item in labels if item is not None]

@@ -14,7 +14,7 @@ _VARINT, _SIZED = 0, 2
 
 
 def messages_in(body: bytes) -> Iterator[tuple[int, memoryview]]:
-    """Yield each length-prefixed message with its position."""
+    """Yield the byte offset and the content of each length-prefixed protobuf message in a scrape response."""
     view, at = memoryview(body), 0
     while at < len(body):
         size, at = _varint(view, at)

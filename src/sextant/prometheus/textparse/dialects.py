@@ -44,10 +44,10 @@ class Dialect:
     has_exemplars: bool = False
 
     def content(self, body: bytes) -> bytes:
-        """Return the newline-terminated lines before the end marker.
+        """Return a scrape response's newline-terminated lines, without OpenMetrics' final ``# EOF``.
 
         Raises:
-            ExpositionError: the end marker is missing, so the body may be truncated.
+            ExpositionError: the format's end marker is missing, so the body may be truncated.
 
         """
         if not self.end:
@@ -58,7 +58,11 @@ class Dialect:
         return text[: -len(self.end)]
 
     def takes_times(self, times: Floats | None) -> bool:
-        """Whether all timestamps are valid. Milliseconds must be integers, which catches seconds given by mistake."""
+        """Whether all sample timestamps, in the format's own unit, fit in 64 bits of milliseconds.
+
+        Where the unit is milliseconds they must also be integers, which catches seconds given by mistake. None means no
+        timestamps.
+        """
         if times is None:
             return True
         if not (abs(times) < 2.0**63 / self.milliseconds).all():
@@ -66,7 +70,7 @@ class Dialect:
         return self.milliseconds != 1 or not (times % 1).any()
 
     def line_of_metadata(self, line: bytes) -> MetadataLine | None:
-        """Parse a line that is not a sample. Return None for a comment or blank line.
+        """Parse a ``# HELP``, ``# TYPE`` or ``# UNIT`` line. Return None for a comment or blank line.
 
         Raises:
             ExpositionError: the line is invalid.

@@ -25,7 +25,9 @@ def exemplars_apart(text: bytes) -> tuple[bytes, dict[int, bytes]]:
 
 
 def parse_exemplars(texts: Mapping[int, bytes], known: Mapping[bytes, Exemplar]) -> dict[int, Exemplar]:
-    """Parse exemplars, reusing those cached in ``known``. A missing timestamp becomes 0.
+    """Parse OpenMetrics exemplars, given as texts by line number, and return them under the same keys.
+
+    ``known`` caches parsed exemplars by their text. A missing timestamp becomes 0.
 
     Raises:
         ExpositionError: one is malformed.

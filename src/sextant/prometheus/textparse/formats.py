@@ -58,7 +58,9 @@ def accept_header(protocols: Sequence[Protocol], escaping: str) -> str:
 
 
 def media_type_of(content_type: str, fallback: Protocol | None) -> str:
-    """Return the media type to parse a response as.
+    """Return the media type that selects a scrape response's parser, given its ``Content-Type``.
+
+    ``fallback`` is the job's ``fallback_scrape_protocol``.
 
     Raises:
         ExpositionError: the ``Content-Type`` is unknown and there is no fallback protocol.
@@ -89,7 +91,11 @@ def reader_for(
     sample_limit: int = 0,
     keeps_all: bool = False,
 ) -> Reader:
-    """Return a per-target parser for a media type returned by ``media_type_of``."""
+    """Create one target's parser for the protobuf, Prometheus text or OpenMetrics media type.
+
+    ``admit`` relabels or drops each series, and ``keeps_all`` promises that it drops none. ``grouping`` says how to
+    handle classic histograms and ``_created`` series. A ``sample_limit`` of 0 means no limit.
+    """
     if media_type == Protocol.PROTOBUF.media_type:
         return ProtobufReader(admit, grouping=grouping, native_histograms=native_histograms, sample_limit=sample_limit)
     dialect = TEXT if media_type == Protocol.TEXT_0_0_4.media_type else OPENMETRICS

@@ -40,7 +40,7 @@ class Samples:
         self.count += len(numbers.values)
 
     def add_exemplars(self, exemplars: Mapping[int, Exemplar]) -> None:
-        """Add the exemplars of the samples that will be appended next."""
+        """Add the exemplars of the samples that will be appended next, keyed by index among those samples."""
         self.exemplars.update((place + self.count, exemplar) for place, exemplar in exemplars.items())
 
     def all_values(self) -> Floats:

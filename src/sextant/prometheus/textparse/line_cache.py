@@ -45,7 +45,11 @@ def pieces(body: bytes) -> Iterator[Piece]:
 
 
 def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]) -> Integers | None:
-    """Return the byte offsets of the samples' values, up to their newlines. Return None if a sample has no value."""
+    """Return the offsets of all bytes of the sample values in a chunk of lines, including their newlines.
+
+    For each line, ``lengths`` is the length of the text before its value, and ``are_samples`` says whether it is a
+    sample. Return None if a sample has no value.
+    """
     begins = (piece.begins + lengths)[are_samples]
     sizes = piece.ends[are_samples] - begins + 1
     if not len(begins):
@@ -67,14 +71,14 @@ class Lines(Generic[E]):
     """
 
     heads: bytes
-    """All heads, concatenated."""
+    """The cached text of all lines (everything except the sample values), concatenated."""
     lengths: Integers
-    """The length of each head."""
+    """The length of each line's cached text, which excludes its sample value."""
     are_samples: NDArray[np.bool_]
     entries: list[E]
     """The reader's cache entry for each sample."""
     ends: Integers = field(init=False)
-    """Where each head ends in ``heads``; begins with a 0."""
+    """The offset at which each line's cached text ends in ``heads``, preceded by a 0."""
     samples_before: Integers = field(init=False)
     """The number of samples before each line, plus a final total."""
 
@@ -94,7 +98,10 @@ class Lines(Generic[E]):
         return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
 
     def values_in(self, piece: Piece, start: int) -> Integers | None:
-        """Return the value offsets in ``piece`` if its lines match the cached lines from ``start``, else None."""
+        """Return the byte offsets of the sample values in a chunk of a new scrape, if only its values have changed.
+
+        The chunk is compared with the cached lines from index ``start`` on. Return None if anything else differs.
+        """
         end = start + len(piece)
         if end > len(self):
             return None

@@ -77,7 +77,10 @@ class _Found:
 
 
 class ProtobufReader:
-    """Parses one target's protobuf scrapes; see ``columns.Reader``. A ``sample_limit`` of 0 means no limit."""
+    """Parses one target's successive scrape responses in the protobuf format.
+
+    ``admit`` relabels or drops each series. A ``sample_limit`` of 0 means no limit.
+    """
 
     def __init__(
         self,

@@ -13,9 +13,10 @@ _FIELD: Final = descriptor_pb2.FieldDescriptorProto
 
 
 def messages(package: str, table: str) -> Mapping[str, Any]:
-    """Return the message classes of ``table`` by name.
+    """Build the protobuf message classes that ``table`` defines, and return them by name.
 
-    Fields have presence, repeated numbers may come packed or not, and a string that is not UTF-8 is a ``DecodeError``.
+    Each line of ``table`` is ``Name: number name type, …``. Fields have presence, repeated numbers may come packed or
+    not, and a string that is not UTF-8 is a ``DecodeError``.
     """
     file = descriptor_pb2.FileDescriptorProto(
         name=f"{package}.proto", package=package, syntax="editions", edition=descriptor_pb2.EDITION_2023

@@ -49,7 +49,7 @@ def parse_series(text: bytes) -> Labels:
 
 
 def parse_labels(text: bytes) -> Labels:
-    """Parse a label set in braces; see ``parse_series``."""
+    """Parse a label set such as ``{name="value"}`` into sorted labels, leaving out those with empty values."""
     return labels_of(_checked(_pairs(_decoded(text)[1:-1], text, may_name=False), text))
 
 
@@ -67,7 +67,10 @@ def _decoded(text: bytes) -> str:
 
 
 def _pairs(inner: str, text: bytes, *, may_name: bool) -> Pairs:
-    """Parse label pairs, with a fast path for those without spaces, escapes or quoted names."""
+    """Parse ``inner``, the label pairs between the braces of ``text``, which error messages quote.
+
+    ``may_name`` allows a quoted metric name among them. Pairs without spaces, escapes or quoted names take a fast path.
+    """
     if "\\" not in inner and inner.endswith('"'):
         items = inner[:-1].split('",')
         pairs = [(name, value) for name, _, value in [item.partition('="') for item in items]]

@@ -39,9 +39,10 @@ def _samples_in(content: bytes) -> int:
 
 
 class TextReader:
-    """Parses one target's scrapes in a text format; see ``columns.Reader``. A ``sample_limit`` of 0 means no limit.
+    """Parses one target's successive scrape responses in the Prometheus text format or OpenMetrics.
 
-    ``keeps_all`` promises that ``admit`` drops nothing, so the limit can be enforced before parsing.
+    ``admit`` relabels or drops each series. ``keeps_all`` promises that it drops none, so ``sample_limit`` (0 means no
+    limit) can be enforced before parsing.
     """
 
     _lines: Lines[Entry]
@@ -126,7 +127,10 @@ class TextReader:
             raise self._too_many(count, count)
 
     def _check_limit(self, kept: int, content: bytes) -> None:
-        """Enforce the sample limit. Lines not yet parsed count as kept."""
+        """Raise if ``kept``, the number of samples kept so far, exceeds ``sample_limit``.
+
+        In the error's counts, the lines of the response ``content`` that are not parsed yet count as kept.
+        """
         if self._limit and kept > self._limit:
             raise self._too_many(kept, _samples_in(content))
 

@@ -20,7 +20,10 @@ def is_archive(data: bytes) -> bool:
 
 
 def unpack(data: bytes, folder: Path, max_bytes: int) -> None:
-    """Extract the regular files of a zip or tar.gz archive into ``folder``. Nothing is written outside it."""
+    """Extract the regular files of a zip or tar.gz archive into ``folder``, at most ``max_bytes`` in total.
+
+    Nothing is written outside the folder.
+    """
     written = 0
     try:
         for number, (name, content) in enumerate(_entries(data)):

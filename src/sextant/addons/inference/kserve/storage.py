@@ -30,8 +30,9 @@ async def load_model(
 ) -> Model:
     """Fetch and load the model at a KServe ``storageUri``.
 
-    The ``egress`` policy restricts network addresses and host files. A ``pvc://`` claim must be in ``namespace``.
-    ``volumes`` is the directory of the node's provisioned volumes.
+    If the policy file ``image_policy`` is given, one of its policies must accept the model. The ``egress`` policy
+    restricts network addresses and host files. A ``pvc://`` claim must be in ``namespace``. ``volumes`` is the
+    directory of the node's provisioned volumes.
     """
     if uri.startswith("gs://") and not image_policy:
         return await _load_bucket(uri)

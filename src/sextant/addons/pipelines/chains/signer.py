@@ -88,7 +88,10 @@ class Signer:
                 await attest(repository, top, key, statement, self._form)
 
     def _pipeline_run(self, run: JSONObject) -> JSONObject | None:
-        """Return the PipelineRun of a TaskRun. Naming it as the owner is not enough: it must list the TaskRun too."""
+        """Return the PipelineRun that owns the TaskRun ``run``, or None.
+
+        An owner reference is not enough, as anyone can set one: the PipelineRun must list the TaskRun too.
+        """
         parent = self._cluster.caches[PIPELINERUNS].store.get(
             f"{run['metadata']['namespace']}/{owner_of(run).get('name')}"
         )

@@ -39,9 +39,10 @@ def as_pairs(values: Variables) -> list[JSONObject]:
 
 
 def bind(declared: Iterable[JSONObject], given: Variables, context: Variables) -> dict[str, Value]:
-    """Bind parameter values to their declarations, and return the ``params.*`` variables together with ``context``.
+    """Bind a run's ``given`` parameter values to the ``declared`` parameters of its task or pipeline.
 
-    Given values may refer to context variables. Defaults may also refer to other parameters.
+    Return the resulting ``params.*`` variables together with those in ``context``. Given values may refer to the
+    variables in ``context``. Defaults may also refer to other parameters.
     """
     variables = {**context, **{f"params.{name}": substitute_value(value, context) for name, value in given.items()}}
     for param in _in_order(declared, given):

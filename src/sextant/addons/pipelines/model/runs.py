@@ -55,7 +55,10 @@ def mark(run: JSONObject, succeeded: bool | None, reason: str, message: str, now
 
 
 def check_storable(run: JSONObject, reason: str) -> None:
-    """Fail a run that is too large to store, dropping its results, as it could otherwise never finish."""
+    """Fail a run with ``reason`` if it exceeds the store's object size limit, and drop its results.
+
+    Otherwise its final status could not be written, and it would never finish.
+    """
     if (size := len(orjson.dumps(run))) <= MAX_RUN_BYTES:
         return
     status = run["status"]
@@ -85,7 +88,10 @@ def seconds_of(timeout: object) -> float:
 
 
 def deadline(start: str, seconds: float) -> float:
-    """Return a timeout's deadline, with an extra second because ``start`` is truncated to whole seconds."""
+    """Return the Unix time at which a timeout of ``seconds`` from the RFC 3339 timestamp ``start`` expires.
+
+    One second is added, because ``start`` is truncated to whole seconds.
+    """
     return parse_rfc3339(start) + seconds + 1
 
 

@@ -45,9 +45,10 @@ def look_up(name: str, variables: Variables) -> Value | None:
 
 
 def substitute(document: Any, variables: Variables, aliases: Mapping[str, str] | None = None) -> Any:
-    """Substitute variables in ``document``. An array or object must be the whole string; arrays are spread in lists.
+    """Return ``document`` with its Tekton ``$(...)`` variables replaced by their values.
 
-    A variable in ``aliases`` is renamed instead, keeping its index or key.
+    A reference to an array or object must be the whole string; arrays are spread in lists. A variable in ``aliases`` is
+    renamed to the name given there instead, keeping its index or key.
     """
     return _Substitution(variables, aliases or {}).apply(document)
 

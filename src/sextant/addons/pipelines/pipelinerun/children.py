@@ -63,7 +63,11 @@ def children_of(run: JSONObject, task: JSONObject, variables: Variables) -> list
 
 
 def _definition(task: JSONObject, filled: JSONObject, variables: Variables) -> JSONObject:
-    """Return a child's task definition. An embedded one gets context and results substituted, but not parameters."""
+    """Return the fields that tell a child run which task or pipeline to run, such as ``taskRef``.
+
+    ``filled`` is the pipeline task ``task`` after variable substitution. An embedded ``taskSpec`` gets context and
+    results substituted, but not parameters.
+    """
     if "taskSpec" not in task:
         return {
             key: value for key, value in (task | filled).items() if key in ("taskRef", "pipelineRef", "pipelineSpec")
@@ -97,7 +101,8 @@ def _workspaces(run: JSONObject, task: JSONObject, variables: Variables) -> list
 def _execution(task: JSONObject, settings: JSONObject) -> JSONObject:
     """Return a child run's execution settings, such as its timeout, service account and pod template.
 
-    If the task has no timeout, only the pipeline's applies.
+    ``settings`` holds what the PipelineRun specifies for this pipeline task. If the task has no timeout, only the
+    pipeline's applies.
     """
     timeout = settings.get("timeout", task.get("timeout", "0s"))
     if is_pipeline(task):

@@ -114,7 +114,10 @@ class Plan:
         check_storable(run, "CouldntGetPipelineResult")
 
     def planned_children(self) -> list[JSONObject]:
-        """Return the children that match this plan. An owner reference alone is not trusted, as anyone can set it."""
+        """Return the PipelineRun's existing child runs that match what its pipeline would create.
+
+        An owner reference alone is not trusted, as anyone can set it.
+        """
         planned = []
         for name, task in (self._main | self._final).items():
             parents = {self._main[dependency].state for dependency in dependencies(task.spec) if name in self._main}
@@ -128,9 +131,10 @@ class Plan:
         return planned
 
     def _has_expired(self, part: str, start: str, stop: str) -> bool:
-        """Whether one of a PipelineRun's timeouts has expired.
+        """Whether the PipelineRun's timeout ``part`` (``pipeline``, ``tasks`` or ``finally``) has expired.
 
-        The ``tasks`` and ``finally`` timeouts each default to the ``pipeline`` timeout minus the other.
+        ``start`` and ``stop`` name the status fields with the times at which that part began and ended. The ``tasks``
+        and ``finally`` timeouts each default to the ``pipeline`` timeout minus the other.
         """
         limits = {name: seconds_of(text) for name, text in self._timeouts.items()}
         other = limits.get("finally" if part == "tasks" else "tasks", math.inf)
@@ -182,7 +186,10 @@ class Plan:
             self._act(self._final, None, "")
 
     def _examine(self, task: _Task, parents: set[Phase | Skip]) -> None:
-        """Compute the state of a task whose dependencies have finished, and expose its results as variables."""
+        """Compute the state of a pipeline task whose dependencies have finished, and expose its results as variables.
+
+        ``parents`` holds the states of those dependencies, which decide whether the task is skipped.
+        """
         try:
             if not task.present and (skip := self._skip(task.spec, parents)):
                 task.state = skip
@@ -244,9 +251,10 @@ class Plan:
             self._variables |= {f"{group}.{task.spec['name']}.{name}": value for name, value in found.items()}
 
     def _act(self, tasks: dict[str, _Task], halt: Skip | None, cause: str) -> None:
-        """Plan the creation of child runs for ready tasks.
+        """Plan the creation of child runs for the pipeline tasks that are ready.
 
-        With ``halt``, skip unstarted tasks instead; with a ``cause``, also cancel running child runs.
+        If ``halt`` is set, unstarted tasks are skipped for that reason instead. If the cancellation ``cause`` is not
+        empty either, running child runs are cancelled.
         """
         for task in (task for task in tasks.values() if task.state == Phase.INCOMPLETE):
             running = [child for child in task.present if not is_done(child)]
@@ -313,9 +321,9 @@ class Plan:
         return True, "Completed" if self._status["skippedTasks"] else "Succeeded", summary
 
     def _record_results(self, tasks: dict[str, _Task]) -> list[str]:
-        """Record the pipeline's results, omitting those of unsuccessful tasks.
+        """Write the pipeline's results to the PipelineRun's status, omitting those that need a missing task result.
 
-        Return the names of other missing ones.
+        Return the names of the results that are omitted although the task that they need succeeded.
         """
         self._status["results"], lost = [], []
         excused = {name for name, task in tasks.items() if task.state != Phase.SUCCEEDED}

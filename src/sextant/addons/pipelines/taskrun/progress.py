@@ -63,7 +63,10 @@ class Progress:
         return "Pending", next(filter(None, hindrances), "Pending")
 
     def step_deadline(self) -> tuple[float, str]:
-        """Return the timeout deadline of the running step, and the name of its container."""
+        """Return the Unix time at which the running step times out, and the name of its container.
+
+        If no step is running, return infinity and "".
+        """
         for step, state in zip(self._attempt.all_steps, self.steps, strict=True):
             if started := state.get("running", {}).get("startedAt"):
                 return deadline(started, seconds_of(step.get("timeout", 0))), state["container"]

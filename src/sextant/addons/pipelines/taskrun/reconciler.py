@@ -122,9 +122,10 @@ class TaskRunReconciler:
         return await self._cluster.create(PODS, builder.pod(), _NO_POD)
 
     async def _entrypoint(self, run: JSONObject, step: JSONObject, *, is_needed: bool) -> list[str]:
-        """Look up a step's command in its image.
+        """Look up the command of a step that has none in its image's configuration.
 
-        Unlike Kubernetes, Tekton appends ``args`` to a ``Cmd`` without ``Entrypoint``.
+        Unlike Kubernetes, Tekton appends ``args`` to a ``Cmd`` without ``Entrypoint``. If the lookup fails, raise
+        ``RunError`` if ``is_needed``; otherwise record a warning event and return an empty list.
         """
         try:
             async with (await self._cluster.access_of(run)).open(parse_reference(step["image"])) as repository:

@@ -47,7 +47,7 @@ def parse_log(log: bytes) -> dict[str, bytes] | None:
 
 
 def record_results(attempt: Attempt, files: dict[str, bytes]) -> None:
-    """Write the results of the steps and of the task into the run's status."""
+    """Write the step and task results into the TaskRun's status. ``files`` holds the result files' contents by path."""
     try:
         _record(attempt, files)
     finally:

@@ -42,9 +42,10 @@ def merged(base: JSONObject, over: JSONObject) -> JSONObject:
 
 
 def with_action(step: JSONObject, action: JSONObject, outer: Variables) -> JSONObject:
-    """Inline a StepAction into the step that refers to it.
+    """Return ``step`` with the StepAction ``action`` that it refers to inlined.
 
-    The step's parameter values may themselves be variables of any type.
+    The step's parameter values may be references to variables of any type; ``outer`` holds the enclosing task's
+    variables.
     """
     declared, given = by_name(action.get("params")), values_of(step.get("params"))
     if extra := sorted(given.keys() - declared.keys()):

@@ -39,9 +39,11 @@ def needs_wrapper(step: JSONObject) -> bool:
 
 
 def wrapper(step: JSONObject, words: list[str], *, defers: bool, has_credentials: bool) -> str:
-    """Return the wrapper shell script that runs a step's command line ``words``.
+    """Return the wrapper shell script that runs a Tekton step's command line ``words``.
 
-    The script also receives ``words`` as its arguments, after Kubernetes has expanded variables in them.
+    The script also receives ``words`` as its arguments, after Kubernetes has expanded variables in them. With
+    ``defers``, the script exits with 0 even if the step fails, so that the pod goes on to collect the results. With
+    ``has_credentials``, it first installs the pod's credential files.
     """
     if step_results_in([step.get("script"), *(when.get("cel") for when in step["when"])]):
         raise RunError(
@@ -88,7 +90,10 @@ class _Script:
         self.add(f"eval {quote(command)} {' '.join(words)}")
 
     def word(self, text: str) -> str:
-        """Quote ``text`` as a shell argument for ``call``. Script lines are added to read the step results it uses."""
+        """Quote ``text`` as a shell argument in the wrapper script.
+
+        If it refers to results of earlier steps, lines that read them are added to the script.
+        """
         pieces, end = "", 0
         for use in (match for match in VARIABLE.finditer(text) if step_results_in(match[0])):
             _, step, _, result, *key = name_of(use).split(".")

@@ -19,7 +19,7 @@ Change = Callable[[Client], Coroutine[Any, Any, None]]
 
 
 def carry_out(settings: Settings, change: Change, line: str) -> int:
-    """Apply a change and print the confirmation ``line``."""
+    """Run ``change`` with an etcd client, print the confirmation ``line``, and return the exit code."""
 
     async def work(client: Client) -> None:
         await change(client)
@@ -285,7 +285,7 @@ def revoke_permission(settings: Settings, /, name: str, words: tuple[str, ...], 
 
 
 def permitted_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Return the key range of a permission, from the arguments and options."""
+    """Convert a permission's key arguments, ``--prefix`` and ``--from-key`` to a ``(key, range_end)`` pair."""
     key, range_end = key_range(words, prefix=prefix, from_key=from_key)
     return key or b"\0", range_end
 

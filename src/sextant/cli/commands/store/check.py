@@ -100,7 +100,10 @@ def perf(settings: Settings, load: str, prefix: str, duration: int, auto_compact
 
 
 async def _measure(settings: Settings, load: Load, start: bytes, duration: int) -> BenchmarkResult:
-    """Run the benchmark, with each client writing independently at its share of the rate."""
+    """Run the write benchmark for ``duration`` seconds, on keys with the prefix ``start``.
+
+    Each client writes independently at its share of the rate in ``load``.
+    """
     options, began = settings.options(), _CLOCK.monotonic()
     measured = BenchmarkResult([], [], 0.0)
 
@@ -128,7 +131,10 @@ async def _write_one(client: Client, key: bytes, measured: BenchmarkResult) -> N
 
 
 def judge(measured: BenchmarkResult, expected: int) -> int:
-    """Print whether each criterion passed, and return the exit code."""
+    """Print PASS or FAIL for a benchmark's throughput, slowest request and latency deviation.
+
+    ``expected`` is the target number of writes per second. Return the exit code.
+    """
     rate = len(measured.seconds) / measured.duration
     slowest, deviation = max(measured.seconds), statistics.pstdev(measured.seconds)
     verdicts = [

@@ -66,7 +66,10 @@ def _variables(client: Client, held: Lock) -> dict[str, str]:
 
 
 async def _show_until(interrupted: asyncio.Event, settings: Settings, client: Client, key: bytes, lease: Lease) -> None:
-    """Print the held key and wait for an interrupt. Losing the lease is an error."""
+    """Print the ``key`` of a held lock or leadership, and wait until ``interrupted`` is set.
+
+    Losing the lease before then is an error.
+    """
     await client.range(RangeRequest(key))
     settings.show(client, range_lines(settings.output, client.reply.fields))
     await first_of(interrupted.wait(), lease.lost.wait())

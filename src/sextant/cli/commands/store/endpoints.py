@@ -50,7 +50,7 @@ async def targets_of(settings: Settings, client: Client) -> list[str]:
 
 
 async def ask_each(settings: Settings, client: Client, question: Question) -> list[EndpointResult]:
-    """Query each endpoint in turn."""
+    """Call ``question`` with a client for each etcd endpoint in turn, and return each one's response or error."""
     options, answers = settings.options(), list[EndpointResult]()
     for target in await targets_of(settings, client):
         async with settings.client(target, options=options) as one:
@@ -63,7 +63,10 @@ async def ask_each(settings: Settings, client: Client, question: Question) -> li
 
 
 def told_failures(answers: Sequence[EndpointResult], what: str) -> int:
-    """Print the endpoints that failed, and return the exit code."""
+    """Print an error for each endpoint that failed, and return the exit code.
+
+    ``what`` names the requested information, such as "status".
+    """
     failed = [answer for answer in answers if answer.error]
     for answer in failed:
         click.echo(f"Failed to get the {what} of endpoint {answer.target} ({answer.error})", err=True)

@@ -38,7 +38,10 @@ class Mirror:
         self.count = 0
 
     async def copy(self, source: Client, start: bytes, end: bytes) -> int:
-        """Copy all current keys and return the revision at which they were read."""
+        """Copy the keys in ``[start, end)`` from ``source`` to the destination.
+
+        Return the revision at which they were read.
+        """
         revision = 0
         while True:
             page = await source.range(RangeRequest(start, end, limit=PAGE_KEYS, revision=revision))
@@ -50,7 +53,10 @@ class Mirror:
             start = page.kvs[-1].key + b"\0"
 
     async def follow(self, source: Client, request: WatchRequest) -> None:
-        """Replicate changes until the watch ends. Transactions stay atomic unless they are too large."""
+        """Replicate the changes that the watch ``request`` on ``source`` reports, until the watch ends.
+
+        A transaction stays atomic unless it has more than ``--max-txn-ops`` changes.
+        """
         async for batch in await source.watch(request):
             for _, events in groupby(batch.events, lambda event: event.kv.mod_revision):
                 changes = [self._operation(event) for event in events]

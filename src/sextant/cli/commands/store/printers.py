@@ -35,9 +35,10 @@ class Output:
     is_hex: bool = False
 
     def show(self, reply: Reply, simple: Iterable[Line], document: Callable[[Fields], object] | None = None) -> None:
-        """Print a response.
+        """Print an etcd response in the selected output format.
 
-        ``simple`` is the human-readable form; ``document`` builds the JSON where etcdctl's is special.
+        ``simple`` holds the lines for the ``simple`` format. ``document``, if given, builds the JSON for commands where
+        etcdctl does not print the plain response.
         """
         if self.form == "simple":
             print_lines(simple)
@@ -57,7 +58,11 @@ class Output:
     def show_rows(
         self, header: Sequence[str], rows: Sequence[Sequence[str]], documents: object, fields: Iterable[Line]
     ) -> None:
-        """Print tabular results in the selected format."""
+        """Print tabular results in the selected output format.
+
+        ``simple`` and ``table`` print ``rows``, the latter under ``header``; ``json`` prints ``documents``; and
+        ``fields`` prints the lines in ``fields``.
+        """
         if self.form == "simple":
             print_lines(", ".join(row) for row in rows)
         elif self.form == "table":
@@ -73,7 +78,7 @@ class Output:
         raise CommandError(f"{self.form} not supported as output format", BAD_FEATURE)
 
     def shown(self, data: bytes) -> bytes:
-        """Format a key or value for display."""
+        """Format a key or value for display: as hexadecimal escapes with ``--hex``, otherwise unchanged."""
         return b"".join(b"\\x%02x" % byte for byte in data) if self.is_hex else data
 
 
@@ -89,7 +94,10 @@ def print_json(document: object) -> None:
 
 
 def json_of(message: Message, fields: Fields, *, is_hex: bool = False) -> dict[str, Any]:
-    """Convert a message as Go's ``encoding/json`` does: numeric enums, base64 bytes, and no zero values."""
+    """Convert a protobuf message as Go's ``encoding/json`` does: numeric enums, base64 bytes, no zero values.
+
+    ``message`` is its schema and ``fields`` its values. With ``is_hex``, IDs are written in hexadecimal.
+    """
     found: dict[str, Any] = {}
     for field in message.fields:
         value = fields.get(field.name)

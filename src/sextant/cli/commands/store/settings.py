@@ -101,7 +101,10 @@ class Settings:
         return run_loop(connected())
 
     def show(self, client: "Client", simple: Iterable[str | bytes], **given: Any) -> None:
-        """Print the client's last reply."""
+        """Print the etcd client's last response in the selected format.
+
+        ``simple`` holds the lines for the ``simple`` format.
+        """
         self.output.show(client.reply, simple, **given)
 
 
@@ -137,9 +140,10 @@ def remember(context: click.Context, option: click.Parameter, value: object) -> 
 
 
 def settings_options(*, hidden: bool) -> list[click.Parameter]:
-    """Return the global options.
+    """Return the global options of ``sextant store``, such as ``--endpoints``.
 
-    The group shows them and reads their environment variables; every command accepts them.
+    The root group shows them in its help and reads their environment variables; every subcommand accepts a ``hidden``
+    copy.
     """
     made: list[click.Parameter] = []
     for names, attributes in _DECLARED:

@@ -54,7 +54,7 @@ def save(settings: Settings, file: Path) -> int:
 
 
 async def _download(client: Client, part: Path) -> None:
-    """Download a snapshot and verify its trailing checksum."""
+    """Download a store snapshot to the temporary file ``part``, and verify its trailing SHA-256 checksum."""
     digest, tail = hashlib.sha256(), b""
     # a snapshot holds every secret of the store: it is its owner's alone
     with os.fdopen(os.open(part, os.O_CREAT | os.O_WRONLY | os.O_TRUNC, 0o600), "wb") as out:

@@ -65,7 +65,10 @@ async def _built(
     target: str,
     base: str | None,
 ) -> AsyncIterator["LocalImage"]:
-    """Build the image that the options describe and yield it. Its blobs are valid until the context exits."""
+    """Build the image that the options of ``sextant image build`` describe, and yield it.
+
+    Its blobs are valid until the context exits.
+    """
     from sextant.cluster.images import open_build_cache
     from sextant.images.building.builder import build_image
     from sextant.images.building.dockerfile import Dockerfile

@@ -171,7 +171,10 @@ def _private_key(file: Path) -> "PrivateKey":
 
 
 def _password(*, is_new: bool) -> bytes:
-    """Read the key's password as cosign does: from the environment, a prompt, or standard input."""
+    """Read a signing key's password as cosign does: from ``COSIGN_PASSWORD``, a prompt, or standard input.
+
+    ``is_new`` means that the key is being generated.
+    """
     if (given := os.environb.get(b"COSIGN_PASSWORD")) is not None:
         return given
     if not sys.stdin.isatty():

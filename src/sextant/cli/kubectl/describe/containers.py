@@ -6,7 +6,10 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def containers(lines: Lines, title: str, found: list[JSONObject], statuses: list[JSONObject], level: int) -> None:
-    """Write the ``describe`` section for a list of containers, with each one's status if it has one."""
+    """Write the ``describe`` section ``title`` for the containers ``found``, at the indentation ``level``.
+
+    Each is shown with its entry in ``statuses``, if it has one.
+    """
     if not found:
         return
     lines.put(f"{title}:", level)

@@ -85,7 +85,10 @@ def title(key: str) -> str:
 
 
 def conditions(lines: Lines, found: Sequence[JSONObject] | None, *columns: str) -> None:
-    """Write the table of conditions, with the given fields as columns."""
+    """Write the ``describe`` table of the status conditions ``found``.
+
+    ``columns`` names the condition fields to show.
+    """
     if not found:
         return
     lines.put("Conditions:")
