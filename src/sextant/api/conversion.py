@@ -85,7 +85,11 @@ def _cpu_metric(side: str, value: int) -> JSONObject:
 
 
 def _split_cpu(part: JSONObject, field: str, side: str, plain: str) -> None:
-    """Move the first CPU utilization metric of a v2 HPA's metric list into the autoscaling/v1 field ``plain``."""
+    """Move the first CPU utilization metric of a v2 HPA into the autoscaling/v1 field ``plain``, in place.
+
+    ``part`` is the spec or the status, ``field`` the name of its metric list, and ``side`` the key ("target" or
+    "current") under which a metric holds its value.
+    """
     rest = list(part.get(field) or [])
     for i, metric in enumerate(rest):
         resource = metric.get("resource") or {}

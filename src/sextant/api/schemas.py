@@ -91,7 +91,10 @@ def _constraints() -> dict[str, dict[str, dict[str, list[str]]]]:
 
 
 def enums(name: str) -> dict[str, list[str]]:
-    """Return the values of a definition's enum fields. Those of a list or map apply to its elements."""
+    """Return the allowed values of each enum field of the schema definition ``name``, by field name.
+
+    For a list or map field, they apply to its elements.
+    """
     return _constraints()["enums"].get(name, {})
 
 
@@ -166,7 +169,10 @@ def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
 
 
 def _publish(node: Any, *, wrap_refs: bool) -> Any:
-    """Copy a schema for publication: drop internal markers and write references in the OpenAPI version's form."""
+    """Copy a schema for an OpenAPI document, without Sextant's internal markers.
+
+    References are written in the v3 form if ``wrap_refs`` is set, otherwise in the v2 form.
+    """
     if isinstance(node, list):
         return [_publish(value, wrap_refs=wrap_refs) for value in node]
     if not isinstance(node, dict):

@@ -34,7 +34,7 @@ def usage_of(group: str, plural: str, obj: Mapping[str, Any]) -> ResourceList:
 
 
 def counted_kind(name: str) -> tuple[str, str] | None:
-    """Return the (group, plural) whose objects a quota resource name counts."""
+    """Return the (group, plural) of the objects that a quota resource such as ``requests.cpu`` counts, or None."""
     if name.startswith("count/"):
         plural, _, group = name.removeprefix("count/").partition(".")
         return group, plural
@@ -50,7 +50,7 @@ def counted_kind(name: str) -> tuple[str, str] | None:
 
 
 def missing_compute(hard: ResourceList, obj: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Return, for each compute resource that the quota limits, the containers that do not specify it."""
+    """Return, for each compute resource in a quota's ``hard`` limits, the containers of pod ``obj`` that omit it."""
     spec = obj.get("spec") or {}
     containers = [*(spec.get("containers") or []), *(spec.get("initContainers") or [])]
     missing: dict[str, list[str]] = {}

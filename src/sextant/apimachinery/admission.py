@@ -79,10 +79,10 @@ def admission_rule(
 ) -> Callable[[RuleFunction], Factory[Any, AdmissionRule]]:
     """Decorator that turns a plain or async function into an admission rule factory.
 
-    ``name`` defaults to the function's name.
-
-    ``resources`` are written ``pods``, ``deployments.apps``, ``pods/exec``, ``*`` or ``*/*``. ``config`` is a dataclass
-    or a ``msgspec.Struct`` whose fields all have defaults.
+    The rule runs for the given ``operations`` on ``resources``, which are written ``pods``, ``deployments.apps``,
+    ``pods/exec``, ``*`` or ``*/*``. Only a ``mutating`` rule can change the object. ``name`` defaults to the function's
+    name. ``config`` is the type of the rule's settings: a dataclass or a ``msgspec.Struct`` whose fields all have
+    defaults.
     """
     known = ("CREATE", "UPDATE", "DELETE", "CONNECT")
     if not resources or not all(isinstance(resource, str) for resource in resources):

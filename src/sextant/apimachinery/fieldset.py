@@ -179,7 +179,9 @@ def decode(text: bytes | str) -> FieldSet:
 
 
 def check(fields: Any, depth: int = 0) -> FieldSet:
-    """Validate a FieldsV1 document and return it as a field set.
+    """Validate a FieldsV1 document and return it as a field set; raise ``FieldSetError`` if it is malformed.
+
+    ``depth`` is the current nesting level, for the depth limit.
 
     The JSON in ``k:`` and ``v:`` elements is canonicalized, and elements with unknown prefixes are dropped.
     """

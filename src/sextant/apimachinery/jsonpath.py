@@ -69,7 +69,10 @@ class Template:
 
 @lru_cache(maxsize=512)
 def compile_template(text: str, *, allow_missing: bool = True) -> Template:
-    """Compile a template; ``JSONPathError`` when it is malformed."""
+    """Compile a kubectl JSONPath template; raise ``JSONPathError`` if it is malformed.
+
+    With ``allow_missing``, a missing key yields no result instead of an error.
+    """
     return Template(tuple(_Parser(text).template()), allow_missing)
 
 
@@ -97,7 +100,7 @@ def relaxed(text: str) -> str:
 
 
 def to_text(value: Any) -> str:
-    """Return a result as kubectl prints it."""
+    """Format a JSONPath result as kubectl prints it: strings unquoted, floats as in Go, anything else as JSON."""
     if isinstance(value, str):
         return value
     if isinstance(value, float):

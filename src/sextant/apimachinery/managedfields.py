@@ -205,7 +205,10 @@ def _updated(
 
 
 def _taken_from(managers: Managers, taken: FieldSet, removed: FieldSet) -> Managers:
-    """Remove the fields that another manager took over or deleted from each entry. Entries left empty are dropped."""
+    """Return the managedFields entries ``managers`` without the fields in ``taken`` and ``removed``.
+
+    These are the fields that another manager took over or deleted. Entries left empty are dropped.
+    """
     out: Managers = {}
     for writer, owned in managers.items():
         fields = fieldset.difference(fieldset.difference(owned.fields, taken), removed)
@@ -346,9 +349,10 @@ class _Apply(NamedTuple):
         return _updated(live, empty, {}, writer, self.api_version, self.schema, self.now)
 
     def _pruned(self, merged: JSONObject, managers: Managers, last: FieldSet, applied: FieldSet) -> JSONObject:
-        """Prune the fields that this manager applied before but no longer applies, unless another manager owns them.
+        """Remove from ``merged`` the fields that this manager no longer applies, unless another manager owns them.
 
-        ``applied`` also includes the object's identity fields, which have no owner. This keeps ``metadata`` when its
+        ``last`` is the field set of its previous apply, and ``managers`` the ownership after this one. ``applied`` is
+        the field set of this apply including the identity fields, which have no owner; this keeps ``metadata`` when its
         last label is removed.
         """
         own = managers[_writer(self.manager, APPLY, self.api_version, self.subresource)].fields
@@ -382,7 +386,11 @@ class _Apply(NamedTuple):
         *,
         force: bool,
     ) -> Managers:
-        """Transfer the changed fields from other managers. Without ``force``, raise a conflict if they own any."""
+        """Return the managers other than ``writer``, without the fields that its apply added, modified or removed.
+
+        ``change`` lists those fields; paths below ``ignored`` do not count. Unless ``force`` is set, raise
+        ApplyConflict if another manager owns an added or modified field.
+        """
         others = {other: owned for other, owned in managers.items() if other != writer}
         taken = fieldset.without_trees(fieldset.union(change.modified, change.added), *ignored)
         conflicts = {other: fieldset.intersection(owned.fields, taken) for other, owned in others.items()}

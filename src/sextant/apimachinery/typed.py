@@ -46,7 +46,10 @@ def items_of(schema: Schema | None) -> Schema | None:
 
 
 def item_element(item: Any, schema: Schema) -> str:
-    """Return the path element of an item of an associative list."""
+    """Return the FieldsV1 path element of a list item: ``k:{keys}`` in a list-map, ``v:value`` in a set.
+
+    ``schema`` is the schema of the list.
+    """
     if schema.list_type == "set":
         if isinstance(item, (dict, list)) or item is None:
             raise TypedError([": associative list without keys has an element that's not a scalar"])
@@ -79,7 +82,10 @@ def _check(depth: int) -> None:
 
 
 def field_set(doc: JSONObject, schema: Schema | None, *, strict: bool = False) -> FieldSet:
-    """Return the fields that ``doc`` sets; ``strict`` refuses undeclared fields and repeated list items."""
+    """Return the set of field paths that ``doc`` sets, as recorded in managedFields.
+
+    With ``strict``, undeclared fields and duplicate list items raise TypedError.
+    """
     problems: list[str] = []
     found = _map_fields(doc, schema, problems if strict else None, None, 0)
     if problems:
@@ -93,7 +99,11 @@ def field_set(doc: JSONObject, schema: Schema | None, *, strict: bool = False) -
 def _fields(
     value: Any, schema: Schema | None, problems: list[str] | None, path: str | None, depth: int
 ) -> FieldSet | None:
-    """Return the field set of one value, or None if the value contributes no fields."""
+    """Return the field set of one value, or None if the value contributes no fields.
+
+    Schema mismatches are appended to ``problems`` unless it is None. ``path`` is the value's location for those
+    messages.
+    """
     _check(depth)
     if isinstance(value, dict) and not is_atomic_map(schema):
         return _map_fields(value, schema, problems, path, depth) or None

@@ -218,7 +218,10 @@ def validate_field_manager(manager: str, path: Path) -> list[FieldError]:
 
 
 def validate_object_meta(meta: JSONObject, namespaced: bool, name_fn: NameFunction, path: Path) -> list[FieldError]:
-    """Validate the metadata of an object being created, after name generation."""
+    """Validate the metadata of an object being created, after name generation.
+
+    ``name_fn`` returns the problems of a name for this kind, and ``namespaced`` tells whether the kind has a namespace.
+    """
     errors = []
     prefix, name = meta.get("generateName") or "", meta.get("name") or ""
     if prefix:

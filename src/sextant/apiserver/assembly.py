@@ -151,7 +151,10 @@ class ControlPlaneFeatures:
             server.chain.auditor = Auditor(self.config.audit.policy, self._audit_log)
 
     async def announce(self, server: ApiServer) -> None:
-        """On a shared store, add the server to the kubernetes Service. Call it once the server listens."""
+        """Add this API server to the endpoints of the ``kubernetes`` Service, if several servers share the store.
+
+        Call it once the server listens.
+        """
         if server.config.shared_store and (address := self.config.endpoint or self.config.advertise):
             self._endpoints = EndpointReconciler(server, address)
             await self._endpoints.start()

@@ -30,9 +30,10 @@ class ForeignKeysError(SextantError):
 
 
 async def require_cluster_keys(server: ApiServer, credentials: Credentials, directory: Path) -> None:
-    """Compare this server's keys with the cluster's, and record them if it is the first.
+    """Check that this server's CAs and token signing key are those recorded in the shared store.
 
-    A renewed authority matches, because its bundle still holds the previous one.
+    The first server records its own. A renewed CA matches, because its bundle still holds the previous one.
+    ``directory`` is where the keys came from, and is named in the error.
 
     Raises:
         ForeignKeysError: they differ; nothing has been written.

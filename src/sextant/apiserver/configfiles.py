@@ -22,7 +22,7 @@ class ConfigFile(Section, kw_only=True):
 
 
 def read_config_file(file: Path, kind: str, shape: type[Shape]) -> Shape:
-    """Load and decode a configuration file.
+    """Load a configuration file whose ``kind`` field must equal ``kind``, and decode it into the struct ``shape``.
 
     Raises:
         ConfigError: it is unreadable, has the wrong kind, or does not match ``shape``.

@@ -209,10 +209,12 @@ def _subresource_row(resource: Resource, entry: Subresource) -> JSONObject:
 
 
 def _aggregated_version(header: str, *, allow: bool) -> str:
-    """Return the aggregated discovery version that the client prefers, or "" for the legacy format.
+    """Return the aggregated discovery version that an Accept header prefers, or "" for the legacy format.
+
+    Unless ``allow`` is set, only the legacy format is offered.
 
     Raises:
-        StatusError: 406, it accepts neither.
+        StatusError: 406, the header accepts no offered format.
 
     """
     for clause in accepted(header):

@@ -84,16 +84,19 @@ async def _stored(server: ApiServer, group: str, plural: str) -> list[JSONObject
 
 
 async def _registries_of_workloads(server: ApiServer) -> list[str]:
-    """Return ``HOST:PORT`` of the registries that image policies may have to ask for the stored workloads."""
+    """Return ``HOST:PORT`` of the image registries that stored workloads name.
+
+    Image policies may have to contact them, so they need egress exemptions.
+    """
     specs = [obj.get("spec") for kind in _WORKLOADS for obj in await _stored(server, *kind)]
     hosts = {image.partition("/")[0] for image in _locations(specs) if "/" in image}
     return sorted({egress.entry_for(f"{scheme}://{host}") for host in hosts for scheme in ("http", "https")} - {""})
 
 
 def _entries(spec: object, status: JSONObject) -> list[str]:
-    """Return the egress allow-list entries for the destinations that an object uses.
+    """Return the egress allow-list entries for the destinations named in an object's ``spec`` and ``status``.
 
-    A finished run gets none, and file locations count only if the object has already loaded them.
+    An object with a ``completionTime`` gets none. File paths count only if the object has already loaded the file.
     """
     if status.get("completionTime"):
         return []

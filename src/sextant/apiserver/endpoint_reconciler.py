@@ -27,7 +27,10 @@ _log = logging.getLogger("sextant.apiserver")
 
 
 class EndpointReconciler:
-    """Announces this server at ``address``, and removes servers that have stopped announcing themselves."""
+    """Keeps this API server's ``address`` in the endpoints of the ``kubernetes`` Service.
+
+    It also removes the addresses of servers whose lease has expired.
+    """
 
     def __init__(self, server: ApiServer, address: tuple[str, int]) -> None:
         self._server = server

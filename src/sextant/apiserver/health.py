@@ -77,9 +77,10 @@ async def version(_ctx: RequestContext) -> Reply:
 def metrics(
     stats: RequestStats, watchers: Callable[[], Mapping[str, int]], transport: Stats, engine: object = None
 ) -> ApiHandler:
-    """Return the /metrics handler, which uses the Prometheus text format and upstream's metric names.
+    """Return the /metrics handler, which uses the Prometheus text format and kube-apiserver's metric names.
 
-    It includes the metrics of other components in the same process.
+    ``watchers`` returns the number of open watches per resource, and ``transport`` holds the HTTP server's statistics.
+    The metrics of ``engine``, if it is an embedded store, and of other components in this process are included.
     """
 
     async def serve(_ctx: RequestContext) -> Reply:
@@ -104,7 +105,7 @@ def metrics(
 
 @runtime_checkable
 class _Embedded(Protocol):
-    """Metrics source for an embedded store, which has no /metrics endpoint of its own."""
+    """The interface through which /metrics reads an embedded store, which has no metrics endpoint of its own."""
 
     measures: StoreStats
 

@@ -79,9 +79,9 @@ def serving_options(flags: argparse.Namespace) -> SecureServingOptions | None:
 
 
 def client_config(kubeconfig: str, master: str) -> ClientConfig:
-    """Build the client configuration from ``--kubeconfig`` and ``--master``.
+    """Build the client configuration from ``--kubeconfig`` and ``--master``, which overrides the server URL.
 
-    If neither is set, use the in-cluster one.
+    If neither is set, the in-cluster configuration of the pod's service account is used.
     """
     if not kubeconfig:
         return ClientConfig(master) if master else in_cluster()

@@ -68,9 +68,9 @@ class Source(Generic[Kind]):
         return function
 
     def subresource(self, name: str, method: str = "GET") -> Callable[[Function], Function]:
-        """Register ``function(obj, call)`` as the handler of a subresource.
+        """Decorator that registers ``function(obj, call)`` for the subresource ``name`` and the HTTP ``method``.
 
-        It returns text, bytes, or anything that encodes as JSON.
+        The function receives the object and the Call, and returns text, bytes, or anything that encodes as JSON.
         """
 
         def register(function: Function) -> Function:
@@ -110,7 +110,8 @@ class ApiGroup:
         """Declare a resource. The decorated function lists all its objects, as ``kind`` instances or dicts.
 
         The function is called for each request, and every ``poll_seconds`` while a watch is open; None disables watch.
-        ``columns`` maps ``kubectl get`` headings to JSON paths.
+        ``plural`` defaults to the kind's name in lower case plus "s", and ``short`` are the short names. ``columns``
+        maps ``kubectl get`` headings to JSON paths.
         """
 
         def register(lister: Lister) -> Source[Kind]:

@@ -19,7 +19,10 @@ from sextant.foundation.lifecycle import running
 
 
 def main(group: ApiGroup, arguments: Sequence[str] | None = None) -> None:
-    """Serve ``group`` until SIGINT or SIGTERM."""
+    """Run ``group`` as a standalone extension API server until SIGINT or SIGTERM.
+
+    ``arguments`` are the command-line flags, by default those of the process.
+    """
     parser = argparse.ArgumentParser(description=f"Serves the API group {group.name}/{group.version}.")
     parser.add_argument("--kubeconfig", type=Path, help="default: $KUBECONFIG, ~/.kube/config, the pod's account")
     parser.add_argument("--bind-address", default="127.0.0.1", help="default: %(default)s")

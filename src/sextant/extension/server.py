@@ -23,9 +23,10 @@ APISERVICES = ResourceType("apiregistration.k8s.io", "v1", "apiservices", "APISe
 
 @dataclass(frozen=True, slots=True)
 class ServerOptions:
-    """Extension server options.
+    """Options of a standalone extension API server.
 
-    With ``register``, an APIService and a Service for ``external_name`` exist while the server runs.
+    With ``register``, it creates its own APIService and Service at startup and deletes them on shutdown.
+    ``external_name`` is the host name at which the cluster's API server reaches it.
     """
 
     listening: SecureServingOptions = field(default_factory=SecureServingOptions)

@@ -100,9 +100,9 @@ def cluster_roles(system_roles: Mapping[str, tuple[str, ...]] | None = None) -> 
 
 
 def aggregate(role: JSONObject, every: Iterable[JSONObject]) -> list[JSONObject]:
-    """Compute the rules of an aggregated ClusterRole from the roles that it selects.
+    """Compute the rules of the aggregated ClusterRole ``role`` from the ClusterRoles in ``every`` that it selects.
 
-    They are deduplicated and ordered by role name.
+    The rules are deduplicated and ordered by the name of their source role.
     """
     selectors = [
         selector_from_label_selector(row) for row in role.get("aggregationRule", {}).get("clusterRoleSelectors") or []

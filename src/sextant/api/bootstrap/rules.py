@@ -22,7 +22,11 @@ AUTOUPDATE = {"rbac.authorization.kubernetes.io/autoupdate": "true"}
 
 
 def rule(text: str) -> JSONObject:
-    """Parse an RBAC PolicyRule from this module's short notation. Its lists are sorted, as upstream's are."""
+    """Parse an RBAC PolicyRule written as ``verbs | groups | resources [| names]`` or ``verbs | URLs``.
+
+    Each part is a space-separated list, and ``core`` stands for the empty group. The lists are sorted, as upstream's
+    are.
+    """
     parts = [part.split() for part in text.split("|")]
     verbs = sorted(parts[0])
     if len(parts) == 2:

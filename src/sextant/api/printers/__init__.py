@@ -34,7 +34,10 @@ def columns(gvk: GroupVersionKind) -> list[TableColumn]:
 
 
 def row(gvk: GroupVersionKind, obj: JSONObject, now: float) -> list[Any]:
-    """Return the cells of `obj` at `now` (Unix seconds)."""
+    """Return the ``kubectl get`` table cells of an object of kind `gvk`, one per column.
+
+    Ages are relative to `now`, in Unix seconds.
+    """
     return _printer(gvk).cells(obj, now)
 
 

@@ -34,7 +34,8 @@ class Printer(NamedTuple):
 def columns(text: str, wide: str = "") -> tuple[TableColumn, ...]:
     """Parse comma-separated column names into table columns.
 
-    The suffixes `:i`, `:b` and `:d` mark integers, booleans and dates. Columns in `wide` get priority 1 (`-o wide`).
+    The suffixes `:i`, `:b` and `:d` mark integers, booleans and dates. `text` lists the columns that are always shown,
+    `wide` those shown only with `-o wide` (priority 1).
     """
     return tuple(_column(part, 0) for part in text.split(",")) + tuple(
         _column(part, 1) for part in wide.split(",") if wide
@@ -93,7 +94,7 @@ def shortened(items: Sequence[str], limit: int = LIST_LIMIT) -> str:
 
 
 def containers(spec: JSONObject) -> tuple[str, str]:
-    """Return names and images of a pod spec's containers."""
+    """Return the CONTAINERS and IMAGES cells of a pod spec: its containers' names and images, joined by commas."""
     found = spec.get("containers") or []
     return ",".join(c.get("name", "") for c in found), ",".join(c.get("image", "") for c in found)
 
@@ -103,7 +104,7 @@ def template_containers(obj: JSONObject) -> tuple[str, str]:
 
 
 def condition(obj: JSONObject, kind: str) -> JSONObject | None:
-    """Find the status condition of a type."""
+    """Return the entry of an object's ``status.conditions`` whose type is ``kind``, or None."""
     found = (obj.get("status") or {}).get("conditions") or []
     return next((row for row in found if row.get("type") == kind), None)
 

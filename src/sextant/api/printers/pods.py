@@ -98,7 +98,7 @@ def _exit(terminated: JSONObject) -> str:
 
 
 def _main_reason(status: JSONObject, reason: str, counts: _Counts) -> tuple[str, int]:
-    """Return a pod's STATUS reason and the number of its running, ready containers.
+    """Return a pod's STATUS reason and the number of its running, ready containers; add restarts to ``counts``.
 
     The reason is that of the first waiting or terminated container, or else ``reason``.
     """

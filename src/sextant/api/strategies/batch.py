@@ -99,7 +99,10 @@ def _matches(selector: JSONObject, labels: dict[str, str]) -> bool:
 
 
 def _is_elastic(after: JSONObject, before: JSONObject) -> bool:
-    """Whether this is an elastic indexed job, whose completions may change together with parallelism."""
+    """Whether a Job update, from spec ``before`` to ``after``, is that of an elastic Indexed Job.
+
+    Its ``completions`` may change, provided that it equals ``parallelism``.
+    """
     is_indexed = before.get("completionMode") == "Indexed" and after.get("completions") is not None
     return is_indexed and after.get("completions") == after.get("parallelism")
 
@@ -161,7 +164,11 @@ class CronJobStrategy(Strategy):
         return errors + check_job_spec(job, SPEC.child("jobTemplate", "spec"))
 
     def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """Validate an update. An unchanged schedule is not revalidated, because version 0.1 accepted 7 for Sunday."""
+        """Validate a CronJob update.
+
+        An unchanged schedule is not revalidated, so that CronJobs stored by Sextant 0.1, which accepted 7 for Sunday,
+        can still be updated.
+        """
         errors = self.check(new)
         if (new.get("spec") or {}).get("schedule") != (old.get("spec") or {}).get("schedule"):
             return errors

@@ -154,7 +154,7 @@ def selector(value: JSONObject | None, path: Path) -> list[FieldError]:
 
 
 def duplicates(values: Iterable[tuple[Path, Any]]) -> list[FieldError]:
-    """Return a `Duplicate value` error for each repeated value."""
+    """Return a `Duplicate value` error for each repeated value among ``values``, which are (path, value) pairs."""
     seen: set[Any] = set()
     errors: list[FieldError] = []
     for path, value in values:

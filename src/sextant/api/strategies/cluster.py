@@ -223,7 +223,10 @@ def _align_data_sources(spec: JSONObject) -> None:
 
 
 def _fixed_claim(spec: JSONObject, old: JSONObject) -> JSONObject:
-    """Return the immutable part of a claim's spec. The volume name and the class may be set while they are unset."""
+    """Return the part of a PersistentVolumeClaim's ``spec`` that an update of the claim ``old`` must not change.
+
+    The volume name and the storage class are left out while ``old`` has none, and the requests once it is bound.
+    """
     found = {k: v for k, v in spec.items() if k not in ("resources", "volumeAttributesClassName")}
     before = old.get("spec") or {}
     for name in ("volumeName", "storageClassName"):

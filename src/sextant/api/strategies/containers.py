@@ -220,7 +220,7 @@ def _check_key_reference(reference: JSONObject, path: Path) -> list[FieldError]:
 
 
 def check_field_reference(reference: JSONObject, allowed: tuple[str, ...], path: Path) -> list[FieldError]:
-    """Check a downward API reference; annotations and labels may be picked by key."""
+    """Validate a downward API ``fieldRef``. Its path must be in ``allowed``, or name one annotation or label by key."""
     found = reference.get("fieldPath") or ""
     if not found:
         return [field.required(path.child("fieldPath"), "")]

@@ -82,7 +82,7 @@ def _check_resource_claims(spec: JSONObject, path: Path) -> list[FieldError]:
 
 
 def check_template(template: JSONObject, path: Path, *, restart: Sequence[str] = ("Always",)) -> list[FieldError]:
-    """Check a pod template; workloads allow only some restart policies."""
+    """Validate a workload's pod template. ``restart`` lists the restart policies that the workload allows."""
     meta = template.get("metadata") or {}
     errors = validate_labels(meta.get("labels") or {}, path.child("labels"))
     errors += validate_annotations(meta.get("annotations") or {}, path.child("annotations"))

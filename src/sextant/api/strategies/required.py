@@ -42,9 +42,10 @@ def is_missing(value: Any) -> bool:
 
 @cache
 def _compile(place: str, definition: str) -> _Rules | None:
-    """Compile the required-field and enum rules of the type ``definition`` where ``place`` uses it.
+    """Compile the required-field and enum rules of the OpenAPI type ``definition``, including nested types.
 
-    Returns None if neither it nor a nested type has any.
+    The rules depend on where the type is used: ``place`` is a kind's definition name, or ``<definition>.<field>``.
+    Returns None if there are no rules.
     """
     children = {}
     for name, node in schemas.published(definition).get("properties", {}).items():

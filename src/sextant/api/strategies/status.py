@@ -28,7 +28,10 @@ _INTERIM_JOB_CONDITIONS = {"Failed": "FailureTarget", "Complete": "SuccessCriter
 
 
 def check_status(definition: str, new: JSONObject, old: JSONObject) -> list[FieldError]:
-    """Validate a status update of the kind with this schema. Errors that the stored status has too are tolerated."""
+    """Validate a status update of the built-in kind whose OpenAPI definition is named ``definition``.
+
+    Errors that ``old`` already has are not reported, so that they do not block further updates.
+    """
     check = _CHECKS.get(definition.removeprefix("io.k8s.api."))
     errors = list(check(new, old)) if check else []
     if not check or not errors:

@@ -159,7 +159,10 @@ def _check_bundle(text: str, path: Path) -> list[FieldError]:
 
 
 def _read_anchor(kind: str, body: str) -> tuple[str, bytes]:
-    """Parse one trust anchor of a bundle; return an error message (if any) and its bytes."""
+    """Parse one PEM block of a ClusterTrustBundle, given its type ``kind`` and its base64 ``body``.
+
+    Returns ("", DER bytes) for a CA certificate, otherwise (error message, b"").
+    """
     if kind != "CERTIFICATE":
         return f"has bad block type: {kind}", b""
     if ":" in body:

@@ -80,7 +80,11 @@ class Program:
 
 
 def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, limit: int, *, must_hold: bool) -> None:
-    """After the first time slice, check once whether the evaluation can still finish within its budget."""
+    """Abort a CEL evaluation early if it cannot finish within the cost ``limit``.
+
+    The check runs once, after the first ``SLICE`` cost units. ``foresee`` computes a lower bound on the cost for
+    ``variables``. With ``must_hold``, the bound for a true result is used.
+    """
     if limit - budget.left < SLICE:
         return
     budget.review = None
@@ -93,7 +97,9 @@ def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, lim
 def compile_expression(
     source: str, variables: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]] = KUBERNETES
 ) -> Program:
-    """Parse and type-check ``source``.
+    """Parse, type-check and compile the CEL expression ``source``.
+
+    ``variables`` maps the available variables to their types, and ``functions`` maps function names to their overloads.
 
     Raises:
         CompileError: it is invalid; the message shows every problem with its position.

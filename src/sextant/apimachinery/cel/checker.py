@@ -240,7 +240,10 @@ class Checker:
         return found.params[0]
 
     def _common(self, nodes: Sequence[Node], types: Sequence[Type]) -> Type:
-        """Return the element type of a literal. Kubernetes requires homogeneous literals."""
+        """Return the common type of the elements ``nodes`` of a list or map literal, given their ``types``.
+
+        Mixed types are an error, since Kubernetes requires homogeneous literals.
+        """
         found = DYN if self._may_mix and len(set(types)) > 1 else common(types)
         if found is not None:
             return found

@@ -216,7 +216,10 @@ class Compiler:
         return self._ordered(run(scope), held)
 
     def _ordered(self, value: Any, held: Type | None) -> Any:
-        """Return a value with its lists of type set or map sorted, so that comparisons ignore their order."""
+        """Return ``value`` with its lists of x-kubernetes-list-type set or map sorted, so that equality ignores order.
+
+        ``held`` is the value's CEL type, which tells which lists those are. With None, nothing is sorted.
+        """
         if held is None:
             return value
         if isinstance(value, list):
@@ -356,9 +359,10 @@ class _Iterations:
 
 
 def _quantified(iterations: _Iterations, condition: Run | None, _: Run | None, *, decisive: bool) -> bool:
-    """Evaluate the ``all`` or ``exists`` macro.
+    """Evaluate the CEL ``all`` or ``exists`` macro.
 
-    An element's error is raised only if no other element determines the result.
+    ``decisive`` is the condition value that ends the loop and becomes the result: False for ``all``, True for
+    ``exists``. An element's error is raised only if no other element has that value.
     """
     assert condition is not None, "the parser demands it"
     failure: EvaluationError | None = None
@@ -475,7 +479,10 @@ def _truth(value: Any) -> bool:
 
 
 def _logical(parts: Sequence[Run], *, decisive: bool) -> Run:
-    """Compile ``&&`` or ``||``. An operand that determines the result (``decisive``) overrides errors in the others."""
+    """Compile CEL's ``&&`` (``decisive`` is False) or ``||`` (True) over the compiled operands ``parts``.
+
+    An operand equal to ``decisive`` determines the result, even if other operands fail.
+    """
 
     def run(scope: Scope) -> bool:
         failure: EvaluationError | None = None

@@ -43,7 +43,11 @@ class Library:
         self.overloads: dict[str, list[Overload]] = {}
 
     def define(self, *declarations: str, cost: Cost | None = None) -> Callable[[F], F]:
-        """Declare the decorated function with one or more overloads."""
+        """Decorator that registers a function as the implementation of one or more CEL overloads.
+
+        Each declaration is a signature such as ``(string).startsWith(string) bool``. ``cost`` computes a call's cost
+        from its arguments; the default is 1.
+        """
 
         def declared(call: F) -> F:
             for text in declarations:
@@ -86,7 +90,10 @@ def joined(libraries: Iterable[Library]) -> dict[str, list[Overload]]:
 
 
 def dispatcher(overloads: Sequence[Overload]) -> tuple[Callable[..., Any], Cost | None]:
-    """Return a function that chooses among ambiguous overloads at run time, by the first argument's type."""
+    """Return the implementation and the cost function of a CEL call that matches several overloads.
+
+    Both choose the overload at run time, by the first argument's type. A cost function of None means a cost of 1.
+    """
     first = overloads[0]
     if all(overload.call is first.call for overload in overloads):
         return first.call, first.cost

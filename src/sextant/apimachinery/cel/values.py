@@ -86,7 +86,7 @@ class Lazy(dict[str, Any]):
         return name in self._makers
 
     def so_far(self) -> "Lazy":
-        """Return a copy in which values that are not yet computed are errors."""
+        """Return a copy of this lazy map in which reading a value that is not yet computed raises an error."""
         copy = Lazy(dict.fromkeys(self._makers, _not_yet))
         copy.update(self)
         return copy

@@ -38,7 +38,10 @@ def apply(doc: Any, ops: Any) -> Any:
 
 
 def _check_carried(root: list[Any], op: Mapping[str, Any]) -> int:
-    """Return the size of a copied or moved value; reject it if it would be nested too deeply at its target."""
+    """Return the JSON size in bytes of the value that a ``copy`` or ``move`` operation takes from its ``from`` path.
+
+    Raises PatchError if the value would be nested too deeply at its target.
+    """
     source = _pointer(op, "from")
     found = _get(_container(root, source, op), source[-1])
     if is_nested_deeper(found, DEEPEST - len(_pointer(op, "path"))):

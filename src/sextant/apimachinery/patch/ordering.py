@@ -14,7 +14,10 @@ def identity(item: Any, key: str) -> Any:
 
 
 def positions(items: Iterable[Any], key: str) -> dict[Any, int]:
-    """Return the first position of each distinct element."""
+    """Map each list element's identity to its first index in ``items``.
+
+    An object is identified by the value of its merge key ``key``, any other element by its own value.
+    """
     found: dict[Any, int] = {}
     for position, item in enumerate(items):
         found.setdefault(identity(item, key), position)
@@ -23,6 +26,8 @@ def positions(items: Iterable[Any], key: str) -> dict[Any, int]:
 
 def normalize_order(merged: list[Any], wanted: list[Any], server: list[Any], key: str) -> list[Any]:
     """Order a merged list: elements in ``wanted`` follow that order, and the others keep their order in ``server``.
+
+    ``wanted`` comes from the patch, ``server`` is the live list, and ``key`` is the merge key that identifies elements.
 
     If the relative order of two elements is undetermined, the one in ``wanted`` comes first, as upstream.
     """

@@ -154,9 +154,10 @@ def _key_of(item: JSONObject, key: str) -> Any:
 def _take_special(
     original: list[JSONObject], patch: list[JSONObject], key: str
 ) -> tuple[list[JSONObject], list[JSONObject], bool]:
-    """Apply the ``$patch`` directives among a list's elements.
+    """Apply the ``$patch`` directives in the elements of a patch list whose merge key is ``key``.
 
-    Return the rest of both lists, and whether to replace the list.
+    Returns the ``original`` elements that were not deleted, the ``patch`` elements left to merge, and whether ``$patch:
+    replace`` asks to replace the whole list.
     """
     kept, changes, replaced = original, [], False
     for item in patch:

@@ -67,9 +67,10 @@ _DATE_LAYOUTS = frozenset({"date-time", "datetime", "micro-time"})
 
 
 def build_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
-    """Build the function that decodes an object, list or map of this schema.
+    """Build the function that checks a JSON value against ``schema`` as Go's JSON decoder would.
 
-    Scalars are checked by the decoder of their parent.
+    With ``in_place`` it also normalizes the value; otherwise it only reports problems. Scalar fields and items are
+    checked by the decoder of their parent.
     """
     if schema.preserves_unknown:
         return _opaque
@@ -118,9 +119,9 @@ def go_type(schema: SchemaNode | None) -> str:
 
 
 class _Step(NamedTuple):
-    """The precomputed way to decode one field or item.
+    """The precomputed plan for decoding one object field or list item.
 
-    Values of the Python type ``plain`` are accepted at once, ``leaf`` checks a scalar, and ``child`` is the schema to
+    Values of the Python type ``plain`` need no check. Otherwise ``leaf`` checks a scalar, or ``child`` is the schema to
     recurse into.
     """
 
@@ -210,7 +211,10 @@ def _is_empty(item: Any, child: SchemaNode) -> bool:
 
 
 def _settle(problems: Problems, value: JSONObject, key: str, problem: DecodeError | Rewrite, *, in_place: bool) -> None:
-    """Record a leaf's validation error, or replace the leaf with its canonical text."""
+    """Handle the result ``problem`` of checking the scalar ``value[key]``.
+
+    An error is appended to ``problems``. A Rewrite replaces the scalar with its canonical text, if ``in_place`` is set.
+    """
     if not isinstance(problem, Rewrite):
         problems.append((f".{key}", problem))
     elif in_place:
@@ -225,7 +229,10 @@ def _descend(problems: Problems, part: str, child: SchemaNode, item: Any, struct
 
 
 def _owned(problem: DecodeError | None, path: str, struct: str) -> DecodeError | None:
-    """Attribute a type error, in a field or in one of its items, to the enclosing Go struct."""
+    """Return the type error ``problem`` with the name of its enclosing Go ``struct`` set, unless it already has one.
+
+    ``path`` leads from the struct's field to the bad item, and is empty if the field itself is wrong.
+    """
     if problem is None or problem.detail or not struct:
         return problem
     if not path:

@@ -51,7 +51,10 @@ def build_defaulter(schema: SchemaNode) -> Defaulter:
 
 
 def _drop_nulls(value: JSONObject, schema: SchemaNode, refused: frozenset[str]) -> None:
-    """Drop null values of non-nullable fields, so that their defaults apply."""
+    """Remove the nulls that ``schema`` does not allow from the object ``value``, so that defaults apply.
+
+    ``refused`` names the non-nullable properties. A null map value is replaced by its default, if it has one.
+    """
     additional = schema.additional
     for key in [key for key, item in value.items() if item is None]:
         if key in refused:

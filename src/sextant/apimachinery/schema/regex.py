@@ -80,7 +80,11 @@ class Regex:
         return state
 
     def _closure(self, state: _State, after: int) -> list[int] | None:
-        """Return a state's epsilon closure, or None if it reaches the accepting state."""
+        """Return the character-consuming NFA instructions reachable from ``state`` by epsilon moves.
+
+        ``after`` is the class of the next character, which assertions need. Returns None if the accepting state is
+        reachable.
+        """
         program = self._program
         # A search may begin anywhere: the start is always among the places.
         stack, seen, waiting = [program.start, *state.places], set[int](), list[int]()

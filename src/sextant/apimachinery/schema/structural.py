@@ -212,7 +212,10 @@ def _says_too_much(metadata: JSONObject) -> bool:
 
 
 def _check_values(node: JSONObject, path: Path, *, top: bool) -> Iterator[FieldError]:
-    """Check a node's value validations: patterns, and the contents of allOf, anyOf, oneOf and not."""
+    """Check a schema node's ``pattern`` and the contents of its allOf, anyOf, oneOf and not.
+
+    ``top`` is set for a node outside those keywords; only there may an int-or-string node list its two types.
+    """
     pattern = node.get("pattern")
     if isinstance(pattern, str):
         try:
@@ -232,7 +235,10 @@ def _check_values(node: JSONObject, path: Path, *, top: bool) -> Iterator[FieldE
 
 
 def _is_int_or_string(node: JSONObject, junctor: str, position: int) -> bool:
-    """Whether this is the ``anyOf`` of integer and string that is allowed with ``x-kubernetes-int-or-string``."""
+    """Whether branch ``position`` of the keyword ``junctor`` (anyOf or allOf) says "integer or string".
+
+    A node with ``x-kubernetes-int-or-string`` may have such a branch, although types are otherwise forbidden there.
+    """
     if junctor == "anyOf":
         return bool(node["anyOf"] == _INT_OR_STRING)
     return junctor == "allOf" and position == 0 and bool(node["allOf"][0].get("anyOf") == _INT_OR_STRING)
@@ -256,7 +262,10 @@ def _check_nested(node: JSONObject, path: Path) -> Iterator[FieldError]:
 
 
 def _check_completeness(node: JSONObject, outside: JSONObject | None, path: Path) -> Iterator[FieldError]:
-    """Check that every field or item specified inside allOf, anyOf, oneOf or not is also specified outside them."""
+    """Check that every field or item specified inside allOf, anyOf, oneOf or not is also specified outside them.
+
+    ``node`` is the schema with those keywords, and ``outside`` the schema that must specify the fields.
+    """
     for junctor in _JUNCTORS:
         for position, part in enumerate(node.get(junctor) or []):
             if isinstance(part, dict):

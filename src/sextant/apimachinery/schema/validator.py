@@ -397,7 +397,11 @@ def _composite(text: str) -> list[Problem]:
 
 
 def _closest(parts: list[SchemaNode], failures: list[list[Problem]]) -> list[Problem]:
-    """Return the errors of the best-matching alternative, as upstream does: most properties, then fewest errors."""
+    """Return the errors of the best-matching branch of a failed anyOf or oneOf.
+
+    ``failures`` holds the errors of each branch in ``parts``. As upstream, the branch with the most properties wins,
+    then the one with the fewest errors.
+    """
     return min(
         zip(parts, failures, strict=True), key=lambda one: (-len(one[0].node.get("properties", ())), len(one[1]))
     )[1]

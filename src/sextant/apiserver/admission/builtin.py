@@ -30,7 +30,11 @@ from sextant.store.engine import Engine
 def built_in_plugins(
     registry: ResourceRegistry, clock: Clock, shared_store: Engine | None = None
 ) -> list[AdmissionPlugin]:
-    """Create the default plug-ins. ResourceQuota is last, so that rejected requests are not charged."""
+    """Create the default admission plug-ins, in running order.
+
+    ResourceQuota is last, so that rejected requests are not charged. ``shared_store`` is the storage engine if other
+    API servers use it too; quota charges are then coordinated through it.
+    """
     live = ObjectLister(registry)
     return [
         NamespaceLifecycle(live),

@@ -59,10 +59,10 @@ class AdmissionRequest:
         return self.new if self.new is not None else self.old or {}
 
     def put(self, changed: JSONObject) -> None:
-        """Replace the new object with a version mutated by a webhook, rule or policy.
+        """Replace the new object of the request with ``changed``, a version mutated by a webhook, rule or policy.
 
         Raises:
-            StatusError: 400, it is not the object that was authorized.
+            StatusError: 400, it has another apiVersion, kind, namespace or (except on create) name than was authorized.
 
         """
         assert self.new is not None
@@ -157,7 +157,10 @@ class AdmissionChain:
         subresource: str | None = None,
         options: JSONObject | None = None,
     ) -> "RequestHooks":
-        """Return the admission hooks of one request, to pass to a resource store."""
+        """Return the admission hooks of one request, to pass to a resource store.
+
+        ``name`` and ``subresource`` default to those in the request's URL.
+        """
         return RequestHooks(
             self,
             ctx,

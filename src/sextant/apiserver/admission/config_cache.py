@@ -41,7 +41,10 @@ class ConfigCache:
 
 
 async def follow(registry: ResourceRegistry) -> dict[str, ConfigCache]:
-    """Start and return a synced cache for each admission configuration resource, keyed by plural."""
+    """Start a cache for each kind of webhook configuration, admission policy and policy binding.
+
+    Returns the synced caches, keyed by the resource's plural name.
+    """
     found = {plural: ConfigCache() for plural in KINDS}
     for plural, objects in found.items():
         registered = registry.any_version(GROUP, plural)

@@ -73,7 +73,9 @@ class MatchConditions:
         return cls(tuple((str(row.get("name", "")), str(row.get("expression", ""))) for row in rows))
 
     def hold(self, variables: Mapping[str, Any], program: Callable[[str], Program] = condition) -> bool:
-        """Whether all conditions are true. A false condition takes precedence over errors in others.
+        """Whether all match conditions are true. A false condition takes precedence over errors in others.
+
+        ``variables`` are the CEL variables; ``program`` returns the compiled form of a condition's source text.
 
         Raises:
             EvaluationError: a condition failed to evaluate, and none is false.
@@ -105,7 +107,11 @@ def resource_of(registered: RegisteredResource) -> JSONObject:
 
 
 def request_document(request: AdmissionRequest, seen: RegisteredResource) -> JSONObject:
-    """Build the AdmissionRequest document for webhooks and CEL, without ``object`` and ``oldObject``."""
+    """Build the AdmissionRequest document for webhooks and CEL, without ``object`` and ``oldObject``.
+
+    ``seen`` is the resource version that the webhook or policy matched. It gives ``kind`` and ``resource``, while
+    ``requestKind`` and ``requestResource`` are those that the client used.
+    """
     user = request.user
     info: JSONObject = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
     if user.extra:
@@ -140,7 +146,11 @@ def variables_of(
     old: JSONObject | None,
     allowed: Authorizer,
 ) -> dict[str, Any]:
-    """Build the CEL variables for an admission request. ``seen`` is the API version that ``new`` and ``old`` are in."""
+    """Build the CEL variables for an admission request.
+
+    ``new`` and ``old`` become ``object`` and ``oldObject``, and are in the resource version ``seen``. ``allowed`` is
+    the authorizer behind the ``authorizer`` variable.
+    """
     document = request_document(request, seen)
     for part in ("name", "namespace", "subResource", "requestSubResource"):
         document.setdefault(part, "")

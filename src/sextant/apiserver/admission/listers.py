@@ -15,7 +15,7 @@ class ObjectLister:
         self._registry = registry
 
     async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None:
-        """Return an object from the cache, falling back to the store."""
+        """Return an object from the watch cache, falling back to the store; None if it does not exist."""
         registered = self._registry.any_version(group, plural)
         if registered is None or not name:
             return None
@@ -26,7 +26,10 @@ class ObjectLister:
         return None if found is None else await store.view.load(found)
 
     async def list(self, group: str, plural: str, namespace: str = "", *, fresh: bool = False) -> list[JSONObject]:
-        """All objects of a namespace (or all), sorted by name."""
+        """Return a resource's objects in ``namespace`` ("" for all namespaces), sorted by name.
+
+        With ``fresh``, first wait until the cache reflects all earlier writes.
+        """
         registered = self._registry.any_version(group, plural)
         if registered is None:
             return []

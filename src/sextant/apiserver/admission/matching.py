@@ -32,6 +32,8 @@ class Matcher:
     ) -> RegisteredResource | None:
         """Match a request against the rules and selectors of ``wanted``, a webhook or a policy.
 
+        ``rules`` is the name of the field of ``wanted`` that holds the rules.
+
         Returns the resource version to convert the request to, or None if it does not match.
 
         Raises:

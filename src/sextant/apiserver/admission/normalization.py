@@ -27,7 +27,10 @@ def prune_and_default(obj: JSONObject, registered: RegisteredResource) -> JSONOb
 async def replace_object(
     request: AdmissionRequest, new: JSONObject, registered: RegisteredResource, versions: VersionConverter
 ) -> None:
-    """Replace the request's object with ``new``, converting it from the version ``registered``."""
+    """Replace an admission request's object with the mutated object ``new``.
+
+    ``new`` is in the resource version ``registered``, and is converted back to the version of the request.
+    """
     found = await versions.convert(new, registered, request.registered)
     assert found is not None
     request.put(found)

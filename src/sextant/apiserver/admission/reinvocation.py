@@ -17,14 +17,21 @@ class ReinvocationContext:
 
     @classmethod
     def of(cls, plugin: str, request: AdmissionRequest) -> "ReinvocationContext":
-        """Return a plug-in's reinvocation state. Call it at the start of each pass."""
+        """Return the reinvocation state that the plug-in named ``plugin`` keeps for an admission request.
+
+        Call it at the start of each pass: in the second pass it marks the webhooks or policies to call again if other
+        plug-ins changed the object.
+        """
         found: ReinvocationContext = request.memory.setdefault(plugin, cls())
         if request.is_repeated and found._last != request.new:
             found.due |= found.asked
         return found
 
     def changed(self, request: AdmissionRequest) -> None:
-        """Record a mutation, which marks everything invoked so far for reinvocation."""
+        """Record that a webhook or policy mutated the object, and request a second admission pass.
+
+        The reinvocable webhooks or policies that ran before it are marked to run again.
+        """
         self.due |= self.asked
         self.asked.clear()
         request.wants_repetition = True

@@ -23,7 +23,10 @@ class VersionConverter:
     async def convert(
         self, obj: JSONObject | None, source: RegisteredResource, target: RegisteredResource
     ) -> JSONObject | None:
-        """Convert an object to ``target``'s version. Returns the same object if it is already in that version."""
+        """Convert an object from the resource version ``source`` to ``target``.
+
+        ``obj`` is returned as is if it is None, the versions are the same, or it is of another kind (such as a Scale).
+        """
         if obj is None or source is target or obj.get("kind") != source.resource.kind:
             return obj
         value = await source.store.view.dump(obj, source.store.kind.storage_version)

@@ -106,7 +106,10 @@ async def openapi_v3(backend: APIServiceProxy) -> bytes:
 
 
 async def openapi_v2(backend: APIServiceProxy) -> bytes:
-    """Fetch the server's OpenAPI v2 paths and definitions; empty if they would corrupt the merged document."""
+    """Fetch the paths and definitions of an extension API server's OpenAPI v2 document, as JSON.
+
+    Returns empty bytes if there are none, or if they would corrupt the cluster's merged document.
+    """
     body = await _download(backend, "/openapi/v2")
     if not body:
         return b""

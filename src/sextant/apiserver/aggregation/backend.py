@@ -29,7 +29,10 @@ class _Endpoint:
 
 
 class APIServiceProxy:
-    """Connections to the server of one APIService ``spec``. Responds 503 at once unless ``is_available``."""
+    """A proxy to the extension API server named in an APIService's ``spec``.
+
+    While ``is_available`` is false, it responds 503 without trying to connect.
+    """
 
     def __init__(self, spec: JSONObject, services: ServiceResolver, proxy: FrontProxy, clock: Clock) -> None:
         self.spec = spec

@@ -60,7 +60,11 @@ class RemoteAvailabilityController:
             self._server.spawn(self._follow(name, backend, delegate, changed), f"API service {name}")
 
     async def _follow(self, name: str, backend: APIServiceProxy, delegate: Delegate, changed: asyncio.Event) -> None:
-        """Check an extension API server's availability periodically, until its APIService has ``changed``."""
+        """Check the extension API server of the APIService ``name`` periodically, until the event ``changed`` is set.
+
+        Each check updates the Available condition, and republishes ``delegate`` (the group version's route) with the
+        current discovery and OpenAPI data.
+        """
         clock, openapi_due = self._server.clock, 0.0
         try:
             while not changed.is_set():

@@ -26,7 +26,10 @@ class ImpersonationRequest:
     extra: dict[str, tuple[str, ...]]
 
     def attributes(self, asker: UserInfo) -> list[Attributes]:
-        """Return the authorization attributes to check, one per impersonated user, group, uid or extra value."""
+        """Return the authorization checks that the real user, ``asker``, must pass to impersonate this identity.
+
+        There is one per impersonated user, group, uid or extra value.
+        """
         account = split_user_name(self.user)
         if account is None:
             asked = [Attributes(asker, "impersonate", "", "v1", "users", name=self.user)]

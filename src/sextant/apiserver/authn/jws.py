@@ -68,7 +68,9 @@ def unverified_claims(token: str) -> dict[str, Any]:
 
 
 def verify(token: str, keys: Mapping[str, PublicKey], algorithms: Sequence[str] = ALGORITHMS) -> dict[str, Any]:
-    """Verify a token's signature against ``keys``, which are indexed by key ID, and return its claims.
+    """Verify a JWT's signature and return its claims.
+
+    ``keys`` are the trusted public keys by key ID; ``algorithms`` are the accepted values of the ``alg`` header.
 
     Raises:
         TokenError: malformed, an unknown key, another algorithm than the key's, or a wrong signature.

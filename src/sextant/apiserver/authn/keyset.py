@@ -13,7 +13,10 @@ KEYS_PATH = "/openid/v1/jwks"
 
 
 class IssuerDiscovery:
-    """Serves both discovery documents to subjects of the role system:service-account-issuer-discovery."""
+    """Serves the OpenID configuration and the JWKS of the service-account token issuer.
+
+    The role system:service-account-issuer-discovery grants access to both.
+    """
 
     def __init__(self, issuer: str, tokens: ServiceAccountTokens) -> None:
         self._issuer = issuer

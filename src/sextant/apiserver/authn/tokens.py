@@ -38,7 +38,9 @@ class TokenResult:
 
 class TokenAuthenticator(Protocol):
     async def authenticate_token(self, token: str, audiences: tuple[str, ...]) -> TokenResult | None:
-        """Authenticate a token; return None if this authenticator does not handle its type.
+        """Authenticate a bearer token; return None if this authenticator does not handle its type.
+
+        ``audiences`` are those that the caller accepts; the result lists the ones that the token is valid for.
 
         Raises:
             StatusError: 401, the token is of this type but invalid.

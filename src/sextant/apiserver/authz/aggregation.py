@@ -16,7 +16,10 @@ _log = logging.getLogger("sextant.apiserver.authz")
 
 
 class ClusterRoleAggregationController:
-    """Updates aggregated ClusterRoles on events. The RBAC index must receive each event first."""
+    """Writes the aggregated rules into ClusterRoles that have an aggregationRule, whenever a ClusterRole changes.
+
+    It reads the rules from the RoleIndex, so that index must receive each watch event first.
+    """
 
     def __init__(self, index: RoleIndex, store: ResourceStore) -> None:
         self._index = index

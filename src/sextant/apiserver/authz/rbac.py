@@ -59,7 +59,9 @@ class EscalationGuard:
         self._authorizer = authorizer
 
     async def check(self, user: UserInfo, plural: str, new: JSONObject, old: JSONObject | None) -> None:
-        """Check a write of an RBAC object for privilege escalation.
+        """Check that a write of a role or binding grants no permission that ``user`` lacks.
+
+        ``plural`` names the RBAC resource, such as "clusterroles". ``old`` is None on create.
 
         Raises:
             StatusError: 403, the user lacks a granted permission and the escalate or bind verb; 404, the bound role

@@ -72,7 +72,10 @@ class WatchCacheEvent:
 
     @property
     def left(self) -> StoredObject:
-        """Return the old state with the new revision, for watchers whose selector no longer matches the object."""
+        """Return the object's state before this change, with the change's revision.
+
+        It is sent as a DELETED event to watchers whose selector no longer matches the object.
+        """
         if self._left is None:
             assert self.old is not None
             self._left = self.old.at(self.revision)
@@ -93,9 +96,10 @@ class Listener(Protocol):
 
 
 class WatchCache:
-    """The watch cache of one resource.
+    """The watch cache of one resource: the objects under a store key prefix and their recent changes.
 
-    ``spawn`` runs the task that watches the store. ``prepare``, if given, is awaited with the objects of each batch.
+    ``spawn`` runs the task that watches the store. ``prepare``, if given, is awaited with each batch of objects read
+    from the store, to convert them to the watched API versions.
     """
 
     def __init__(
@@ -131,7 +135,7 @@ class WatchCache:
         return self._objects.get(key)
 
     def snapshot(self, namespace: str = "") -> list[StoredObject]:
-        """All objects of a namespace (or all), in key order."""
+        """Return the cached objects in ``namespace`` ("" for all namespaces), in key order."""
         return self.snapshot_below(namespace_prefix(self._prefix, namespace))
 
     def snapshot_below(self, key_prefix: bytes) -> list[StoredObject]:
@@ -191,10 +195,10 @@ class WatchCache:
             await self._wait(revision, FRESHNESS_TIMEOUT_SECONDS)
 
     async def at_least(self, revision: int) -> None:
-        """Wait until the cache has reached a revision.
+        """Wait until the watch cache has reached ``revision``.
 
         Raises:
-            StatusError: 504, the store has not reached it either.
+            StatusError: 504, the wait timed out, as for a revision that the store has not reached.
 
         """
         await self.ready()

@@ -48,7 +48,10 @@ class ListOptions:
 
 
 class Consistency(Enum):
-    """The consistency that a list requires, which decides where it is read from."""
+    """The resourceVersion semantics of a list: latest, not older than, exact, or continued from a token.
+
+    The first two are served from the watch cache, the others from the store.
+    """
 
     LATEST = "everything written before the request"
     AT_LEAST = "the cache, once it has reached the revision"
@@ -73,7 +76,9 @@ class ListPlan:
 
 
 def plan_list(options: ListOptions, supported_fields: tuple[str, ...]) -> ListPlan:
-    """Parse and validate the options of a list.
+    """Parse and validate the options of a list request.
+
+    ``supported_fields`` are the fields that the field selector may use.
 
     Raises:
         StatusError: the options contradict each other (422) or cannot be parsed (400).
@@ -156,7 +161,11 @@ def parse_revision(text: str) -> int:
 
 
 def encode_continue(revision: int, start: str) -> str:
-    """Return the continue token that resumes at the key suffix ``start``. Revision -1 means the latest."""
+    """Encode the continue token of a paginated list.
+
+    ``start`` is the store key at which the next page begins, without the resource's prefix. ``revision`` is the
+    revision to read at; -1 means the latest.
+    """
     token = orjson.dumps({"v": _TOKEN_VERSION, "rv": revision, "start": start})
     return base64.urlsafe_b64encode(token).rstrip(b"=").decode()
 
@@ -181,7 +190,11 @@ def decode_continue(token: str) -> tuple[int, str]:
 
 
 def expired_continue(start: str) -> status.StatusError:
-    """Return the 410 for an expired continue token, with a new token that continues inconsistently."""
+    """Return the 410 error for a continue token whose revision has been compacted.
+
+    The error carries a new token that resumes at the key suffix ``start`` at the latest revision, for clients that
+    accept an inconsistent list.
+    """
     error = status.gone_expired(INCONSISTENT_CONTINUE)
     error.status["metadata"] = {"continue": encode_continue(-1, start)}
     return error

@@ -48,7 +48,11 @@ class ListReader:
         return Selection(prefix, self._view.api_version, plan.labels, plan.fields, self._extract)
 
     async def list(self, namespace: str, plan: ListPlan) -> ListResult:
-        """Execute a list. The returned items are ready to be encoded in this version."""
+        """List the objects in ``namespace`` ("" for all) that match the parsed list options ``plan``.
+
+        Exact and continued lists are read from the store, others from the watch cache. The items are already converted
+        to this reader's API version.
+        """
         if plan.consistency in {Consistency.EXACT, Consistency.CONTINUE}:
             listed = await self._from_store(namespace, plan)
         else:

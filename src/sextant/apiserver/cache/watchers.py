@@ -58,7 +58,10 @@ class Selection:
         return self.fields.empty or self.fields.matches(self._values(stored))
 
     def seen(self, change: WatchCacheEvent) -> tuple[str, StoredObject] | None:
-        """Filter a change by the selectors: an object that starts matching is ADDED, one that stops is DELETED."""
+        """Return the event type and object that a watch with these selectors gets for a change, or None for no event.
+
+        An object that starts matching is ADDED; one that stops matching is DELETED.
+        """
         was = change.old is not None and self.matches(change.old)
         if change.type == DELETED:
             return (DELETED, change.new) if was else None
@@ -95,7 +98,10 @@ class Watcher:
         self.stream.write_shared(frame)
 
     def send_entry(self, entry: "Entry") -> None:
-        """Write one backlog entry: a change, or an object of the initial state."""
+        """Write one event that a new watch needs to catch up.
+
+        ``entry`` is (change, event type, object); the change is None for an object of the initial state.
+        """
         change, type_, stored = entry
         if change is not None:
             self.send(change, type_, stored)
@@ -184,7 +190,12 @@ class WatchHub:
         bookmarks: bool,
         initial_end: bool,
     ) -> None:
-        """Start serving a watch on ``stream``. If ``since`` is None, it starts with the current state."""
+        """Start serving a watch on ``stream``, for the objects that ``selection`` matches.
+
+        It sends the changes after the revision ``since``; if that is None, it starts with an ADDED event for each
+        existing object. ``bookmarks`` enables periodic BOOKMARK events. ``initial_end`` sends the bookmark that marks
+        the end of the initial events (sendInitialEvents).
+        """
         deadline = self._clock.monotonic() + timeout_seconds
         revision = self.cache.revision
         watcher = Watcher(stream, encoder, max(since or 0, revision), deadline, bookmarks=bookmarks)
@@ -204,7 +215,10 @@ class WatchHub:
         self._join(watcher, selection, revision, initial_end=initial_end)
 
     def _backlog(self, selection: Selection, since: int | None) -> list["Entry"]:
-        """Return the events that a new watch needs to catch up."""
+        """Return the events that a new watch needs to catch up: the matching changes after the revision ``since``.
+
+        If ``since`` is None, they are an ADDED event for each existing object that matches.
+        """
         if since is None:
             present = self.cache.snapshot_below(selection.key_prefix)
             return [(None, ADDED, item) for item in present if selection.matches(item)]
@@ -214,7 +228,11 @@ class WatchHub:
     async def _replay(
         self, watcher: Watcher, selection: Selection, backlog: list["Entry"], revision: int, *, initial_end: bool
     ) -> None:
-        """Write a large backlog with backpressure, then the changes made meanwhile, then join the watch group."""
+        """Send a new watch its many catch-up events with backpressure, then subscribe it to live events.
+
+        ``backlog`` holds the events up to ``revision``; changes made while it is written are sent next. ``initial_end``
+        sends the initial-events-end bookmark after the backlog.
+        """
         stream = watcher.stream
         while backlog:
             for entry in backlog:

@@ -55,7 +55,10 @@ def _finder(path: str) -> Callable[[JSONObject], list[Any]]:
 
 
 def _cell(type_: str, found: list[Any], now: float) -> Any:
-    """Return a column's cell, or None if the value is missing or has the wrong type."""
+    """Return the cell of a CRD printer column of type ``type_``, given the JSONPath results ``found``.
+
+    Only the first result is used. Returns None if there is none or it has the wrong type.
+    """
     if not found:
         return None
     value = found[0]

@@ -72,7 +72,7 @@ class CRDController:
         return compiled.raw if compiled is not None else None
 
     def scale_paths(self, resource: Resource) -> JSONObject | None:
-        """Return the JSON paths of a custom resource's scale subresource."""
+        """Return the JSON paths of a custom resource's scale subresource, or None if it has none."""
         return self._scales.get((resource.group, resource.version, resource.plural))
 
     def is_terminating(self, group: str, plural: str) -> bool:

@@ -74,7 +74,11 @@ class WebhookConverter:
 
 
 def _checked(before: JSONObject, after: Any, wanted: str) -> JSONObject:
-    """Restore a converted object's metadata. The webhook may change only labels and annotations."""
+    """Validate the object ``after`` that a conversion webhook returned for ``before``, and return it.
+
+    Its apiVersion must be ``wanted``. Its metadata is restored from ``before``, since the webhook may change only
+    labels and annotations.
+    """
     if not isinstance(after, dict) or after.get("apiVersion") != wanted:
         found = after.get("apiVersion", "") if isinstance(after, dict) else ""
         raise CallError(f"returned invalid object: invalid groupVersion (expected {wanted}, received {found})")

@@ -13,7 +13,10 @@ _FORMER_CONDITION = "ConversionWebhookReady"
 
 
 def status_of(crd: JSONObject, others: Iterable[JSONObject], now: str) -> JSONObject:
-    """Compute a CRD's accepted names and conditions, checking for name conflicts with the ``others`` CRDs."""
+    """Compute a CRD's status: its accepted names and conditions.
+
+    Its names are checked for conflicts with the CRDs in ``others``. ``now`` is the time for conditions that change.
+    """
     status: JSONObject = dict(crd.get("status") or {})
     accepted, conflict = _accept(crd, others)
     conditions = list(status.get("conditions") or [])

@@ -10,7 +10,10 @@ ABSENT: Final = object()
 
 
 def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[Any]:
-    """Return the old value of each list item, or ABSENT. Only items of a keyed list can be correlated."""
+    """For each of a list's new ``items``, return the item with the same key in the ``old`` list, or ABSENT.
+
+    The keys are the x-kubernetes-list-map-keys of the list's ``schema``. Without them, every result is ABSENT.
+    """
     names = schema.get("x-kubernetes-list-map-keys")
     if not names or not isinstance(old, list):
         return [ABSENT] * len(items)
@@ -23,7 +26,7 @@ def predecessors(items: list[Any], old: Any, schema: Mapping[str, Any]) -> list[
 
 
 def ratcheted(errors: list[FieldError], schema: Mapping[str, Any], new: Any, old: Any) -> list[FieldError]:
-    """Return only the errors in fields that the update changed."""
+    """Apply validation ratcheting: keep only the ``errors`` in fields that differ between ``old`` and ``new``."""
     changed: dict[str, bool] = {}
     for path, is_changed in _changes(schema, new, old, ""):
         changed[path] = is_changed or changed.get(path, False)  # keys with dots may spell the same path

@@ -76,7 +76,11 @@ def _check_form(raw: Schema, schema: Schema, path: Path) -> Iterator[FieldError]
 def _check_expressions(
     raw: Schema, held: Type, place: _SchemaLocation, path: Path, costs: list[tuple[str, Path, int]]
 ) -> Iterator[FieldError]:
-    """Validate a rule's expressions, and add their estimated costs to ``costs``."""
+    """Yield the errors in one ``x-kubernetes-validations`` entry, ``raw``, which is at ``path`` in the CRD.
+
+    ``held`` is the CEL type of ``self`` and ``place`` the schema node that has the rule. The worst-case costs of the
+    rule and its messageExpression are appended to ``costs``.
+    """
     try:
         rule = compile_rule(raw, held)
     except CompileError as error:

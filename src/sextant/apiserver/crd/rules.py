@@ -58,7 +58,7 @@ class Rule(NamedTuple):
 
 
 def compile_rule(raw: Schema, held: Type) -> Rule:
-    """Compile a rule for values of type ``held``.
+    """Compile one ``x-kubernetes-validations`` entry, ``raw``. ``held`` is the CEL type of ``self``.
 
     Raises:
         CompileError: the expression is invalid or not boolean.
@@ -128,9 +128,11 @@ def _below(schema: Schema, typed: Schema) -> RuleNode | None:
 
 
 def check(root: RuleNode, new: Any, old: Any, errors: list[FieldError]) -> list[FieldError]:
-    """Evaluate the rules against a custom resource; ``errors`` are the schema errors found so far.
+    """Evaluate the compiled CEL rules ``root`` against a custom resource, and return the violations.
 
-    Violations in values that an update leaves unchanged are ratcheted.
+    ``old`` is None on create; on update, violations in unchanged values are ignored (ratcheting). ``errors`` are the
+    schema errors found so far. If one of them prevents evaluation, the only result says that the rules were not
+    checked.
     """
     if any(error.type in _BLOCKING for error in errors):
         return [field.invalid("<nil>", None, _NOT_CHECKED)]
@@ -220,7 +222,10 @@ class _Check:
 
 
 def field_path(text: str, schema: Any) -> str:
-    """Return a rule's ``fieldPath`` as written in errors, or "" if it does not exist in ``schema``."""
+    """Convert a CEL rule's ``fieldPath`` to a field error path: ``.name`` for a property, ``[name]`` for a map key.
+
+    Returns "" if ``text`` is malformed or names no field of ``schema``.
+    """
     found, place = "", 0
     while place < len(text):
         part = _PART.match(text, place)

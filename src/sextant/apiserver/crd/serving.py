@@ -90,7 +90,10 @@ class CompiledVersion:
         return self._compiled
 
     def broken_rules(self, new: JSONObject, old: JSONObject | None, errors: list[FieldError]) -> list[FieldError]:
-        """Return the schema ``errors`` that remain after ratcheting, plus the CEL rule violations."""
+        """Return all validation errors of a custom resource, given the ``errors`` from its OpenAPI schema.
+
+        On update (``old`` is not None), errors in unchanged fields are dropped. Violations of CEL rules are added.
+        """
         if errors and old is not None:
             errors = ratcheted(errors, self.raw, new, old)
         if self._has_rules and self._rules is None:
@@ -99,7 +102,10 @@ class CompiledVersion:
         return errors if self._rules is None else errors + check(self._rules, new, old, errors)
 
     def read(self, obj: JSONObject) -> bool:
-        """Prune and default a stored object according to this version's schema."""
+        """Prune and default a stored object in place, according to this version's schema.
+
+        Always returns True, which means that the object may have changed.
+        """
         schema = self.schema()
         schema.prune(obj)
         schema.default(obj)
@@ -107,7 +113,7 @@ class CompiledVersion:
 
 
 def served_versions(crd: JSONObject) -> list[JSONObject]:
-    """Return the versions to serve. Their schemas are structural: a definition with another one is never stored."""
+    """Return the entries of a CRD's ``spec.versions`` that have ``served: true``."""
     return [version for version in definition.versions(crd) if version.get("served")]
 
 
@@ -160,7 +166,10 @@ def needs_reading(crd: JSONObject, version: JSONObject) -> bool:
 def register(
     builder: ResourceBuilder, crd: JSONObject, version: JSONObject, calls: WebhookClient | None = None
 ) -> tuple[RegisteredResource, CompiledVersion]:
-    """Build the registered resource of one version; the caller adds it to the registry."""
+    """Build the RegisteredResource and the compiled schema of one entry of a CRD's ``spec.versions``.
+
+    ``calls`` is the client for the conversion webhook. The caller adds the resource to the registry.
+    """
     resource, compiled = resource_of(crd, version), CompiledVersion(version)
     columns = CustomColumns(version.get("additionalPrinterColumns") or [])
     read: Callable[[JSONObject], bool] | None = compiled.read if needs_reading(crd, version) else None
@@ -188,7 +197,10 @@ def _converter(crd: JSONObject, resource: Resource, calls: WebhookClient | None)
 
 
 def deprecation(crd: JSONObject, version: JSONObject) -> str:
-    """Return a version's deprecation warning: the CRD's own text, or a default that names the version to use."""
+    """Return the deprecation warning of a CRD version, or "" if it is not deprecated.
+
+    It is the version's ``deprecationWarning``, or else a default text that names the version to use.
+    """
     if not version.get("deprecated"):
         return ""
     group, kind, name = definition.group(crd), definition.names(crd)["kind"], version["name"]

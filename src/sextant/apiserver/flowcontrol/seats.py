@@ -57,7 +57,9 @@ class SeatAllocator:
         self._dispatch(*self.levels.values())
 
     async def take(self, level: PriorityLevel, flow: str) -> None:
-        """Wait for a seat, which the caller must ``release``.
+        """Wait for a seat (a concurrency slot) at a priority level. The caller must ``release`` it.
+
+        ``flow`` identifies the request's flow, and determines the queues that it may wait in.
 
         Raises:
             RejectedError: no seat is free, and the queue is full or the wait timed out.

@@ -67,7 +67,7 @@ def list_options(ctx: RequestContext) -> ListOptions:
 
 
 def is_dry_run(ctx: RequestContext, kind: str) -> bool:
-    """Whether the request is a dry run.
+    """Whether the request is a dry run. ``kind`` names the options in errors, such as "CreateOptions".
 
     Raises:
         StatusError: 422, ``dryRun`` is neither absent nor "All".

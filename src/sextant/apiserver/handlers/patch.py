@@ -214,7 +214,11 @@ def _applied_document(
 
 
 def _keep_writable(applied: JSONObject, registered: RegisteredResource, subresource: str) -> None:
-    """Drop the fields that this endpoint does not write, so that they get no field manager."""
+    """Remove from a server-side apply document the fields that the endpoint ignores, so that they get no manager.
+
+    The status subresource ignores all but ``status`` and the metadata. The main endpoint ignores ``status`` if the kind
+    has that subresource.
+    """
     if subresource == "status":
         for key in [key for key in applied if key not in {"apiVersion", "kind", "metadata", "status"}]:
             del applied[key]

@@ -27,9 +27,10 @@ def json_patch_error(error: PatchError) -> status.StatusError:
 
 
 def invalid_result_error(shown: str, problem: str) -> status.StatusError:
-    """Return the error for a patch result that does not decode as the kind.
+    """Return the 422 error for a patched object that does not decode as its kind.
 
-    ``shown`` is the result, or the patch itself for a strategic merge patch.
+    ``problem`` is the decoder's message. ``shown`` is the value to quote: the patched object, or the patch itself for a
+    strategic merge patch.
     """
     return status.invalid(GroupKind("", ""), "", [field.invalid("patch", shown, problem)])
 

@@ -64,7 +64,10 @@ def _joined(head: JSONObject, items: list[bytes]) -> bytes:
 def transformed(
     ctx: RequestContext, registered: RegisteredResource, obj: JSONObject, accepted: ResponseFormat, code: int = 200
 ) -> Response:
-    """Respond with one object in the negotiated format."""
+    """Respond with one object and the HTTP status ``code``, in the negotiated format ``accepted``.
+
+    The object is sent whole, as a Table or as PartialObjectMetadata.
+    """
     if accepted.transform == "Table":
         document = _table(ctx, registered, [obj], {"resourceVersion": meta.resource_version(obj)}, accepted)
     elif accepted.transform == "PartialObjectMetadata":

@@ -68,9 +68,10 @@ class ServiceAllocation(WriteHooks):
         return Reservation(self._fence, partial(self._recheck, new, old, requested), token)
 
     async def _recheck(self, new: JSONObject, old: JSONObject | None, requested: JSONObject) -> None:
-        """Reallocate a Service's IPs and ports if another API server has meanwhile taken one.
+        """Reallocate the IPs and ports of the Service ``new`` if another API server has meanwhile taken one.
 
-        If the client asked for that value explicitly, the write is rejected.
+        ``requested`` is the spec as the client sent it. If it asks for the taken value explicitly, the write is
+        rejected.
         """
         await self._catch_up()
         key, added = meta.uid(new), values_of(new) - values_of(old)
@@ -248,7 +249,7 @@ def values_of(service: JSONObject | None) -> set[str | int]:
 
 
 def _carry_over(spec: JSONObject, before: JSONObject) -> None:
-    """Preserve allocated IPs and ports that an update omits."""
+    """Keep the allocated IPs and ports that a Service update omits, by copying them from ``before`` to ``spec``."""
     if not before or spec.get("type") == "ExternalName":
         return
     if before.get("type") != "ExternalName":

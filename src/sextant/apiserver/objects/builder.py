@@ -55,7 +55,11 @@ class ResourceBuilder:
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
 
     def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> ResourceStorage:
-        """The storage that all versions of a resource share."""
+        """Return the storage that all versions of a resource share, creating it on first use.
+
+        ``storage_version`` is the apiVersion in which objects are stored. ``built_in`` is False for custom resources,
+        whose store keys always include the group.
+        """
         prefix = resource_prefix(group, plural, built_in=built_in)
         kind = self.kinds.get(prefix)
         if kind is None:
@@ -113,7 +117,9 @@ class ResourceBuilder:
     ) -> RegisteredResource:
         """Build the RegisteredResource for one version of a custom resource.
 
-        ``storage_version`` is an apiVersion. Call ``drop`` when the CRD changes.
+        ``columns`` and ``row`` produce its Table output. Objects are stored in the apiVersion ``storage_version``, and
+        ``converter`` converts to and from it. ``read_defaults`` is applied to objects read from the store, and
+        ``expressions`` evaluates the schema's CEL rules. Call ``drop`` when the CRD changes.
         """
         kind = self.storage(resource.group, resource.plural, storage_version, built_in=False)
         kind.storage_version = storage_version

@@ -16,14 +16,14 @@ Result = TypeVar("Result")
 
 
 class _Abandoned(BaseException):
-    """Aborts the first, inline attempt at a CEL evaluation when its time slice ends.
+    """Raised to abort a CEL evaluation that outlasts its first time slice, so that it can be restarted in slices.
 
-    It bypasses the evaluator's error handlers.
+    The evaluator's error handlers do not catch it.
     """
 
 
 async def run_in_slices(work: Callable[[], Result]) -> Result:
-    """Run ``work`` in time slices and return its result.
+    """Run ``work``, a function that evaluates CEL, yielding to the event loop every few milliseconds.
 
     ``work`` must be safe to start twice, because the first attempt is aborted after one slice.
     """

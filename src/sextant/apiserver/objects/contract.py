@@ -122,15 +122,19 @@ class ResourceStore(Protocol):
         allow_create: bool = False,
         options: WriteOptions = ...,
     ) -> WriteResult:
-        """Read, transform and write back an object, rerunning ``transform`` after a concurrent write.
+        """Read an object, pass it to ``transform`` and store the result, retrying after a concurrent write.
 
-        A resourceVersion in the transformed object that is not the live one is a conflict; an unchanged object is not
-        written.
+        With ``allow_create``, a missing object is passed as None and the result is created. ``subresource``, such as
+        "status", limits the fields that may change. A resourceVersion in the result that is not the live one is a
+        conflict. An unchanged object is not written.
         """
         ...
 
     async def delete(self, namespace: str, name: str, options: DeleteOptions = ...) -> WriteResult:
-        """Delete at once, or mark as deleting where finalizers or a grace period ask for it (``gone`` is False)."""
+        """Delete an object, or set its deletionTimestamp if finalizers or a grace period delay the deletion.
+
+        The result's ``gone`` tells whether the object was removed.
+        """
         ...
 
     async def observe(self, callback: Observer, *, with_old: bool = True) -> Subscription:

@@ -62,7 +62,10 @@ def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: Group
 
 
 def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> DeletionDecision:
-    """Decide how to delete ``obj``. If it must be marked for deletion, it is modified in place."""
+    """Decide whether a delete request removes ``obj`` now or only marks it as terminating.
+
+    Finalizers or a grace period cause marking, which modifies ``obj`` in place. ``now`` is the Unix time.
+    """
     finalizers_changed = _set_propagation_finalizers(obj, options)
     grace = _grace_period(obj, options, group_kind)
     if meta.deletion_timestamp(obj):

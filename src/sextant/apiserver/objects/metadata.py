@@ -26,10 +26,12 @@ _FIXED = (
 
 
 def begin_create(obj: JSONObject, *, namespaced: bool, namespace: str, now: float) -> None:
-    """Fill the metadata of a new object in place.
+    """Set the server-assigned metadata of an object being created, in place.
+
+    ``namespace`` is the request's namespace, and ``namespaced`` tells whether the kind has one.
 
     Raises:
-        StatusError: 400, the object contradicts the request.
+        StatusError: 400, the object names another namespace or already has a resourceVersion.
 
     """
     metadata = obj.setdefault("metadata", {})
@@ -43,10 +45,12 @@ def begin_create(obj: JSONObject, *, namespaced: bool, namespace: str, now: floa
 
 
 def check_namespace(obj: JSONObject, *, namespaced: bool, namespace: str, on_create: bool = False) -> None:
-    """Check that the object's namespace matches the request's, filling it in if empty.
+    """Check that the object's namespace matches the request's ``namespace``, filling it in if empty.
+
+    Does nothing unless the kind is ``namespaced``.
 
     Raises:
-        StatusError: 400, they differ.
+        StatusError: 400, they differ, or ``on_create`` is set and the request has no namespace.
 
     """
     metadata = obj["metadata"]

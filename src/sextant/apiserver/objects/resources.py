@@ -82,7 +82,7 @@ class ResourceRegistry:
         return self._resources.get((group, version, plural))
 
     def by_kind(self, group: str, version: str, kind: str) -> RegisteredResource | None:
-        """The resource that serves a kind."""
+        """Return the resource that serves a group, version and kind, or None if there is none."""
         return next(
             (
                 registered

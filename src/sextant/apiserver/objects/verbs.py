@@ -63,7 +63,10 @@ class WriteHooks:
     """
 
     async def begin(self, new: JSONObject, old: JSONObject | None, *, dry_run: bool) -> Reservation | None:
-        """Reserve values before the write and set them in ``new``. On a shared store, return their reservation."""
+        """Allocate values, such as a cluster IP, before a write and set them in ``new``.
+
+        If several API servers share the store, return the Reservation that must still hold at commit; otherwise None.
+        """
 
     def end(self, new: JSONObject | None, old: JSONObject | None, *, written: bool) -> None:
         """Commit the reservations if the write happened, otherwise release them."""
@@ -116,7 +119,12 @@ class GenericStore:
         return await self.view.load(await self.find(namespace, name, resource_version=resource_version))
 
     async def find(self, namespace: str, name: str, *, resource_version: str = "") -> StoredObject:
-        """Get an object in its stored form, prepared for encoding in this API version."""
+        """Get an object in its stored form, converted so that it can be encoded in this API version.
+
+        Raises:
+            StatusError: 404, it does not exist; 504, ``resource_version`` is newer than the store's revision.
+
+        """
         wanted = parse_revision(resource_version)
         found = await self.kind.objects.get(self.kind.objects.key(namespace, name))
         if wanted and (found is None or found.revision < wanted):
@@ -243,7 +251,10 @@ class GenericStore:
     async def _replace(
         self, found: StoredObject, old: JSONObject, new: JSONObject, subresource: str, options: WriteOptions
     ) -> WriteResult | None:
-        """Try to write an update once. Returns None if a concurrent write won."""
+        """Make one attempt to replace the stored object ``found``, whose decoded form is ``old``, with ``new``.
+
+        Returns None if a concurrent write came first, so that the caller must retry.
+        """
         rules, start = self.rules, self._clock.now()
         self._check_version(new, old)
         objectmeta.begin_update(new, old)
@@ -306,7 +317,11 @@ class GenericStore:
             raise status.invalid(self.rules.group_kind, meta.name(old), [error])
 
     def _restrict(self, new: JSONObject, old: JSONObject, subresource: str) -> None:
-        """Reset the fields that this endpoint does not write, before field managers are recorded."""
+        """Undo an update's changes to fields that its endpoint may not write, before field managers are recorded.
+
+        The status subresource writes only ``status`` and metadata. The main endpoint does not write ``status`` if the
+        kind has that subresource.
+        """
         if subresource == "status":
             for key in [key for key in {**new, **old} if key not in {"status", "metadata", "apiVersion", "kind"}]:
                 if key in old:
@@ -424,9 +439,9 @@ def _reservations(allocated: Reservation | None, charged: Sequence[Reservation] 
 
 
 def _says_the_same(new: bytes, old: bytes) -> bool:
-    """Whether two values are equal, ignoring key order and the timestamps of unchanged managedFields.
+    """Whether two encoded objects are equal, ignoring key order and the timestamps of unchanged managedFields.
 
-    Otherwise a controller that applies and watches the same object would loop forever.
+    Such an update is not written. Otherwise a controller that applies and watches the same object would loop forever.
     """
     return len(new) == len(old) and _without_times(new) == _without_times(old)
 

@@ -18,7 +18,10 @@ _NOT_IN_V2 = frozenset({"oneOf", "anyOf", "allOf", "not", "nullable", "x-kuberne
 
 
 def describe(resource: Resource, custom: JSONObject | None) -> DescribedResource:
-    """Pair a resource with the names of its OpenAPI definitions."""
+    """Pair a resource with the names of its OpenAPI definitions.
+
+    ``custom`` is the schema from its CRD, or None for a built-in resource.
+    """
     if custom is None:
         names = {entry.name: entry.schema for entry in resource.subresources if entry.schema}
         return DescribedResource(
@@ -35,7 +38,10 @@ def custom_name(resource: Resource) -> str:
 
 
 def definitions_v3(described: Iterable[DescribedResource], custom_schema: CustomSchema) -> dict[str, Any]:
-    """Return all OpenAPI v3 schema definitions that the operations of these resources refer to."""
+    """Return, by name, all OpenAPI v3 schema definitions that the operations of the ``described`` resources use.
+
+    ``custom_schema`` returns a resource's schema from its CRD, or None for a built-in resource.
+    """
     described = list(described)
     names = {name for entry in described for name in entry.definitions()}
     found = schemas.openapi_v3_definitions(sorted(names & _built_in()))
@@ -117,9 +123,10 @@ def _reference(target: str, description: str, *, wrap: bool) -> JSONObject:
 
 
 def _for_v2(node: JSONObject) -> JSONObject:
-    """Convert a structural schema to OpenAPI v2.
+    """Convert a CRD's structural schema to OpenAPI v2.
 
-    kubectl validates with it, and would reject null or unknown fields if types or properties were declared beside them.
+    Nullable nodes and those that preserve unknown fields lose their type or properties. Otherwise kubectl, which
+    validates with this schema, would reject nulls and unknown fields there.
     """
     found = {key: value for key, value in node.items() if key not in _NOT_IN_V2}
     is_open = bool(node.get("x-kubernetes-preserve-unknown-fields"))

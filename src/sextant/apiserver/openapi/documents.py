@@ -13,7 +13,10 @@ _SECURITY = {"BearerToken": {"type": "apiKey", "name": "authorization", "in": "h
 
 
 def document_v3(described: Iterable[DescribedResource], custom_schema: CustomSchema, version: str) -> JSONObject:
-    """Render the OpenAPI v3 document of one group version."""
+    """Render the OpenAPI v3 document for the ``described`` resources of one group version.
+
+    ``custom_schema`` returns a resource's CRD schema, or None if it is built in. ``version`` becomes ``info.version``.
+    """
     entries = list(described)
     return {
         "openapi": "3.0.0",
@@ -24,7 +27,10 @@ def document_v3(described: Iterable[DescribedResource], custom_schema: CustomSch
 
 
 def document_v2(described: Iterable[DescribedResource], custom_schema: CustomSchema, version: str) -> JSONObject:
-    """Render the OpenAPI v2 document of all resources."""
+    """Render the OpenAPI v2 document for all ``described`` resources.
+
+    ``custom_schema`` returns a resource's CRD schema, or None if it is built in. ``version`` becomes ``info.version``.
+    """
     entries = list(described)
     return {
         "swagger": "2.0",

@@ -97,7 +97,10 @@ class StoredObject:
         return decode(self.value, self.revision)
 
     def json(self, api_version: str) -> bytes:
-        """Return the object's JSON in ``api_version``. A version that needs conversion must already be in ``views``."""
+        """Return the object's JSON in ``api_version``, including its resourceVersion.
+
+        If that version needs conversion, ``VersionView.prepare`` must have converted this object first.
+        """
         found = self._json.get(api_version)
         if found is None:
             value = self.views.get(api_version) or self.value
@@ -118,7 +121,10 @@ class StoredObject:
         return self._labels
 
     def fields(self, api_version: str, extract: FieldExtractor) -> Mapping[str, str]:
-        """Return the object's selectable fields, for field selectors of this kind and version."""
+        """Return the object's values for field selectors, cached per API version.
+
+        ``extract`` computes them from the object as decoded in ``api_version``.
+        """
         found = self._fields.get(api_version)
         if found is None:
             found = self._fields[api_version] = extract(orjson.loads(self.json(api_version)))

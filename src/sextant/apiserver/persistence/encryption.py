@@ -30,7 +30,7 @@ class EncryptedBackend:
         return await self._inner.lease_grant(ttl, lease_id)
 
     async def is_stale(self, key: bytes) -> bool:
-        """Whether the value was written with another cipher than would be used now."""
+        """Whether the value stored at ``key`` was not encrypted by the first cipher, and so should be rewritten."""
         response = await self._inner.range(engine.RangeRequest(key))
         return any(_open(self._ciphers[0], kv) is None for kv in response.kvs)
 

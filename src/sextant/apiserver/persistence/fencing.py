@@ -81,9 +81,10 @@ class Reservation:
 async def write_fenced(
     reservations: Sequence[Reservation], write: Callable[[tuple[Compare, ...]], Awaitable[int | None]]
 ) -> int | None:
-    """Run ``write`` on condition that the reservations' fencing tokens are current, retrying if one was stale.
+    """Run a store write on condition that the reservations' fencing tokens are current, retrying if one was stale.
 
-    Returns the result of ``write``: the new revision, or None if its own condition failed.
+    ``write`` receives the comparisons to add to its transaction. Its result is returned: the new revision, or None if
+    its own condition failed.
 
     Raises:
         StatusError: a reservation no longer holds, or other servers kept invalidating the token (429).

@@ -54,7 +54,7 @@ class ObjectStorage:
         return object_key(self.prefix, namespace, name)
 
     async def get(self, key: bytes) -> StoredObject | None:
-        """The object's latest state."""
+        """Read the latest stored object at ``key``; return None if there is none."""
         response = await self.engine.range(RangeRequest(key))
         return stored_of(response.kvs[0]) if response.kvs else None
 

@@ -17,7 +17,10 @@ ROOT = "/registry/"
 
 
 def resource_prefix(group: str, plural: str, *, built_in: bool) -> bytes:
-    """The prefix of all keys of a resource, with a trailing slash."""
+    """Return the store key prefix of all objects of a resource, with a trailing slash.
+
+    As in kube-apiserver, it omits the group for most ``built_in`` resources and includes it for custom ones.
+    """
     special = _SPECIAL_PATHS.get((group, plural))
     if special is not None:
         path = special

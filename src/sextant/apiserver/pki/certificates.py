@@ -125,7 +125,11 @@ def issue(
     *,
     since: datetime | None = None,
 ) -> KeyPair:
-    """Issue a leaf certificate with a new key. It never expires later than its CA."""
+    """Issue a leaf certificate with a new key, signed by the CA ``authority``.
+
+    It expires ``lifetime_seconds`` after the Unix time ``now``, but never later than the CA. ``since``, if given,
+    backdates the start of its validity.
+    """
     key = new_key()
     left = authority.certificate.not_valid_after_utc.timestamp() - now
     attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in subject.organizations]

@@ -149,7 +149,11 @@ class ClusterPKI:
         return self._pair(f"node-{name}", subject)
 
     def client(self, file_name: str, common_name: str, organizations: Iterable[str] = ()) -> PairFiles:
-        """Return a client certificate for the given common name and organizations."""
+        """Return the files of a client certificate, issuing or renewing it if needed.
+
+        ``file_name`` is their base name in the PKI directory. ``common_name`` is the user, ``organizations`` the
+        groups.
+        """
         return self._pair(file_name, Subject(common_name, tuple(organizations)))
 
     def service_account_key(self) -> ec.EllipticCurvePrivateKey:

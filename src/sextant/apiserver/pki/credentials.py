@@ -1,4 +1,4 @@
-"""The keys an API server works with, whether they come from the cluster's directory or from flags."""
+"""The API server's keys and certificates, loaded from the cluster's PKI directory or from command-line flags."""
 
 from dataclasses import dataclass, field
 

@@ -28,16 +28,19 @@ class Pod:
         self.has_own_users = minor >= 35 and self.spec.get("hostUsers") is False
 
     def setting(self, path: str, is_bad: Callable[[Any], object]) -> dict[str, Any]:
-        """Find forbidden values of the securityContext field ``path``.
+        """Return the values of the securityContext field ``path`` for which ``is_bad`` is true.
 
-        Returns them by container name, with ``POD`` for the pod level.
+        They are keyed by container name; the key for the pod-level securityContext is ``POD``.
         """
         holders = [(POD, self.spec), *((container["name"], container) for container in self.containers)]
         values = ((name, at(holder, f"securityContext.{path}")) for name, holder in holders)
         return {name: value for name, value in values if value is not None and is_bad(value)}
 
     def lacking(self, path: str, is_good: Callable[[Any], object] = bool) -> list[str]:
-        """Return the containers that neither set nor inherit an allowed value of a securityContext field."""
+        """Return the names of the containers that neither set nor inherit an allowed value of a securityContext field.
+
+        ``path`` names the field, and ``is_good`` tells whether a value is allowed.
+        """
         good = self.setting(path, is_good)
         return (
             [] if POD in good else [container["name"] for container in self.containers if container["name"] not in good]

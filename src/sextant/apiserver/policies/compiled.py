@@ -69,7 +69,10 @@ class CompiledPolicy:
         return found
 
     def values(self, variables: Mapping[str, Any], budget: Budget) -> dict[str, Any]:
-        """Return ``variables`` plus the policy's own variables, which are evaluated lazily."""
+        """Return the CEL ``variables`` plus the policy's ``spec.variables``, under the name ``variables``.
+
+        Each of those is evaluated on first access and charged to ``budget``.
+        """
         found = dict(variables)
         found["variables"] = Lazy({name: partial(_value, name, one, found, budget) for name, one in self.named})
         return found
@@ -99,7 +102,10 @@ class PolicyCache:
 
 
 def evaluate_message(program: Program | None, values: Mapping[str, Any], budget: Budget) -> str:
-    """Evaluate a messageExpression. Returns "" if it yields no usable message."""
+    """Evaluate a compiled messageExpression with the CEL variables ``values``.
+
+    Returns "" if ``program`` is None or fails, or if its result is not a string, has a line break or is too long.
+    """
     if program is None:
         return ""
     try:

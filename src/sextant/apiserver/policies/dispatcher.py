@@ -42,7 +42,10 @@ class PolicyDispatcher:
     async def about(
         self, request: AdmissionRequest, kind: str, policies: PolicyCache
     ) -> AsyncIterator[PolicyInvocation]:
-        """Yield the policy invocations for a request, sorted by name. ``kind`` is "validating" or "mutating"."""
+        """Yield an invocation for each policy, binding and parameter that matches a request, sorted by name.
+
+        ``kind`` is "validating" or "mutating". ``policies`` is the cache of compiled policies of that kind.
+        """
         bindings: dict[str, list[JSONObject]] = {}
         for binding in self.configured[f"{kind}admissionpolicybindings"].all():
             bindings.setdefault(str(binding["spec"].get("policyName")), []).append(binding)
@@ -81,7 +84,10 @@ class PolicyDispatcher:
             yield PolicyInvocation(policy, binding, seen, parameter)
 
     async def _is_within(self, narrowed: JSONObject, request: AdmissionRequest) -> bool:
-        """Whether a binding matches the request. A binding without rules matches whatever its policy matches."""
+        """Whether a policy binding's ``matchResources``, passed as ``narrowed``, matches the request.
+
+        Without resource rules it matches every resource, so that the policy's own rules decide.
+        """
         everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
         rules: Sequence[JSONObject] = narrowed.get("resourceRules") or [everything]
         return await self.matcher.match({**narrowed, "resourceRules": rules}, request, "resourceRules") is not None
@@ -89,7 +95,10 @@ class PolicyDispatcher:
     async def values(
         self, asked: PolicyInvocation, request: AdmissionRequest, new: JSONObject | None
     ) -> dict[str, Any]:
-        """Return the CEL variables of an invocation. ``new`` is in the version that the policy matched."""
+        """Return the CEL variables for the policy invocation ``asked``.
+
+        ``new`` becomes ``object``, and must be in the API version that the policy matched.
+        """
         old = await self.versions.convert(request.old, request.registered, asked.registered)
         found = variables_of(request, asked.registered, new, old, self.authorizer)
         is_namespace = request.registered.key == ("", "v1", "namespaces")

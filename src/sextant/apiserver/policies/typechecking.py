@@ -91,7 +91,10 @@ def _mismatches(policy: CompiledPolicy) -> Iterator[tuple[str, CompileError]]:
 
 
 def _inlined(schema: JSONObject, within: tuple[str, ...]) -> JSONObject:
-    """Return a schema with its references inlined. A recursive reference accepts any value."""
+    """Return an OpenAPI schema with each ``$ref`` replaced by its target.
+
+    ``within`` holds the references being expanded. A recursive one becomes the empty schema, which accepts any value.
+    """
     if reference := (schema.get("allOf") or [schema])[0].get("$ref"):
         return {} if reference in within else _inlined(schemas.resolve(reference), (*within, reference))
     below = {

@@ -76,7 +76,7 @@ class KubeletClients:
 
 
 def endpoint(node: JSONObject) -> str:
-    """Return the address of a node's kubelet, or "" if the Node reports none."""
+    """Return the HTTPS URL of a node's kubelet, or "" if the Node reports no address."""
     status = node.get("status") or {}
     addresses = {item.get("type"): item.get("address") for item in reversed(status.get("addresses") or [])}
     # A node beside this server says where its kubelet is for it: its own address is for pods.

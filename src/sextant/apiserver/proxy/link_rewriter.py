@@ -46,9 +46,10 @@ _ATTRIBUTE = re.compile(r"""(\s)([A-Za-z-]{1,32})(\s*=\s*)("[^"]*"|'[^']*'|[^\s"
 
 
 class LinkRewriter:
-    """Rewrites links for one backend.
+    """Rewrites the links in a proxied backend's responses, so that they go through the API server's proxy path.
 
-    ``prefix`` is the proxy path; ``hosts`` are its address and the requested host.
+    ``prefix`` is that path. Links with a host are rewritten only if it is in ``hosts``: the backend's address and the
+    host that the client requested.
     """
 
     def __init__(self, prefix: str, hosts: frozenset[str]) -> None:

@@ -61,10 +61,12 @@ def forwarded_headers(headers: Headers) -> list[tuple[str, str]]:
 
 
 async def forward_upgrade(context: RequestContext, upstream: Upstream, target: str, *, added: Fields = ()) -> Reply:
-    """Forward an upgrade request and tunnel the two connections. The handshake response is passed on unchanged.
+    """Proxy a connection upgrade request to the path ``target`` on ``upstream``, and tunnel the two connections.
+
+    ``added`` are extra request headers. The handshake response is passed on unchanged.
 
     Raises:
-        StatusError: 400, the request is no upgrade; else what the upstream server answered.
+        StatusError: 400, the request is not an upgrade; or the error with which the upstream server refused it.
 
     """
     request = context.request
@@ -92,7 +94,10 @@ async def forward_upgrade(context: RequestContext, upstream: Upstream, target: s
 
 
 async def join(near: RawStream, far: RawStream) -> None:
-    """Copy both ways until either side ends, then close both."""
+    """Copy bytes both ways between the client (``near``) and the upstream server (``far``).
+
+    When either side ends, both connections are closed.
+    """
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(_copy(near, far), name="to upstream")
@@ -124,10 +129,13 @@ async def forward(
     added: Fields = (),
     refuse_redirects: bool = False,
 ) -> Reply:
-    """Forward a request and stream the response. With ``checked``, an error response is converted to a Status.
+    """Proxy a request to the path ``target`` on ``upstream``, and stream the response back.
+
+    ``added`` are extra request headers.
 
     Raises:
-        StatusError: the upstream server cannot be reached, or ``checked`` and it failed.
+        StatusError: the upstream server cannot be reached; or ``checked`` is set and it responded with 400 or above; or
+          ``refuse_redirects`` is set and it redirected (502).
 
     """
     request = context.request

@@ -49,10 +49,10 @@ def content_type(ctx: RequestContext) -> str:
 
 
 def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYPES) -> tuple[Any, list[str]]:
-    """Parse a request body. Returns the document and the paths of its duplicate fields.
+    """Parse a request body of type ``media_type``. Returns the document and the paths of its duplicate fields.
 
     Raises:
-        StatusError: 415 for another media type, 400 for text that is not JSON or YAML.
+        StatusError: 415 for an unsupported media type, naming the ``accepted`` ones; 400 for a malformed body.
 
     """
     if media_type in JSON_TYPES:
@@ -143,10 +143,13 @@ def _clean_custom(obj: JSONObject, schema: Schema) -> tuple[list[str], list[Deco
 
 
 def apply_field_validation(ctx: RequestContext, complaints: list[str], prefix: str = "") -> None:
-    """Act on unknown and duplicate fields as the ``fieldValidation`` parameter says; Warn is the default.
+    """Ignore, warn about or reject unknown and duplicate fields, as the ``fieldValidation`` parameter says.
+
+    The default is Warn. ``complaints`` holds one message per such field; ``prefix`` starts the error message under
+    Strict.
 
     Raises:
-        StatusError: 400 under Strict, 422 for a directive that does not exist.
+        StatusError: 400 under Strict, 422 for an unknown value of the parameter.
 
     """
     directive = ctx.param("fieldValidation")

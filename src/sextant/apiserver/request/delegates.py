@@ -42,7 +42,8 @@ class Delegate:
 class Delegates:
     """The table of API group versions that are served outside the registry, as by extension API servers.
 
-    An entry registered with ``put`` overrides a mounted one. ``generation`` increases with every change.
+    An entry registered with ``put`` (for an APIService) overrides a mounted one (an extension in this process).
+    ``generation`` increases with every change.
     """
 
     def __init__(self) -> None:
@@ -73,7 +74,7 @@ class Delegates:
     def all(self) -> list[Delegate]:
         """Return the delegated group versions for discovery.
 
-        If any version of a group was registered with ``put``, the group's mounted versions are omitted.
+        If an APIService registered any version of a group, the versions of that group mounted in-process are omitted.
         """
         taken = {group for group, _ in self._delegates}
         return [

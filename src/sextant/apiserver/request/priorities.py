@@ -28,7 +28,7 @@ _BUILT_IN = {
 
 
 def local_priorities(group: str) -> tuple[int, int]:
-    """Return the priority of a local group and that of its versions."""
+    """Return the discovery priorities (group priority, version priority) of a built-in or CRD API group."""
     if group in _BUILT_IN:
         return _BUILT_IN[group], BUILT_IN_VERSION_PRIORITY
     return CUSTOM_GROUP_PRIORITY, CUSTOM_VERSION_PRIORITY

@@ -39,7 +39,7 @@ class Routes:
         return None
 
     def path(self, path: str) -> ApiHandler | None:
-        """The handler of a non-resource path."""
+        """Return the handler of a non-resource path: an exact match, else the longest prefix entry, else None."""
         if path in self.paths:
             return self.paths[path]
         prefixes = (entry for entry in self.paths if entry.endswith("/") and path.startswith(entry))

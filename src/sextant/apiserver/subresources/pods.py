@@ -100,7 +100,7 @@ class PodSubresources:
     async def _mark_disrupted(
         self, context: RequestContext, registered: RegisteredResource, options: DeleteOptions
     ) -> DeleteOptions:
-        """Set the pod's DisruptionTarget condition; return the options for the deletion that follows."""
+        """Set the DisruptionTarget condition on the pod being evicted; return the options for deleting it."""
         now = meta.rfc3339(context.clock.now())
 
         async def transform(pod: JSONObject | None) -> JSONObject:
@@ -217,7 +217,7 @@ def disrupted(pod: JSONObject, now: str) -> JSONObject:
 
 
 def _goes_anyway(pod: JSONObject) -> bool:
-    """Whether the pod can be evicted regardless of disruption budgets."""
+    """Whether a pod can be evicted regardless of disruption budgets: it is pending, finished or terminating."""
     phase = (pod.get("status") or {}).get("phase")
     return phase in {"Succeeded", "Failed", "Pending", None} or meta.deletion_timestamp(pod) is not None
 

@@ -133,7 +133,10 @@ class ScaleStore:
 
 
 def scale_of(parent: JSONObject, paths: ScalePaths) -> JSONObject:
-    """Return the Scale of a parent object."""
+    """Return the autoscaling/v1 Scale of a scalable object, such as a Deployment.
+
+    ``paths`` locates the replica counts and the selector in ``parent``.
+    """
     metadata = parent["metadata"]
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
     status: JSONObject = {"replicas": _number(parent, paths.status_replicas)}
@@ -151,7 +154,9 @@ def scale_of(parent: JSONObject, paths: ScalePaths) -> JSONObject:
 
 
 def apply_scale(parent: JSONObject, scale: JSONObject, paths: ScalePaths) -> JSONObject:
-    """Return the parent with the Scale's replicas. A resourceVersion in the Scale is a precondition.
+    """Return the scaled object ``parent`` with its replica count, located by ``paths``, set from ``scale``.
+
+    A resourceVersion in the Scale is a precondition of the update.
 
     Raises:
         StatusError: 422, replicas is negative or not a number.

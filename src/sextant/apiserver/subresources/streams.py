@@ -211,10 +211,10 @@ def _require_running(pod: JSONObject, verb: str) -> None:
 
 
 def choose_container(pod: JSONObject, wanted: str) -> str:
-    """Return the requested container, or the pod's only container.
+    """Return the name of the container for a log, exec or attach request: ``wanted``, or else the pod's only one.
 
     Raises:
-        StatusError: 400, there is none of that name, or a name is needed.
+        StatusError: 400, the pod has no container named ``wanted``, or it is empty and the pod has several.
 
     """
     spec, name = pod.get("spec") or {}, meta.name(pod)
@@ -237,7 +237,7 @@ def choose_container(pod: JSONObject, wanted: str) -> str:
 
 
 def split_proxy_name(name: str) -> tuple[str, str, str]:
-    """Split a proxy request's ``[scheme:]name[:port]``.
+    """Split a proxy request's ``[scheme:]name[:port]`` into scheme, name and port; the defaults are "http" and "".
 
     Raises:
         StatusError: 400, it is malformed.

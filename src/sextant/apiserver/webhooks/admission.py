@@ -84,10 +84,13 @@ class WebhookDispatcher:
     async def ask(
         self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool
     ) -> list[Any]:
-        """Call a webhook and return its patch.
+        """Call an admission webhook and return its JSON patch operations, which may be empty.
+
+        ``seen`` is the request converted to the version that the webhook matches. ``may_patch`` is False for validating
+        webhooks, which must not return a patch.
 
         Raises:
-            StatusError: it denied the request, or the call failed and its failurePolicy is Fail.
+            StatusError: the webhook denied the request, or the call failed and its failurePolicy is Fail.
 
         """
         if request.dry_run and hook.settings.get("sideEffects") not in ("None", "NoneOnDryRun"):

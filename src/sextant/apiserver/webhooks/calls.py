@@ -36,7 +36,9 @@ class WebhookClient:
         self._clients: OrderedDict[_Key, HttpClient] = OrderedDict()
 
     async def ask(self, config: JSONObject, document: JSONObject, seconds: int) -> JSONObject:
-        """Post ``document`` and return the response document.
+        """POST ``document`` to the webhook that the clientConfig ``config`` names, and return the decoded response.
+
+        ``seconds`` is the timeout of the whole call.
 
         Raises:
             CallError: the call failed; the message is Kubernetes'.

@@ -45,10 +45,12 @@ class _Response(msgspec.Struct, rename="camel"):
 
 
 def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
-    """Build an AdmissionReview in the first supported version that the webhook accepts.
+    """Wrap the AdmissionRequest document ``request`` in an AdmissionReview with the given ``uid``.
+
+    Its version is the first of the webhook's ``admissionReviewVersions`` that this server supports.
 
     Raises:
-        CallError: it accepts no supported version.
+        CallError: there is no such version.
 
     """
     version = next(
@@ -65,7 +67,9 @@ def ask(webhook: JSONObject, uid: str, request: JSONObject) -> JSONObject:
 
 
 def read(review: JSONObject, asked: JSONObject, *, may_patch: bool) -> AdmissionResponse:
-    """Parse and validate a webhook's response to the AdmissionReview ``asked``.
+    """Parse and validate ``review``, a webhook's response to the AdmissionReview ``asked``.
+
+    A patch is allowed only with ``may_patch``, that is, from a mutating webhook.
 
     Raises:
         CallError: the response violates the admission protocol.
@@ -120,7 +124,10 @@ def _operations(patch: Any) -> list[Any]:
 
 
 def denial(name: str, result: JSONObject) -> StatusError:
-    """Return the error that the client gets when a webhook denies its request."""
+    """Return the error that the client gets when the webhook ``name`` denies its request.
+
+    ``result`` is the Status in the webhook's response. Its code is clamped to the range 400 to 599.
+    """
     said = result.get("message") or result.get("reason")
     denied = f'admission webhook "{name}" denied the request'
     found = status.failure(

@@ -411,7 +411,9 @@ def _local(value: Timestamp, zone: str) -> dt.datetime:
 
 
 def _part(name: str, of_time: Any, of_duration: Any = None) -> None:
-    """Declare a CEL timestamp accessor such as ``getHours``, and its duration overload if ``of_duration`` is given.
+    """Declare a CEL timestamp accessor such as ``getHours``; ``of_time`` extracts its value from the time.
+
+    ``of_duration``, if given, extracts it from a duration's nanoseconds, and adds the overload for durations.
 
     For durations, hours, minutes and seconds are totals; milliseconds are those within the second.
     """

@@ -97,7 +97,7 @@ def _compare(item: dict[str, Any], requests: ResourceList, limits: ResourceList)
 
 
 def _compare_claim(item: dict[str, Any], requests: ResourceList) -> Iterator[str]:
-    """Check a claim against a LimitRange item; only its requests are considered."""
+    """Yield a message for each min or max bound of a LimitRange item that a PersistentVolumeClaim's requests break."""
     for name, minimum in sorted(parse_list(item.get("min")).items()):
         yield from _minimum(item["type"], name, minimum, requests, {})
     for name, maximum in sorted(parse_list(item.get("max")).items()):

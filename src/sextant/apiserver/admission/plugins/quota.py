@@ -34,9 +34,10 @@ All API servers must use the same value.
 
 
 class _PendingCharge(NamedTuple):
-    """The quota usage that an in-flight write adds.
+    """The quota usage that a write adds while it is admitted but not yet stored.
 
-    It counts until the object's stored usage differs from ``before``.
+    ``before`` is the object's usage before the write. Once the stored usage differs from it, the write has landed and
+    this charge no longer counts.
     """
 
     expiry: float
@@ -106,7 +107,10 @@ class ResourceQuota(BasePlugin):
             raise
 
     def _release(self, uid: str) -> None:
-        """Release an object's reservations, and drop the entries of quotas that have no active ones."""
+        """Release the quota reserved for a write of the object with this uid.
+
+        Also forget the quotas whose reservations have all expired.
+        """
         now = self._clock.monotonic()
         for quota_uid, held in list(self._reserved.items()):
             held.pop(uid, None)
@@ -114,9 +118,9 @@ class ResourceQuota(BasePlugin):
                 del self._reserved[quota_uid]
 
     def _release_if_refused(self, uid: str, reply: Reply) -> None:
-        """Release the reservation of a rejected write.
+        """Release the quota reserved for the object ``uid`` if ``reply`` is a 4xx response.
 
-        After a server error it may have succeeded, so it expires instead.
+        After a 5xx response the write may have succeeded, so the reservation is left to expire.
         """
         if isinstance(reply, Response) and 400 <= reply.status < 500:
             self._release(uid)
@@ -124,7 +128,11 @@ class ResourceQuota(BasePlugin):
     async def _charge(
         self, request: AdmissionRequest, quota: JSONObject, charge: ResourceList, before: ResourceList
     ) -> ResourceList:
-        """Reserve quota for a write. Returns the resulting usage, which is empty if the write adds nothing."""
+        """Reserve a write's additional usage in one ResourceQuota.
+
+        ``charge`` and ``before`` are the object's usage after and before the write. Returns the quota's resulting
+        usage, which is empty if the write adds nothing.
+        """
         assert request.new is not None
         spec = quota.get("spec") or {}
         is_pod = request.concerns("", "pods", subresource=request.subresource)
@@ -162,9 +170,10 @@ class ResourceQuota(BasePlugin):
     async def _used(
         self, quota: JSONObject, hard: ResourceList, written: tuple[str, str], ignored: str
     ) -> ResourceList:
-        """Return a quota's usage by stored objects and in-flight writes.
+        """Return a quota's usage of the resources in ``hard``, by stored objects and in-flight writes.
 
-        The in-flight write of the object ``ignored`` is left out.
+        ``written`` is the (group, plural) being written, which is counted last. The in-flight write of the object whose
+        uid is ``ignored`` is left out.
         """
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
         totals = dict.fromkeys(hard, _ZERO)

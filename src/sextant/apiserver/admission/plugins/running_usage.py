@@ -14,7 +14,10 @@ _ZERO = Quantity.of(0)
 
 
 class RunningUsage:
-    """Tracks the quota usage of one resource, starting at first use. ``on_gone`` receives a deleted object's uid."""
+    """Keeps per-namespace totals of the quota usage of one resource's objects, updated from watch events.
+
+    The watch starts at first use. ``on_gone`` is called with the uid of each deleted object.
+    """
 
     def __init__(
         self, registry: ResourceRegistry, group: str, plural: str, on_gone: Callable[[str], None] | None = None
