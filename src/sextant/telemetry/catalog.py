@@ -36,10 +36,10 @@ class Catalog:
         self._folded = {(kind, _fold(type_)): type_ for kind in SECTIONS.values() for type_ in registry.types(kind)}
 
     def find(self, kind: str, id_: ComponentID) -> TelemetryFactory:
-        """Return the factory for ``id_``, accepting aliases.
+        """Return the factory for the component type in ``id_``, accepting aliases of the type name.
 
         Raises:
-            UnknownTypeError: there is none; the message lists the valid types.
+            UnknownTypeError: no component of this ``kind`` has that type; the message lists the valid types.
 
         """
         type_ = self._folded.get((kind, _fold(id_.type)))

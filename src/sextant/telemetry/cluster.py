@@ -73,9 +73,10 @@ _AGENT: Final = "sextant-otelcol"
 
 
 class ClusterAccess(Config, frozen=True):
-    """Kubernetes API settings. ``auth_type`` ``serviceAccount`` uses the pod's credentials.
+    """Settings for connecting to the Kubernetes API server.
 
-    ``kubeConfig`` uses the file named here, else ``$KUBECONFIG``, else the one in the home directory.
+    With the ``auth_type`` ``serviceAccount``, the pod's credentials are used. With ``kubeConfig``, the kubeconfig is
+    ``kube_config_path``, else ``$KUBECONFIG``, else the one in the home directory.
     """
 
     auth_type: Literal["none", "serviceAccount", "kubeConfig", "tls"] = "serviceAccount"
@@ -92,10 +93,10 @@ class ClusterAccess(Config, frozen=True):
         return connect(self.access(environ), user_agent=_AGENT, clock=clock)
 
     def access(self, environ: Mapping[str, str] | None = None) -> ClientConfig:
-        """Return the API server's address and the credentials.
+        """Return the API server's address and the credentials, according to ``auth_type``.
 
         Raises:
-            KubeconfigError: as in ``client``.
+            KubeconfigError: the process is not in a pod, or the kubeconfig context does not exist.
 
         """
         if self.auth_type == "kubeConfig":

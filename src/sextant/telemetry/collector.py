@@ -114,7 +114,7 @@ class Collector:
         )
 
     def _changed_extensions(self, config: CollectorConfig) -> frozenset[str]:
-        """Return the running extensions that the new configuration changes or removes."""
+        """Return the IDs of the running extensions that the new configuration changes or removes."""
         wanted = {str(id_): config.components["extensions"][id_] for id_ in config.service.extensions}
         return frozenset(id_ for id_, running in self._extensions.items() if wanted.get(id_) != running.configured)
 
@@ -155,7 +155,10 @@ class Collector:
     def settings(
         self, kind: str, id_: ComponentID, signals: frozenset[Signal] = frozenset(), pipeline: str = ""
     ) -> Settings:
-        """Return the ``Settings`` for creating a component."""
+        """Return the ``Settings`` (logger, clock, meter, extensions) with which the component ``id_`` is created.
+
+        ``signals`` are those of the pipelines that use it. ``pipeline`` is the ID of a processor's pipeline.
+        """
         return Settings(
             id=id_,
             logger=logging.getLogger(f"sextant.telemetry.{kind}.{id_}"),

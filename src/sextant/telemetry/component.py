@@ -113,7 +113,7 @@ class Consumer(Protocol):
 
     @property
     def needs(self) -> Level:
-        """The level to which the consumer needs payloads to be decoded."""
+        """How deeply the consumer decodes payloads: not at all, item counts only, resources only, or fully."""
         ...
 
     def consume(self, payload: Payload) -> Awaitable[None]:
@@ -126,7 +126,10 @@ class Stage(Component, Consumer, Protocol):
 
 
 class Outlets(Consumer, Protocol):
-    """A connector's router to its downstream pipelines. ``consume`` sends to all of them, and ``to`` selects some."""
+    """A connector's router to its downstream pipelines.
+
+    ``consume`` sends a payload to all of them, and ``to`` returns a consumer for some of them.
+    """
 
     @property
     def pipelines(self) -> tuple[str, ...]:
@@ -268,7 +271,10 @@ def receiver(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Declare a receiver. ``build`` is called once, with the next consumer of each signal in use."""
+    """Return the factory of a receiver type. ``signals`` gives the stability of each supported signal.
+
+    ``build(config, settings, next)`` is called once, where ``next`` has the next consumer of each signal in use.
+    """
 
     def create(values: C, given: Mapping[str, Any]) -> Component:
         return build(values, given["settings"], given["next"])
@@ -284,7 +290,10 @@ def processor(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register a processor: ``build`` is called once per pipeline."""
+    """Return the factory of a processor type. ``signals`` gives the stability of each supported signal.
+
+    ``build(signal, config, settings, next)`` is called once per pipeline.
+    """
 
     def create(values: C, given: Mapping[str, Any]) -> Stage:
         return build(given["signal"], values, given["settings"], given["next"])
@@ -300,7 +309,10 @@ def exporter(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Declare an exporter. ``build`` is called once for all signals, which ``settings.signals`` lists."""
+    """Return the factory of an exporter type. ``signals`` gives the stability of each supported signal.
+
+    ``build(config, settings)`` is called once for all signals in use, which ``settings.signals`` lists.
+    """
 
     def create(values: C, given: Mapping[str, Any]) -> Stage:
         return build(values, given["settings"])
@@ -316,7 +328,10 @@ def connector(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register a connector: ``build(source, target, config, settings, next)`` runs once per pair of signals in use."""
+    """Return the factory of a connector type. ``signals`` gives the stability of each supported (from, to) pair.
+
+    ``build(source, target, config, settings, next)`` is called once per pair of signals in use.
+    """
 
     def create(values: C, given: Mapping[str, Any]) -> Stage:
         return build(given["source"], given["signal"], values, given["settings"], given["next"])
@@ -332,7 +347,7 @@ def extension(
     *,
     aliases: tuple[str, ...] = (),
 ) -> TelemetryFactory:
-    """Register an extension: ``build`` is called once."""
+    """Return the factory of an extension type. ``build(config, settings)`` is called once."""
 
     def create(values: C, given: Mapping[str, Any]) -> Component:
         return build(values, given["settings"])

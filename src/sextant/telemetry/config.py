@@ -223,7 +223,7 @@ class CollectorConfig:
     pipelines: Mapping[PipelineID, PipelineConfig] = field(default_factory=dict)
 
     def encoded(self, *, reveals_secrets: bool = False) -> dict[str, Any]:
-        """Return the configuration with all its defaults as a map."""
+        """Return the configuration as a map, including defaults. Secrets are redacted unless ``reveals_secrets``."""
         sections = {
             section: {str(id_): encode(item.config, reveals_secrets=reveals_secrets) for id_, item in items.items()}
             for section, items in self.components.items()

@@ -27,10 +27,13 @@ async def load_config(
     environ: Mapping[str, str] | None = None,
     is_planned: bool = True,
 ) -> CollectorConfig:
-    """Load the configuration at ``uris`` and check that its pipelines can be connected.
+    """Load, merge and validate the collector configuration at ``uris``.
+
+    ``gates`` has the state of each feature gate, and ``environ`` replaces the process environment. With ``is_planned``,
+    also check that the pipelines can be connected.
 
     Raises:
-        SextantError: it is invalid; the message follows otelcol's.
+        SextantError: the configuration is invalid; the message follows otelcol's.
 
     """
     try:
@@ -48,7 +51,7 @@ async def load_config(
 
 
 def _batching(exporter: ConfiguredComponent) -> ConfiguredComponent:
-    """Enable default batching on the exporter's queue if it has no batch settings."""
+    """Return the exporter with default batching on its sending queue, unless the queue has batch settings."""
     queue = getattr(exporter.config, "sending_queue", None)
     if not isinstance(queue, QueueConfig) or queue.batch is not None:
         return exporter

@@ -37,7 +37,7 @@ class OversizedError(PoisonError):
 
 
 def is_permanent(error: BaseException) -> bool:
-    """Whether an error is permanent. An exception group is permanent only if all its errors are."""
+    """Whether an export error must not be retried. An exception group is permanent only if all its errors are."""
     if isinstance(error, BaseExceptionGroup):
         return all(is_permanent(inner) for inner in error.exceptions)
     return isinstance(error, PermanentError)

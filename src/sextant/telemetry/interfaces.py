@@ -45,7 +45,10 @@ class Storage(Protocol):
         ...
 
     def directory(self, kind: str, id_: str, name: str = "") -> Path:
-        """Return the component's own storage directory, creating it if needed."""
+        """Return the storage directory of the component with this ``kind`` and ID, creating it if needed.
+
+        ``name``, if not empty, tells apart several directories of one component.
+        """
         ...
 
 
@@ -68,7 +71,10 @@ class Leadership(Protocol):
 
 
 Endpoint = Mapping[str, Any]
-"""A discovered endpoint, as the variables available to rules. ``id``, ``type`` and ``endpoint`` are always set."""
+"""An endpoint that an observer discovered, as the variables that ``receiver_creator`` rules can use.
+
+``id``, ``type`` and ``endpoint`` are always set.
+"""
 
 
 @runtime_checkable

@@ -17,7 +17,7 @@ SIZE_BOUNDS: Final = (10, 25, 50, 75, 100, 250, 500, 750, 1000, 2000, 3000, 4000
 
 @dataclass(slots=True)
 class Series:
-    """One instrument with one attribute set. Callers keep it, so that updates need no lookup."""
+    """One self-metric counter or gauge with one attribute set. Callers keep it, so that updates need no lookup."""
 
     value: float = 0.0
     callback: Callable[[], float] | None = None
@@ -47,7 +47,7 @@ class Distribution:
 
 @dataclass(slots=True)
 class Instrument:
-    """A metric with all its series."""
+    """A self-metric of the collector, with its series for all attribute sets."""
 
     name: str
     kind: Kind
@@ -82,13 +82,16 @@ class Meter:
         return Meter(self._instruments, self._attributes | attributes)
 
     def counter(self, name: str, text: str = "", unit: str = "1", **attributes: str) -> Series:
-        """Return a counter. Update it with ``.add(amount)``."""
+        """Return a counter with the description ``text``. Update it with ``.add(amount)``."""
         return self._series("counter", name, text, unit, attributes)
 
     def gauge(
         self, name: str, text: str = "", unit: str = "1", callback: Callable[[], float] | None = None, **attributes: str
     ) -> Series:
-        """Return a gauge. Update it with ``.set(value)``, or pass a ``callback`` that is called on collection."""
+        """Return a gauge with the description ``text``.
+
+        Update it with ``.set(value)``, or pass a ``callback`` that returns the value on collection.
+        """
         series = self._series("gauge", name, text, unit, attributes)
         if callback is not None:
             series.callback = callback
@@ -97,7 +100,7 @@ class Meter:
     def histogram(
         self, name: str, text: str = "", unit: str = "1", bounds: Sequence[float] = SIZE_BOUNDS, **attributes: str
     ) -> Distribution:
-        """Return a histogram. Update it with ``.record(value)``."""
+        """Return a histogram with the description ``text`` and bucket ``bounds``. Update it with ``.record(value)``."""
         instrument = self._instrument("histogram", name, text, unit)
         labels = self._labels(attributes)
         if labels not in instrument.distributions:

@@ -17,7 +17,7 @@ class ReloadState:
         self._things: dict[Hashable, tuple[Any, int]] = {}
 
     def take(self, key: Hashable, make: Callable[[], T]) -> T:
-        """Acquire the object under ``key``, creating it if it has no users."""
+        """Acquire a reference to the object under ``key``, creating the object with ``make`` if it has no users."""
         thing, users = self._things.get(key, (None, 0))
         if not users:
             thing = make()
@@ -26,11 +26,11 @@ class ReloadState:
         return result
 
     def users(self, key: Hashable) -> int:
-        """Return the object's reference count."""
+        """Return the reference count of the object under ``key``, or 0 if there is no such object."""
         return self._things[key][1] if key in self._things else 0
 
     def give_back(self, key: Hashable) -> bool:
-        """Release the object. Return True if this was its last user, who must then close it."""
+        """Release a reference to the object under ``key``. Return True if it was the last: the caller must close it."""
         thing, users = self._things[key]
         if users > 1:
             self._things[key] = (thing, users - 1)

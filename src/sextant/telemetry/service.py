@@ -126,7 +126,7 @@ class TelemetryService:
         self._crashed.set()
 
     async def _raise_crash(self) -> None:
-        """End the process when a component fails for good, as the Collector does."""
+        """Wait until a component fails fatally, then raise its error to end the process, as the Collector does."""
         await self._crashed.wait()
         if self._crash is not None:
             raise self._crash

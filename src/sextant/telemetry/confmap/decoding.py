@@ -79,7 +79,7 @@ class _Decoder(Decoder):
         self.invalid: list[tuple[tuple[str, ...], str]] = []
 
     def _struct(self, raw: dict[str, Any], target: Target) -> Any:
-        """Decode a struct over the target's default, or over the defaults of its fields."""
+        """Decode a mapping into a struct. Omitted fields come from ``target.default``, else from their own defaults."""
         struct, path = target.kind, target.path
         base = target.default if isinstance(target.default, struct) else None
         prepared = getattr(struct, "prepared", None)
@@ -128,7 +128,10 @@ class _Decoder(Decoder):
         return super().decode(raw, target)
 
     def _switched(self, raw: dict[str, Any], target: Target) -> Any:
-        """Decode an optional struct. A disabled one must be well-formed, but is not validated."""
+        """Decode an optional struct that its ``enabled`` key switches on or off.
+
+        A disabled struct must have known keys and the right types, but its values are not validated.
+        """
         before = len(self.invalid)
         value = self._struct({key: inner for key, inner in raw.items() if key != "enabled"}, target)
         if self.decode(raw.get("enabled"), Target(bool, (*target.path, "enabled"), default=True)):
@@ -233,7 +236,10 @@ def _go(value: Any) -> str:
 
 
 def encode(value: Any, *, reveals_secrets: bool = False) -> Any:
-    """Encode a configuration as plain data, the inverse of ``decode``. Secrets are redacted unless requested."""
+    """Encode a configuration struct as plain dicts, lists and scalars.
+
+    Secrets are redacted unless ``reveals_secrets``.
+    """
     if isinstance(value, msgspec.Struct):
         fields = {field.encode_name: getattr(value, field.name) for field in msgspec.structs.fields(value)}
         return {

@@ -54,10 +54,10 @@ def read_document(text: str) -> Retrieved:
 
 
 def as_map(found: Retrieved) -> dict[str, Any]:
-    """Return a retrieved configuration as a map, with ``::`` keys split.
+    """Return a retrieved configuration as a map, with keys such as ``a::b`` expanded to nested maps.
 
     Raises:
-        ConfmapError: it is not a mapping.
+        ConfmapError: the retrieved value is not a mapping.
 
     """
     if found.value is None:
@@ -70,7 +70,7 @@ def as_map(found: Retrieved) -> dict[str, Any]:
 
 
 def split_keys(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``{"a": {"b": 1}}`` for ``{"a::b": 1}``, at every depth."""
+    """Expand ``::``-delimited keys to nested maps, at every depth: ``{"a::b": 1}`` becomes ``{"a": {"b": 1}}``."""
     result: dict[str, Any] = {}
     for key, value in given.items():
         *parents, last = key.split(DELIMITER)
@@ -92,7 +92,10 @@ def merge(into: dict[str, Any], given: Mapping[str, Any]) -> None:
 
 
 def merge_appending(into: dict[str, Any], given: dict[str, Any]) -> None:
-    """Like ``merge``, but append to the service's lists of extensions, receivers and exporters."""
+    """Merge ``given`` into ``into`` recursively, appending to the lists of components under ``service``.
+
+    These are the lists of extensions, receivers and exporters. Other values are replaced.
+    """
     service, more = into.get("service"), given.get("service")
     if isinstance(service, dict) and isinstance(more, dict):
         _append(service, more, is_pipeline=False)
@@ -110,7 +113,7 @@ def _append(into: Mapping[str, Any], given: dict[str, Any], *, is_pipeline: bool
 
 
 def plain(value: Any) -> Any:
-    """Return ``value`` with every ``Expanded`` replaced by its plain value."""
+    """Return ``value`` with each ``Expanded`` (the result of a ``${...}`` reference) replaced by its parsed value."""
     if isinstance(value, Expanded):
         return plain(value.value)
     if isinstance(value, dict):

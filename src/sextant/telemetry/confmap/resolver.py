@@ -70,7 +70,7 @@ class Resolver:
         return await self.expand(merged)
 
     async def expand(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a map with its references expanded.
+        """Return a copy of a configuration map with its ``${...}`` references replaced by their values.
 
         Raises:
             ConfmapError: a reference cannot be retrieved.

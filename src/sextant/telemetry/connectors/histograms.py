@@ -94,7 +94,10 @@ class ExponentialHistogram:
 def histogram_maker(
     bounds: Sequence[float] | None, limit: int
 ) -> Callable[[], ExplicitHistogram | ExponentialHistogram]:
-    """Return a factory of histograms with these ``bounds``, or of exponential histograms if they are None."""
+    """Return a factory of histograms with the explicit bucket ``bounds``.
+
+    If ``bounds`` is None, it makes exponential histograms of at most ``limit`` buckets.
+    """
     if bounds is None:
         return lambda: ExponentialHistogram(limit)
     return lambda: ExplicitHistogram(bounds)

@@ -68,7 +68,7 @@ class QueueConfig(Config, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        """Default the batch's ``sizer`` to the queue's."""
+        """Rewrite the raw configuration before decoding, so that ``batch::sizer`` defaults to the queue's ``sizer``."""
         batch = raw.get("batch")
         if "sizer" in raw and isinstance(batch, dict) and "sizer" not in batch:
             return {**raw, "batch": {**batch, "sizer": raw["sizer"]}}

@@ -30,7 +30,7 @@ from sextant.telemetry.pdata.signal import Signal
 
 SEGMENT_BYTES: Final = 16 << 20
 SPARE_BYTES: Final = 1 << 20
-"""A fully drained segment of at least this size is replaced by a new one."""
+"""The size from which the active segment file is replaced by a new one once all its records are sent."""
 CACHED_BYTES: Final = 32 << 20
 """Maximum bytes of payloads kept in memory. The rest are read from disk when their turn comes."""
 MAX_DAMAGED: Final = 5
@@ -45,7 +45,7 @@ class Segment:
     size: int
     open: set[int] = field(default_factory=set)
     unsaved: list[int] = field(default_factory=list)
-    """Finished records that could not be marked as done because the disk was full."""
+    """Records that were sent or dropped, but could not be marked as done on disk because it was full."""
 
 
 class PersistentQueueStore:
@@ -171,7 +171,10 @@ class PersistentQueueStore:
         self._place(segment, entry, len(record))
 
     def _refusal(self, error: OSError) -> RefusedError:
-        """Report the first of consecutive write failures, free disk space, and return a retryable error."""
+        """Convert a disk write error to a retryable ``RefusedError``, and try to free space if the disk is full.
+
+        Only the first of consecutive failures is logged.
+        """
         text = f"the queue in {self._directory} cannot be written: {error.strerror}"
         if not self._is_failing:
             self._is_failing = True
@@ -306,7 +309,7 @@ class PersistentQueueStore:
         return entries
 
     def _set_aside(self, path: Path, reason: str) -> None:
-        """Hard-link a corrupt file under a second name, so that it can be inspected later."""
+        """Hard-link a corrupt segment file as ``*.damaged``, so that it can be inspected later, and log ``reason``."""
         aside = path.with_suffix(".damaged")
         aside.unlink(missing_ok=True)
         os.link(path, aside)
@@ -316,7 +319,10 @@ class PersistentQueueStore:
 
 
 def _append(descriptor: int, data: bytes, offset: int, *, is_durable: bool) -> None:
-    """Append ``data`` to a file whose end is at ``offset``. Either all of it is written, or none."""
+    """Append ``data`` to a file whose end is at ``offset``. Either all of it is written, or none.
+
+    With ``is_durable``, the data is also synced to disk.
+    """
     view, position = memoryview(data), offset
     try:
         while view:

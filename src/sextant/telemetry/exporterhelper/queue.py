@@ -33,7 +33,10 @@ class Entry:
 
 
 def entry_of(payload: Payload, config: QueueConfig, entered: float) -> Entry:
-    """Create a queue entry, measuring the payload with the configured sizers."""
+    """Create a queue entry, measuring the payload with the configured sizers.
+
+    ``entered`` is the monotonic time of enqueueing, from which the batch's flush timeout runs.
+    """
     entry = Entry(payload, SIZERS[config.sizer](payload), entered)
     if config.batch is not None:
         metadata = payload.client.metadata
@@ -70,7 +73,7 @@ class Store(Protocol):
 
 
 class Partition:
-    """The entries with one partition key, oldest first."""
+    """The queue entries that share a partition key and so may be batched together, oldest first."""
 
     __slots__ = ("entries", "weight")
 
@@ -101,7 +104,7 @@ class Queue:
         return self._store is not None
 
     def put_now(self, entry: Entry) -> bool:
-        """Enqueue an entry if that needs no waiting: the queue is in memory and has room."""
+        """Enqueue an entry without waiting, if the queue is in memory and has room. Return whether it was enqueued."""
         if self._store is not None or self.size + entry.size > self.capacity:
             return False
         self.size += entry.size
@@ -112,8 +115,10 @@ class Queue:
     async def put(self, entry: Entry, *, blocks: bool = False) -> None:
         """Enqueue an entry. In a persistent queue, it is stored when this returns.
 
+        With ``blocks``, wait for room if the queue is full.
+
         Raises:
-            RefusedError: the queue is full.
+            RefusedError: the queue is full, and ``blocks`` is false.
             PermanentError: the entry is larger than the queue's capacity.
 
         """
@@ -139,7 +144,10 @@ class Queue:
         self.notify()
 
     def take(self, key: tuple[str, ...], count: int) -> list[Entry]:
-        """Dequeue ``count`` entries of a partition. They must later be finished or given back."""
+        """Dequeue the ``count`` oldest entries of the partition ``key``.
+
+        They count towards the capacity until they are passed to ``finish``; ``give_back`` requeues them.
+        """
         partition = self.partitions[key]
         taken = [partition.entries.popleft() for _ in range(count)]
         partition.weight -= sum(entry.weight for entry in taken)

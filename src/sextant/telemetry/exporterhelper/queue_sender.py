@@ -23,7 +23,7 @@ ITEMS: Final = {
 
 
 class Counters:
-    """An exporter's self-metrics for one signal, under otelcol's names."""
+    """An exporter's self-metrics for one signal, such as sent and failed items, under otelcol's metric names."""
 
     def __init__(self, meter: Meter, signal: Signal) -> None:
         items, unit = ITEMS[signal]
@@ -53,7 +53,7 @@ class Counters:
 
 
 class QueueHandle(Protocol):
-    """A queue that another exporter may take over after a reload."""
+    """An exporter's handle on a sending queue, which another exporter may take over after a reload."""
 
     @property
     def queue(self) -> Queue: ...
@@ -114,7 +114,10 @@ class QueueSender:
             await entry.result
 
     async def stop(self) -> None:
-        """Drain an in-memory queue with one attempt each. Leave a persistent or taken-over queue as it is."""
+        """Shut down, giving each payload of an in-memory queue one attempt.
+
+        A queue that is persistent, or that another exporter took over in a reload, keeps its entries.
+        """
         held = self._held
         if held is None:
             return
@@ -218,7 +221,7 @@ class QueueSender:
         self._host.logger.error(text, extra={"error": one_sentence(error), "dropped_items": items})
 
     def _client(self, payload: Payload) -> Client:
-        """Return the client metadata that all payloads of a batch share."""
+        """Return a ``Client`` with only the payload's metadata keys that batches are partitioned by."""
         metadata = payload.client.metadata
         return Client(metadata={key: metadata[key] for key in self._keys if key in metadata})
 
@@ -266,7 +269,7 @@ class QueueSender:
 
 
 def _tell(entries: Sequence[Entry], error: Exception | None) -> None:
-    """Deliver the outcome to the producers that wait for it."""
+    """Wake the producers that wait for the result of ``entries``: with ``error``, or with success if it is None."""
     for entry in entries:
         if entry.result is None or entry.result.done():
             continue

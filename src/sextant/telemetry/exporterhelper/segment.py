@@ -39,7 +39,7 @@ _decoder: Final = msgspec.msgpack.Decoder(_Meta)
 
 @dataclass(frozen=True, slots=True)
 class RecordLocation:
-    """An intact record's number and location in its segment."""
+    """The number of an intact record, and its location in a segment file of the persistent queue."""
 
     number: int
     offset: int
@@ -48,7 +48,7 @@ class RecordLocation:
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """A corrupt region of a segment."""
+    """A corrupt byte range in a segment file of the persistent queue."""
 
     offset: int
     length: int
@@ -75,7 +75,7 @@ def encode_record(number: int, payload: Payload) -> bytes:
 
 
 def decode_record(record: bytes, signal: Signal) -> Payload | None:
-    """Return the payload of a whole record, None if it is damaged."""
+    """Decode one complete record of a segment file to its payload. Return None if the record is corrupt."""
     if len(record) < _RECORD.size:
         return None
     mark, length, checksum, number = _RECORD.unpack_from(record)
@@ -121,11 +121,11 @@ def _checksum(number: int, body: bytes | memoryview) -> int:
 
 
 def encode_done(numbers: list[int]) -> bytes:
-    """Encode the numbers of finished records."""
+    """Encode the numbers of queue records that were sent or dropped, each with a checksum."""
     return b"".join(_DONE.pack(number, zlib.crc32(number.to_bytes(8, "little"))) for number in numbers)
 
 
 def decode_done(data: bytes) -> set[int]:
-    """Decode the numbers of finished records, skipping corrupt entries."""
+    """Decode the numbers of queue records that were sent or dropped, skipping entries with a bad checksum."""
     whole = len(data) - len(data) % _DONE.size
     return {n for n, checksum in _DONE.iter_unpack(data[:whole]) if checksum == zlib.crc32(n.to_bytes(8, "little"))}

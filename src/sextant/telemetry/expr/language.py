@@ -60,7 +60,7 @@ def compile_expression(text: str, names: Sequence[str] = ()) -> Evaluate:
 
 
 def compile_condition(text: str, names: Sequence[str] = ()) -> Callable[[Environment], bool]:
-    """Compile an expression that must evaluate to a boolean."""
+    """Compile an expression that must evaluate to a boolean. If ``names`` is given, other variables are rejected."""
     evaluate = compile_expression(text, names)
 
     def run(environment: Environment) -> bool:

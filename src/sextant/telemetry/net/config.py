@@ -54,13 +54,13 @@ class TLSConfig(Config, frozen=True):
 
 
 class ServerTLSConfig(TLSConfig, frozen=True):
-    """A server's certificate; with ``client_ca_file`` clients must have one too."""
+    """Server TLS settings. With ``client_ca_file``, clients must present a certificate too (mutual TLS)."""
 
     client_ca_file: str = ""
     client_ca_file_reload: bool = False
 
     def made(self) -> ServerTLS:
-        """Return the TLS settings for ``sextant.wire``.
+        """Convert this configuration to the ``ServerTLS`` settings that ``sextant.wire`` servers take.
 
         Raises:
             ValueError: the certificate and key are not given as files.

@@ -37,6 +37,8 @@ class ReloadableListener:
     async def open(self, tls: ServerTLS | None = None, *, free_bind: bool = False) -> TCPListener:
         """Return the listener, reusing the socket of a component that is being replaced if there is one.
 
+        With ``free_bind``, the address is bound even if no interface has it yet (``IP_FREEBIND``).
+
         Raises:
             OSError: the address cannot be bound.
 

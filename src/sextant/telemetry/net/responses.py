@@ -44,7 +44,10 @@ _RETRYABLE: Final = frozenset(
 
 
 def tell_partial_success(signal: Signal, reply: bytes, logger: logging.Logger, *, is_json: bool = False) -> None:
-    """Log the items that a partial success response rejected. They must not be retried."""
+    """Log the items that the OTLP export response ``reply`` rejects as a partial success.
+
+    OTLP forbids retrying them. ``reply`` is JSON if ``is_json``, and protobuf otherwise.
+    """
     if reply in _WHOLE:
         return
     kind, rejected, dropped = _RESPONSES[signal]

@@ -207,7 +207,7 @@ class GRPCEndpoint(_Endpoint):
 
     @property
     def is_anonymous(self) -> bool:
-        """Whether only the client's address is needed, without authentication or metadata."""
+        """Whether the server needs only a caller's address, as it neither authenticates nor keeps metadata."""
         return self._is_anonymous
 
     async def client(self, call: ServerCall) -> Client:

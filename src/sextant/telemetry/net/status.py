@@ -107,7 +107,7 @@ def encode_status_json(code: Status, message: str) -> bytes:
 
 
 def retry_delay(details: bytes) -> float | None:
-    """Return the ``RetryInfo`` delay in seconds, or None if the status has none."""
+    """Return the ``RetryInfo`` delay of an encoded ``google.rpc.Status`` in seconds, or None if it has none."""
     try:
         for detail in _STATUS.FromString(details).details:
             if detail.type_url == _RETRY_INFO:

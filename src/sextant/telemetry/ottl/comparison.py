@@ -1,4 +1,4 @@
-"""OTTL's comparison rules. Comparing never fails, and unordered values compare as false."""
+"""OTTL's comparison rules. Comparing never fails, and values that have no order compare as false."""
 
 import operator
 from collections.abc import Callable

@@ -247,7 +247,7 @@ class Compiler:
 
 
 class BoundLambda:
-    """A compiled lambda with the storage slots of its parameters."""
+    """A compiled OTTL lambda, with the slots that hold its arguments during a call."""
 
     __slots__ = ("_body", "_cells")
 
@@ -298,7 +298,10 @@ def _plain(name: str) -> str:
 
 
 def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:
-    """Constant-fold ``whole`` if all its parts are constant and the result can be shared."""
+    """Constant-fold the expression ``whole`` if all its operands ``parts`` are constant.
+
+    A mutable result is not folded, because all evaluations would share it.
+    """
     if not all(part.is_constant for part in parts):
         return whole
     try:

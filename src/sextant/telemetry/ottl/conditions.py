@@ -16,7 +16,9 @@ def read_conditions(
     logger: logging.Logger,
     functions: Functions = CONVERTERS,
 ) -> ConditionSequence:
-    """Compile conditions that are ORed together.
+    """Compile the OTTL conditions ``texts`` to a sequence that is true if any of them is.
+
+    ``context`` names the OTTL context, such as ``span``. ``mode`` says how evaluation errors are handled.
 
     Raises:
         ParseError: some are invalid; the message lists them all.

@@ -8,10 +8,11 @@ from sextant.telemetry.ottl.values import Map, Value
 
 
 class Context:
-    """The messages that a statement runs on. Those that its context does not have are never accessed.
+    """An OTTL transform context: the telemetry item that a statement runs on, with its scope and resource.
 
-    ``resource_holder`` and ``scope_holder`` are the messages that contain the resource and the scope, and ``metrics``
-    is the list that contains ``metric``. ``cache`` is created on first use.
+    Fields that do not apply to the kind of item are never accessed. ``resource_holder`` and ``scope_holder`` are the
+    messages that contain the resource and the scope, and ``metrics`` is the list that contains ``metric``. ``cache`` is
+    created on first use.
     """
 
     __slots__ = (

@@ -30,10 +30,10 @@ def infer(
     statements: Sequence[str] = (),
     conditions: Sequence[str] = (),
 ) -> str:
-    """Return the context among ``candidates`` that supports all statements and conditions.
+    """Infer the OTTL context: return the name among ``candidates`` that supports all statements and conditions.
 
     Raises:
-        ParseError: one is invalid, or no context supports them all.
+        ParseError: a statement or condition is invalid, or no context supports them all.
 
     """
     hints = _hints(statements, conditions)

@@ -34,7 +34,7 @@ class Form(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """A parameter type, with the conversion of values to it.
+    """The type of an OTTL function's parameter, with the conversion of argument values to it.
 
     A strict type rejects an invalid constant at compile time. Other types reject it when the statement runs.
     """
@@ -82,7 +82,10 @@ Functions: TypeAlias = dict[str, Function]
 def declare(
     registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
 ) -> Callable[[Callable[..., Value]], Callable[..., Value]]:
-    """Register a pure function of plain values."""
+    """Return a decorator that adds a pure Python function to ``registry`` as the OTTL function ``name``.
+
+    The function is called with the values of its arguments, rather than with their expressions.
+    """
 
     def register(function: Callable[..., Value]) -> Callable[..., Value]:
         def build(_: Environment, *arguments: Expression) -> Getter:
@@ -97,9 +100,10 @@ def declare(
 def declare_builder(
     registry: Functions, name: str, *parameters: "tuple[str, Type] | tuple[str, Type, Value]"
 ) -> Callable[[Build], Build]:
-    """Register an impure OTTL function by its closure builder.
+    """Return a decorator that adds the OTTL function ``name`` to ``registry``, given the function's builder.
 
-    Use it for functions that mutate telemetry or need the environment.
+    The builder gets the environment and the argument expressions, and returns the closure to run on each item. Use it
+    for functions that mutate telemetry or need the environment.
     """
 
     def register(build: Build) -> Build:
@@ -122,7 +126,7 @@ def _caller(function: Callable[..., Value], getters: Sequence[Getter]) -> Getter
 
 
 def converted(expression: Expression, kind: Type) -> Expression:
-    """Return ``expression`` with its value converted; constants are converted once."""
+    """Return ``expression`` with its value converted to the parameter type ``kind``. Constants are converted once."""
     if kind is ANY:
         return expression
     get, convert = expression.get, kind.convert
@@ -261,12 +265,12 @@ def _regex(value: Value) -> Regex:
 
 
 def list_of(kind: Type) -> Type:
-    """Return the type of a list whose elements are all of ``kind``."""
+    """Return the OTTL parameter type for a list whose elements all have the type ``kind``."""
     return Type(lambda value: [kind.convert(item) for item in _list(value)], is_strict=kind.is_strict)
 
 
 def one_of(what: str, *allowed: str) -> Type:
-    """Return a parameter type that accepts only the given strings."""
+    """Return an OTTL parameter type that accepts only the ``allowed`` strings. Errors call the parameter ``what``."""
 
     def convert(value: Value) -> Value:
         if value not in allowed:

@@ -94,11 +94,11 @@ class Parser:
             raise explain(error, "expression", text) from error
 
     def statements(self, texts: Iterable[str]) -> list[Statement]:
-        """Parse all ``texts``. The error lists every invalid one."""
+        """Parse and compile each of the OTTL ``texts``. The ``ParseError`` lists every invalid one."""
         return _all(texts, self.statement, "statement")
 
     def conditions(self, texts: Iterable[str]) -> list[Condition]:
-        """Parse all ``texts``. The error lists every invalid one."""
+        """Parse and compile each of the OTTL ``texts``. The ``ParseError`` lists every invalid one."""
         return _all(texts, self.condition, "condition")
 
     def _compiler(self) -> Compiler:
@@ -124,7 +124,7 @@ def _quoted(text: str) -> str:
 
 
 class StatementSequence:
-    """Statements that run one after the other."""
+    """A list of OTTL statements that run in order on each item."""
 
     __slots__ = ("_logger", "_mode", "_statements")
 
@@ -145,7 +145,10 @@ class StatementSequence:
 
 
 class ConditionSequence:
-    """Conditions that are ORed. An error makes its condition false, or is raised with ``PROPAGATE``."""
+    """A list of OTTL conditions that is true if any of them is.
+
+    A condition that fails to evaluate counts as false. With the error mode ``PROPAGATE``, the error is raised instead.
+    """
 
     __slots__ = ("_conditions", "_logger", "_mode")
 

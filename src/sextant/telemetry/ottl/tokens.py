@@ -42,7 +42,7 @@ _CODES = {"x": 2, "u": 4, "U": 8}
 
 
 def tokenize(text: str) -> list[Token]:
-    """Return the tokens of ``text``; the last one is its end."""
+    """Split OTTL source text into tokens. The last token marks the end of the input."""
     tokens: list[Token] = []
     position = 0
     while position < len(text):

@@ -61,14 +61,14 @@ class Time:
 
 @dataclass(frozen=True, slots=True)
 class Identifier:
-    """The id of a trace, span or profile; ``kind`` is Go's name of its type."""
+    """A trace, span or profile ID as an OTTL value. ``kind`` is Go's name of its type, such as ``TraceID``."""
 
     kind: str
     value: bytes
 
 
 class Map:
-    """A mutable view of a map inside a message."""
+    """A mutable view of a key-value list in an OTLP message, such as attributes, like Go's ``pcommon.Map``."""
 
     __slots__ = ("pairs",)
 
@@ -119,7 +119,7 @@ class Map:
 
 
 class Slice:
-    """A mutable view of a list inside a message."""
+    """A mutable view of an array value in an OTLP message, like Go's ``pcommon.Slice``."""
 
     __slots__ = ("values",)
 
@@ -260,7 +260,10 @@ def float_text(number: float) -> str:
 
 
 def to_json(value: Value, *, escapes_html: bool = False) -> str:
-    """Write ``value`` as Go's encoding/json: sorted keys, no spaces."""
+    """Serialize ``value`` like Go's encoding/json, with sorted keys and no spaces.
+
+    With ``escapes_html``, the characters ``<``, ``>`` and ``&`` are written as Unicode escapes.
+    """
     text = _json(raw(value))
     if not escapes_html:
         return text

@@ -56,7 +56,7 @@ def metrics(message: Any) -> Iterator[Context]:
 
 
 def points_of(metric: Any) -> Any:
-    """Return the data points of a metric, whatever its type; none for a metric without one."""
+    """Return the data points of a metric of any type, or an empty sequence if the metric has no type."""
     kind = metric.WhichOneof("data")
     return () if kind is None else getattr(metric, kind).data_points
 

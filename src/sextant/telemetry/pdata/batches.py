@@ -9,7 +9,7 @@ from sextant.telemetry.pdata.signal import Signal
 
 
 def merged(payloads: Sequence[Payload], client: Client = NOBODY) -> Payload:
-    """Merge payloads of one signal, keeping their request boundaries."""
+    """Merge payloads of one signal into one payload from ``client``, keeping their request boundaries."""
     if len(payloads) == 1:
         return payloads[0] if client is NOBODY else payloads[0].with_client(client)
     parts = [part for payload in payloads for part in payload.parts]
@@ -61,7 +61,10 @@ def split_bytes(payload: Payload, limit: int) -> list[Payload]:
 
 
 def _cut(signal: Signal, part: bytes, limit: int, first: int) -> Iterator[tuple[bytes, int]]:
-    """Yield a request in pieces: the first with at most ``first`` items, the others with ``limit``."""
+    """Split the encoded request ``part``, and yield each encoded piece with its item count.
+
+    Pieces have at most ``limit`` items. If ``first`` is not 0, it is the limit for the first piece.
+    """
     data = PointsData if signal is Signal.METRICS else ItemsData
     piece, size, room = data(), 0, first or limit
     for resource in data.FromString(part).resources:

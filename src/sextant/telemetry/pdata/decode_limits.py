@@ -24,7 +24,10 @@ def json_exceeds_decode_limit(data: bytes) -> bool:
 
 
 def exceeds_decode_limit(descriptor: Any, data: bytes) -> bool:
-    """Whether a request's estimated decoded size exceeds the limit. Only large, dense requests are inspected."""
+    """Whether the protobuf request ``data`` would take too much memory when decoded as the type ``descriptor``.
+
+    The decoded size is an estimate. Only large, dense requests are inspected.
+    """
     room = _allowed(data)
     limit = room // _LARGEST_MESSAGE
     if len(data) // 2 <= limit or len(data.translate(None, _NO_MESSAGE_TAGS)) <= limit:

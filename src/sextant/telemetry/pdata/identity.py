@@ -6,7 +6,7 @@ from typing import Any
 
 
 def identity(attributes: Iterable[Any], *others: str | int) -> bytes:
-    """Return a 16-byte hash of attributes, regardless of their order, and of the other values given."""
+    """Return a 16-byte identity hash of OTLP attributes, regardless of their order, and of the values ``others``."""
     digest = blake2b(digest_size=16)
     parts = sorted(pair.SerializeToString(deterministic=True) for pair in attributes)
     for part in [*parts, *(f"{type(other).__name__}{other}".encode() for other in others)]:

@@ -213,7 +213,7 @@ class Point(Item):
 
     @name.setter
     def name(self, name: str) -> None:
-        """Rename the metric with all its points."""
+        """Rename the metric that contains this data point, which also affects its other points."""
         self.metric.name = name
 
     @property

@@ -77,7 +77,11 @@ class Payload:
         message: Any = None,
         is_lent: bool = False,
     ) -> None:
-        """Wrap ``parts``, or None for ``message`` alone; ``counts`` are the items of each part if they are known."""
+        """Create a payload from the encoded requests ``parts`` or, if that is None, from the decoded ``message``.
+
+        ``counts`` has the number of items in each part, if known. ``is_lent`` promises that the payload is passed on
+        only once, so that the next component may take ``message`` over.
+        """
         self.signal = signal
         self.client = client
         self._parts = None if parts is None else tuple(parts)
@@ -98,7 +102,7 @@ class Payload:
 
     @property
     def parts(self) -> tuple[bytes, ...]:
-        """The encoded requests; joined they are one message."""
+        """The encoded OTLP requests that the payload consists of. Concatenated, they form one OTLP message."""
         if self._parts is None:
             message = self._message if self._message is not None else self._resources
             if message is None:
@@ -159,7 +163,10 @@ class Payload:
         return self._resources
 
     def editable_resources(self) -> Any:
-        """Like ``resources``, but the caller owns the result and may mutate it."""
+        """Return the payload decoded only to the resource level, as a message that the caller owns and may mutate.
+
+        Each entry of its ``resources`` has ``resource``, ``scopes`` (still bytes) and ``schema_url``.
+        """
         message = self._taken(self._resources)
         if message is None:
             return ResourcesData.FromString(self.data)
@@ -183,9 +190,9 @@ class Payload:
         return self
 
     def _taken(self, message: Any) -> Any:
-        """Return ``message`` if its ownership can pass to the caller.
+        """Return the cached decoded ``message`` if the caller may take it over for mutation, and otherwise None.
 
-        A reusable payload first saves its encoded form.
+        A payload that may be used again first saves its encoded form.
         """
         if message is None or self._is_shared:
             return None

@@ -67,7 +67,9 @@ class Pipelines:
         return self._state.members
 
     def prepare(self, config: CollectorConfig, changed_extensions: frozenset[str] = frozenset()) -> State:
-        """Create the new components that ``config`` needs, without starting them.
+        """Plan the graph for ``config`` and create its new components, without starting them.
+
+        Components that use one of the ``changed_extensions`` are created anew.
 
         Raises:
             PlanError: the graph is invalid; nothing has changed.
@@ -157,7 +159,10 @@ class Pipelines:
             raise StartError(f'failed to start "{member.node.id}" {member.node.kind}: {one_sentence(error)}') from error
 
     async def _stop(self, members: Sequence[Member]) -> list[Exception]:
-        """Stop the started members, upstream before downstream. Receivers stop concurrently, as do exporters."""
+        """Stop the started components, upstream before downstream, and return the shutdown errors.
+
+        Receivers stop concurrently, as do exporters.
+        """
         errors: list[Exception] = []
         for kind, group in groupby(reversed(members), key=lambda member: member.node.kind):
             stopping = [_stopped(member, errors) for member in group]

@@ -21,7 +21,10 @@ class Link:
         self._count: Count | None = None
 
     def lead_to(self, target: Consumer, *, needs: Level, mutates: bool) -> None:
-        """Send payloads to ``target`` from now on."""
+        """Send payloads to ``target`` from now on.
+
+        ``needs`` is the decoding level that the components downstream need, and ``mutates`` whether they change data.
+        """
         self.target = target
         self.needs = needs
         self.mutates = mutates
@@ -90,7 +93,10 @@ class Router:
         self._some: dict[tuple[str, ...], Link] = {}
 
     def lead_to(self, entries: Mapping[str, Consumer]) -> None:
-        """Redirect to these pipelines, including the consumers that ``to`` has already returned."""
+        """Redirect the router to ``entries``, the first consumer of each pipeline by pipeline name.
+
+        Consumers that ``to`` has already returned are redirected too.
+        """
         self._entries = dict(entries)
         self._all.follow(list(entries.values()))
         for names, link in self._some.items():

@@ -30,14 +30,17 @@ class Member:
 
 @dataclass(slots=True)
 class State:
-    """A plan with its component instances, consumers before their producers."""
+    """A pipeline graph: its plan and its component instances, consumers before their producers."""
 
     plan: Plan = field(default_factory=Plan)
     members: dict[Node, Member] = field(default_factory=dict)
 
 
 class Wiring:
-    """The connections between the components of a graph. They take effect only when ``lead`` is called."""
+    """The connections between the components of a pipeline graph.
+
+    Each component's connections take effect only when ``lead`` is called for it.
+    """
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -78,7 +81,7 @@ class Wiring:
         return chain[chain.index(node) + 1 :][:1] or self._plan.ends[node.pipeline]
 
     def _way(self, nodes: Sequence[Node], sender: Member | None) -> Link:
-        """Return a link to ``nodes`` that counts processors' incoming and outgoing items."""
+        """Return a link from ``sender`` to the components ``nodes``, which counts processors' items in self-metrics."""
         consumers: list[Consumer] = []
         for node in nodes:
             needs, mutates = self._reach[node]

@@ -46,7 +46,7 @@ class Buckets:
         return Buckets(first, tuple(counts))
 
     def above(self, index: int) -> tuple[int, "Buckets"]:
-        """Return the total count up to bucket ``index``, and the remaining buckets."""
+        """Return the total count up to and including bucket ``index``, and the buckets above it."""
         cut = max(0, min(index + 1 - self.offset, len(self.counts)))
         return sum(self.counts[:cut]), Buckets(self.offset + cut, self.counts[cut:])
 
@@ -65,7 +65,7 @@ def merged(one: Buckets, other: Buckets) -> Buckets:
 
 
 def steps_to_fit(limit: int, parts: Sequence[Buckets]) -> int:
-    """Return by how much the scale must be reduced for all the parts to fit in ``limit`` buckets."""
+    """Return by how much the scale must be reduced for the bucket ranges ``parts`` to fit in ``limit`` buckets."""
     filled = [part for part in (given.trimmed() for given in parts) if part.counts]
     if not filled:
         return 0

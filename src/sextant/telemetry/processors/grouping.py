@@ -42,7 +42,10 @@ class MetricGroups:
         return key, self._resources[key]
 
     def scope(self, outer: tuple[bytes, Any], scope: Any, schema_url: str = "") -> tuple[bytes, Any]:
-        """Find or add a scope's ``ScopeMetrics`` under the resource ``outer``, and return its identity key with it."""
+        """Find or add a scope's ``ScopeMetrics``, and return (identity key, ``ScopeMetrics``).
+
+        ``outer`` is the (identity key, ``ResourceMetrics``) pair of the resource that the scope belongs to.
+        """
         key = outer[0] + identity(scope.attributes, scope.name, scope.version)
         if key not in self._scopes:
             holder = outer[1].scope_metrics.add(schema_url=schema_url)
@@ -51,9 +54,9 @@ class MetricGroups:
         return key, self._scopes[key]
 
     def metric(self, outer: tuple[bytes, Any], metric: Any) -> tuple[bytes, Any]:
-        """Find or add the metric with this name, unit and type in the scope ``outer``.
+        """Find or add the metric with this name, unit and type, and return (identity key, ``Metric``).
 
-        Return its identity key with it.
+        ``outer`` is the (identity key, ``ScopeMetrics``) pair of the scope that the metric belongs to.
         """
         kind = metric.WhichOneof("data") or ""
         data = getattr(metric, kind) if kind else None

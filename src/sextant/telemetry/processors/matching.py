@@ -199,7 +199,10 @@ def _severity_test(wanted: SeverityMatch) -> Predicate:
 
 
 def chosen(include: MatchProperties | None, exclude: MatchProperties | None, signal: Signal) -> Predicate | None:
-    """Return a predicate for items that are included and not excluded, or None if that is all of them."""
+    """Return a predicate for the items that match ``include`` and do not match ``exclude``.
+
+    Return None if neither filter is set, so that every item is selected.
+    """
     if include is None and exclude is None:
         return None
     wanted = None if include is None else item_test(include, signal)

@@ -27,7 +27,10 @@ def elected(
     settings: Settings,
     next_: Mapping[Signal, Consumer],
 ) -> Component:
-    """Build a receiver that waits for the lease if its configuration names an elector."""
+    """Create a receiver with ``build(config, settings, next_)``, subject to leader election if configured.
+
+    If ``config`` names a ``k8s_leader_elector``, the receiver runs only while this collector is the leader.
+    """
     make = partial(build, config, settings, next_)
     return _WhileLeading(make, config.k8s_leader_elector, settings) if config.k8s_leader_elector else make()
 

@@ -38,7 +38,7 @@ class ThriftError(ValueError):
 
 
 class BinaryReader:
-    """Reads ``TBinaryProtocol``; strings stay bytes."""
+    """A decoder of Thrift's ``TBinaryProtocol``. Structs become dicts by field ID, and strings stay bytes."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -61,7 +61,12 @@ class BinaryReader:
         return name.decode(errors="replace"), self.struct()
 
     def struct(self, depth: int = 0) -> Fields:
-        """Decode the next struct to a dict by field ID. Errors are as in ``call``."""
+        """Decode the next struct to a dict by field ID. ``depth`` is the current nesting depth.
+
+        Raises:
+            ThriftError: the input is malformed.
+
+        """
         fields: Fields = {}
         while kind := self._fixed(_BYTE):
             number = self._fixed(_I16)
@@ -69,7 +74,12 @@ class BinaryReader:
         return fields
 
     def list(self, depth: int = 0) -> list[Any]:
-        """Decode the next list. Errors are as in ``call``."""
+        """Decode the next list. ``depth`` is the current nesting depth.
+
+        Raises:
+            ThriftError: the input is malformed.
+
+        """
         kind, count = self._fixed(_BYTE), self._fixed(_I32)
         _check_count(count, len(self._data) - self._at)
         return [self._value(kind, depth + 1) for _ in range(count)]
@@ -104,7 +114,7 @@ class BinaryReader:
 
 
 class CompactReader:
-    """Reads ``TCompactProtocol``; see ``BinaryReader``."""
+    """A decoder of Thrift's ``TCompactProtocol``. Structs become dicts by field ID, and strings stay bytes."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -125,7 +135,12 @@ class CompactReader:
         return name.decode(errors="replace"), self.struct()
 
     def struct(self, depth: int = 0) -> Fields:
-        """Decode the next struct to a dict by field ID. Errors are as in ``call``."""
+        """Decode the next struct to a dict by field ID. ``depth`` is the current nesting depth.
+
+        Raises:
+            ThriftError: the input is malformed.
+
+        """
         fields: Fields = {}
         number = 0
         while head := self._byte():

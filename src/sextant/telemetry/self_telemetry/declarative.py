@@ -21,7 +21,10 @@ _TLS_KEYS: Final = {
 
 
 def resource_attributes(defaults: JSONMapping, resource: JSONMapping) -> dict[str, str]:
-    """Merge a map, or a list of ``attributes``, over the defaults. A null value removes an attribute."""
+    """Return the collector's own resource attributes: ``service::telemetry::resource`` merged over ``defaults``.
+
+    ``resource`` is a plain map, or has a list of name/value ``attributes``. A null value removes an attribute.
+    """
     if isinstance(listed := resource.get("attributes"), list):
         resource = {entry.get("name", ""): entry.get("value") for entry in listed}
     return {key: str(value) for key, value in {**defaults, **resource}.items() if value is not None}

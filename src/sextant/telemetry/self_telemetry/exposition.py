@@ -13,7 +13,10 @@ _PAGE: Final = resource.getpagesize()
 
 
 def exposition(instruments: Instruments, reader: PrometheusReader, about: Mapping[str, str]) -> str:
-    """Render all self-metrics. ``about`` holds the collector's resource attributes."""
+    """Render all self-metrics in Prometheus' text format, with the options of the metric reader ``reader``.
+
+    ``about`` holds the collector's resource attributes.
+    """
     lines = [
         "# HELP target_info Target metadata",
         "# TYPE target_info gauge",

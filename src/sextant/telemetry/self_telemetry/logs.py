@@ -23,7 +23,10 @@ _SEVERITIES: Final = {"WARNING": "WARN", "CRITICAL": "FATAL"}
 
 
 async def log_outputs(config: LogsConfig, about: Mapping[str, str], settings: Settings, host: Host) -> AsyncExitStack:
-    """Send the Collector's own logs to the outputs in ``config``, until the returned object is closed."""
+    """Send the collector's own logs to the outputs in ``config``, until the returned exit stack is closed.
+
+    ``about`` holds the collector's resource attributes.
+    """
     async with AsyncExitStack() as stack:
         handlers: list[logging.Handler] = []
         for path in set(config.output_paths) - {"stderr"}:

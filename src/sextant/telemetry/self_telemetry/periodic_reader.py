@@ -57,7 +57,10 @@ class PeriodicExportingReader:
 
 
 def measurements(instruments: Instruments, about: Mapping[str, str], began: float, clock: Clock) -> Any:
-    """Collect all self-metrics into an OTLP ``MetricsData`` message."""
+    """Collect all self-metrics into an OTLP ``MetricsData`` message.
+
+    ``about`` holds the collector's resource attributes, and ``began`` is the start time of the data points.
+    """
     message = metrics_pb2.MetricsData()
     group = message.resource_metrics.add()
     for key, value in about.items():

@@ -62,7 +62,10 @@ class Definition:
 
 @dataclass(slots=True)
 class Counts:
-    """The counts of one resource and item type, by metric and attributes, with the items' time range."""
+    """The ``count`` connector's counts for one resource and item type, by metric and attributes.
+
+    It also tracks the time range of the counted items.
+    """
 
     points: dict[str, dict[bytes, Any]] = field(default_factory=dict)
     first: int = 0

@@ -23,7 +23,7 @@ _NOTHING: Final = Context(ResourceSpans())
 
 @dataclass(frozen=True, slots=True)
 class CompiledRoute:
-    """A compiled route. ``target`` identifies its pipelines."""
+    """A compiled entry of the routing table. ``target`` identifies the pipelines that it sends to."""
 
     context: str
     statement: Statement
@@ -98,7 +98,7 @@ class Routing(Connector):
             groups[target] = found
 
     def _taken(self, way: CompiledRoute, message: Any) -> Any:
-        """Return the data that matches a route: ``message`` itself, or a new message with parts of it."""
+        """Return the data that matches the route ``way``: ``message`` itself, or a new message with parts of it."""
         if way.context != "otelcol":
             return self._sorter.taken(
                 message, way.context, lambda context: self._matches(way, context), is_copy=way.is_copy

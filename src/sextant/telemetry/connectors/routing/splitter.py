@@ -20,7 +20,10 @@ class MessageSplitter:
         self._signal = signal
 
     def taken(self, message: Any, context: str, test: Test, *, is_copy: bool) -> Any:
-        """Return a message with the items that match ``test``, removing them from ``message`` unless ``is_copy``."""
+        """Return a new message with the items that match ``test``, removing them from ``message`` unless ``is_copy``.
+
+        ``context`` names the OTTL context, such as ``resource`` or ``span``, whose items are tested.
+        """
         target = MESSAGE_TYPES[self._signal]()
         holders = getattr(message, RESOURCES[self._signal])
         found = getattr(target, RESOURCES[self._signal])

@@ -4,7 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 EdgeKey = tuple[bytes, ...]
-"""The client's trace and span ID. For a messaging consumer: its own IDs, followed by the producer's."""
+"""The key that pairs the two spans of an edge: the client span's trace ID and span ID.
+
+For a messaging consumer, it is the consumer span's IDs followed by the producer span's.
+"""
 
 
 class FullError(Exception):
@@ -38,7 +41,7 @@ class Edge:
         return self.key[2:] or None
 
     def take_client(self, other: "Edge") -> None:
-        """Copy the client side from the producer's edge."""
+        """Copy the client side of the call from ``other``, the edge of the messaging producer."""
         self.client, self.client_seconds, self.connection = other.client, other.client_seconds, other.connection
         self.is_failed = self.is_failed or other.is_failed
         self.dimensions |= other.dimensions
@@ -60,7 +63,7 @@ class EdgeStore:
         self._waiting: dict[EdgeKey, dict[EdgeKey, None]] = {}
 
     def put(self, key: EdgeKey, update: Callable[[Edge], None], now: float) -> bool:
-        """Update an edge with one span's data, and return whether the edge is new.
+        """Call ``update`` on the edge with this key, creating the edge if needed. Return whether it is new.
 
         Raises:
             FullError: the edge is new and the store is full.

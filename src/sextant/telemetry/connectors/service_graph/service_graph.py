@@ -217,7 +217,7 @@ def _seconds(span: Any) -> float:
 
 
 def _first(names: Sequence[str], *owners: Any) -> str:
-    """Return the first of the attributes that is present, as a string."""
+    """Return the value of the first attribute in ``names`` that any attribute list in ``owners`` has, or ""."""
     for name in names:
         for owner in owners:
             value = Map(owner).find(name)

@@ -41,7 +41,7 @@ class HistogramConfig(Config, frozen=True):
 
     @property
     def bounds(self) -> list[float] | None:
-        """The buckets' upper bounds in the unit; None for an exponential histogram."""
+        """The buckets' upper bounds in the configured ``unit``; None for an exponential histogram."""
         if self.exponential is not None:
             return None
         if self.explicit is not None and self.explicit.buckets is not None:

@@ -94,7 +94,7 @@ class Dimensions:
         return bool(self._named or self._globs)
 
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
-        """Yield each dimension's name and value, taken from the first of ``owners`` that has the attribute."""
+        """Yield each dimension's name and value, from the first attribute list in ``owners`` that has the attribute."""
         for name, default in self._named:
             values = (Map(owner).find(name) for owner in owners)
             value = next((value for value in values if value is not None), default)

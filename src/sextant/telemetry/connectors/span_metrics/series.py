@@ -45,7 +45,11 @@ class Table(Generic[V]):
         self._series: dict[Key, Series[V]] = {}
 
     def get(self, key: Key, attributes: Callable[[], list[KeyValue]], now: float, span: Any, value: float) -> V:
-        """Return the aggregate for ``key``, adding ``span`` as an exemplar if there is room."""
+        """Return the counter or histogram of the series ``key``, adding ``span`` as an exemplar if there is room.
+
+        A new series is created with the attributes that ``attributes`` returns. Beyond the cardinality limit, the
+        overflow series is used instead.
+        """
         series = self._series.get(key)
         is_overflow = series is None and 0 < self._limit <= len(self._series)
         if is_overflow:
@@ -65,7 +69,10 @@ class Table(Generic[V]):
         return iter(self._series.items())
 
     def finish(self, now: float, expiration: float) -> None:
-        """After a flush, clear the exported exemplars and drop expired series."""
+        """After a flush, clear the exported exemplars and drop the series not updated within ``expiration``.
+
+        With an ``expiration`` of 0, series never expire.
+        """
         for key, series in list(self._series.items()):
             if series.is_new:
                 series.is_new = False

@@ -131,7 +131,10 @@ class SpanMetrics(Connector):
                 series.events.get(*about(self._of_events, event), now, span, taken).value += times
 
     def _adjusted(self, span: Any) -> tuple[int, bool]:
-        """Return a span's adjusted count from its sampling threshold. Fractions are rounded randomly."""
+        """Return how many spans a sampled span represents, and whether that came from a sampling threshold.
+
+        The count is the inverse of the sampling probability, rounded randomly, or 1 without a threshold.
+        """
         if "ot=" not in span.trace_state:
             return 1, False
         try:
@@ -216,7 +219,10 @@ class SpanMetrics(Connector):
             yield "duration_self_time", histogram.unit, series.self_time
 
     def _write(self, metric: Any, table: Table[Any], resource: bytes, now: int) -> set[Key]:
-        """Write data points; a cumulative series begins with 0, so that its first calls can be seen as an increase."""
+        """Write the series in ``table`` to ``metric`` as data points.
+
+        A cumulative series begins with 0, so that its first calls can be seen as an increase.
+        """
         is_delta = self._config.is_delta
         empty = table.make()
         data = metric.sum if isinstance(empty, Counter) else getattr(metric, empty.field)

@@ -49,7 +49,7 @@ def time_of(nanoseconds: int) -> str:
 
 
 def pairs(attributes: Iterable[Any]) -> list[str]:
-    """Return attributes as ``key=value``."""
+    """Format each OTLP attribute as a ``key=value`` string."""
     return [f"{item.key}={text_of(item.value)}" for item in attributes]
 
 

@@ -16,7 +16,7 @@ _JSON_COLUMNS: Final = frozenset({"attributes", "resource", "details"})
 
 
 def services(search: Search, store: Connection) -> JSONObject:
-    """Return the names of all services, and the operations of the one searched for."""
+    """Return the names of all services in the store, and the span names of the service that ``search`` names."""
     names = store.execute("SELECT service FROM spans UNION SELECT service FROM logs ORDER BY 1 LIMIT ?", (_MAX_NAMES,))
     operations = store.execute(
         "SELECT DISTINCT name FROM spans WHERE service = ? ORDER BY 1 LIMIT ?", (search.service, _MAX_NAMES)
@@ -25,7 +25,7 @@ def services(search: Search, store: Connection) -> JSONObject:
 
 
 def traces(search: Search, store: Connection) -> JSONObject:
-    """Return summaries of the latest traces in which one span meets all conditions."""
+    """Return summaries of the latest traces that have a span matching all conditions of ``search``."""
     where = search.spans()
     ids: dict[str, None] = {}
     for (trace_id,) in store.execute(f"SELECT trace_id FROM spans WHERE {where.sql} ORDER BY time DESC", where.values):

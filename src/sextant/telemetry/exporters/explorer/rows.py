@@ -19,7 +19,7 @@ _SEVERITIES: Final = {"TRACE": 1, "DEBUG": 5, "INFO": 9, "WARN": 13, "WARNING": 
 
 
 def span_rows(message: Any, received: int) -> Iterator[Row]:
-    """Yield a row of the table ``spans`` for each span."""
+    """Yield a row of the table ``spans`` for each span. ``received`` is the arrival time, used for retention."""
     for group in message.resource_spans:
         resource = _attributes(group.resource)
         service, encoded = _service(resource), _json(resource)
@@ -43,7 +43,7 @@ def span_rows(message: Any, received: int) -> Iterator[Row]:
 
 
 def log_rows(message: Any, received: int) -> Iterator[Row]:
-    """Yield a row of the table ``logs`` for each record."""
+    """Yield a row of the table ``logs`` for each log record. ``received`` is the arrival time, used for retention."""
     for group in message.resource_logs:
         resource = _attributes(group.resource)
         service, encoded = _service(resource), _json(resource)

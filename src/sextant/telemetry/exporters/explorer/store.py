@@ -57,7 +57,10 @@ class Store:
         self._connection: sqlite3.Connection | None = None
 
     def add(self, table: Table, rows: Iterable[Row]) -> None:
-        """Write rows, evicting the oldest as the limit requires. A span that is sent again is kept once."""
+        """Insert rows into ``table``, evicting the oldest to stay within the size limit.
+
+        A resent span is stored once.
+        """
         written = 0
         for chunk, size in _chunks(rows):
             self._insert(table, chunk)

@@ -22,6 +22,6 @@ class Ring:
         self.endpoints = frozenset(endpoints)
 
     def endpoint_for(self, key: bytes) -> str:
-        """Return the backend that owns a key."""
+        """Return the endpoint of the backend that the hash ring assigns to a routing key."""
         place = bisect_left(self._places, zlib.crc32(key) % _POSITIONS)
         return self._owners[place % len(self._owners)]

@@ -12,7 +12,10 @@ RoutingKey = Literal["", "traceID", "service", "resource", "metric", "streamID",
 
 
 def parts(payload: Payload, routing: RoutingKey, attributes: Sequence[str]) -> Mapping[bytes, Payload]:
-    """Split a payload into one payload per routing key."""
+    """Split a payload into one payload per routing key, so that related data reaches the same backend.
+
+    ``routing`` is the configured ``routing_key``, and ``attributes`` the configured ``routing_attributes``.
+    """
     found: dict[bytes, Any] = {}
     places: dict[tuple[bytes, int, int], Any] = {}
     untraced = os.urandom(16)  # records without a trace would else all go to one back end
@@ -39,7 +42,10 @@ _FIELDS = {
 
 
 def _copy_frame(message: Any, resource: Any, scope: Any, groups: str, scopes: str) -> Any:
-    """Copy a resource and a scope into ``message`` without their items, and return the new scope entry."""
+    """Copy a resource and a scope into ``message`` without their items, and return the new scope entry.
+
+    ``groups`` and ``scopes`` are the signal's field names, such as ``resource_spans`` and ``scope_spans``.
+    """
     into = getattr(message, groups).add(schema_url=resource.schema_url)
     into.resource.CopyFrom(resource.resource)
     target = getattr(into, scopes).add(schema_url=scope.schema_url)

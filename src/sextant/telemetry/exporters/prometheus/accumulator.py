@@ -45,7 +45,10 @@ class Accumulator:
         self._series: dict[bytes, Series] = {}
 
     def add(self, resources: Iterable[Any], now: float) -> None:
-        """Accumulate all data points."""
+        """Accumulate the data points of a list of OTLP ``ResourceMetrics``.
+
+        Their series expire counting from ``now``.
+        """
         for resource in resources:
             attributes = texts(resource.resource.attributes)
             more = self._resource_labels.chosen(attributes)
@@ -108,7 +111,10 @@ def _description(metric: Any, kind: str) -> Any:
 
 
 def _following(kind: str, known: Any, point: Any, temporality: int | None) -> Any:
-    """Return a series' accumulated point after a new data point, or None if the point is ignored."""
+    """Return a series' accumulated data point after ``point`` arrives, or None if ``point`` is ignored.
+
+    ``known`` is the point accumulated so far, None for a new series. ``kind`` is the metric's OTLP data type.
+    """
     is_histogram = kind.endswith("histogram")
     if known is None or (temporality != _DELTA and not (is_histogram and temporality == _UNSPECIFIED)):
         return None if known is not None and point.time_unix_nano < known.time_unix_nano else _copied(point)

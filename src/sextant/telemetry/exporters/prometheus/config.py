@@ -29,5 +29,5 @@ class PrometheusExporterConfig(HTTPServerConfig, frozen=True):
 
     @property
     def resource_labels(self) -> ResourceLabels:
-        """Which attributes of resources become labels."""
+        """The setting in effect for which resource attributes become series labels."""
         return chosen_labels(self.resource_to_telemetry_conversion, self.resource_constant_labels)

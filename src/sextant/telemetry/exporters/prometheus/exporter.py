@@ -63,7 +63,7 @@ class MetricsPage:
         return Response(200, headers, body)
 
     def _form(self, accept: str) -> tuple[str, str]:
-        """Negotiate the response's media type and name escaping scheme."""
+        """Choose the response's media type and name escaping scheme from the request's ``Accept`` header."""
         for wanted in sorted(accept.split(","), key=_weight, reverse=True):
             media_type, *parameters = (part.strip() for part in wanted.split(";"))
             given = dict(part.split("=", 1) for part in parameters if "=" in part)

@@ -42,7 +42,7 @@ class ResourceLabels(Config, frozen=True):
         return not (self.enabled or self.exclude_service_attributes or self.included or self.excluded)
 
     def chosen(self, attributes: Mapping[str, str]) -> dict[str, str]:
-        """Return the selected attributes."""
+        """Return those of a resource's attributes that are configured to become series labels."""
         if not (self.enabled or self.included or self.excluded):
             return {}
         return {
@@ -59,10 +59,13 @@ def _matches(name: str, patterns: list[str]) -> bool:
 
 
 def chosen_labels(conversion: ResourceLabels, constant: ResourceLabels) -> ResourceLabels:
-    """Choose between ``resource_constant_labels`` and the deprecated ``resource_to_telemetry_conversion``.
+    """Return the setting in effect for turning resource attributes into labels.
+
+    ``constant`` is ``resource_constant_labels``, and ``conversion`` the deprecated
+    ``resource_to_telemetry_conversion``.
 
     Raises:
-        ValueError: both are set, or the new one uses keys of the old.
+        ValueError: both are set, or ``constant`` uses keys that only ``conversion`` supports.
 
     """
     if constant.enabled or constant.exclude_service_attributes:
@@ -104,14 +107,19 @@ class Names:
         return self._translation.metric(name, metric.unit, kind_of(metric))
 
     def label(self, name: str) -> str:
-        """Translate an attribute name to a Prometheus label name. Errors are as in ``metric``."""
+        """Translate an attribute name to a Prometheus label name.
+
+        Raises:
+            TranslationError: nothing valid is left of the name.
+
+        """
         return self._translation.label(name)
 
     def labels(self, attributes: Mapping[str, str]) -> dict[str, str]:
-        """Return attributes as labels; the values of those that get the same name are joined by a semicolon.
+        """Translate attributes to Prometheus labels. Values whose names collide are joined by a semicolon.
 
         Raises:
-            TranslationError: see ``metric``.
+            TranslationError: nothing valid is left of an attribute's name.
 
         """
         labels: dict[str, str] = {}

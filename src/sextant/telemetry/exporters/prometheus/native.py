@@ -13,7 +13,7 @@ _MOST_EMPTY: Final = 2
 
 @dataclass(slots=True)
 class Spans:
-    """Bucket spans as (offset, length), and counts as deltas from the previous bucket."""
+    """A native histogram's buckets in Prometheus' encoding: (offset, length) spans, and delta-encoded counts."""
 
     spans: list[tuple[int, int]] = field(default_factory=list)
     deltas: list[int] = field(default_factory=list)

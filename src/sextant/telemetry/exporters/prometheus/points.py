@@ -16,6 +16,8 @@ _SECOND: Final = 1_000_000_000
 def write_point(metric: Any, kind: int, data: str, point: Any) -> None:
     """Write an OTLP data point's value into a Prometheus protobuf metric.
 
+    ``kind`` is the Prometheus ``MetricType``, and ``data`` the OTLP data type, such as ``exponential_histogram``.
+
     Raises:
         DuplicateLabelError: Prometheus cannot represent the value.
 

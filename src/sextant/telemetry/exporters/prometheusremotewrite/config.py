@@ -96,7 +96,7 @@ class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
 
     @property
     def attempt_seconds(self) -> float:
-        """How long one attempt may take."""
+        """The timeout of one remote write attempt, in seconds; 0 means none."""
         times = [timeout for timeout in (self.timeout, self.client.timeout) if timeout > 0]
         if self.http is not None and self.timeout == RemoteClientConfig().timeout:
             return self.http.timeout
@@ -113,7 +113,7 @@ class PrometheusRemoteWriteConfig(RemoteClientConfig, frozen=True):
 
     @property
     def resource_labels(self) -> ResourceLabels:
-        """Which attributes of resources become labels."""
+        """The setting in effect for which resource attributes become series labels."""
         return chosen_labels(self.resource_to_telemetry_conversion, self.resource_constant_labels)
 
     @property

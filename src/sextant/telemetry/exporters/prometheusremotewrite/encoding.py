@@ -8,7 +8,10 @@ from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, 
 
 
 def requests_v1(series: AllSeries, max_bytes: int, *, has_metadata: bool) -> Iterator[bytes]:
-    """Encode series as remote write 1.0 requests. Metric metadata goes in separate requests, after the samples."""
+    """Encode series as remote write 1.0 requests of about ``max_bytes`` each.
+
+    With ``has_metadata``, metric metadata follows the samples, in separate requests.
+    """
     batch = V1["WriteRequest"]()
     size = 0
     for labels, one in series.items():
@@ -61,7 +64,7 @@ class _Symbols:
 
 
 def requests_v2(series: AllSeries, max_bytes: int) -> Iterator[bytes]:
-    """Encode series as remote write 2.0 requests, whose strings are interned in a symbol table."""
+    """Encode series as remote write 2.0 requests of about ``max_bytes`` each, with strings in a symbol table."""
     batch = V2["Request"]()
     symbols, size = _Symbols(), 0
     for labels, one in series.items():
@@ -88,7 +91,10 @@ def _finished(batch: Any, symbols: _Symbols) -> bytes:
 
 
 def _write_samples(entry: Any, one: Series, *, has_start: bool) -> None:
-    """Write samples and histograms in the order of their times."""
+    """Write the samples and histograms of the series ``one`` to the protobuf ``entry``, in time order.
+
+    With ``has_start``, start timestamps are written too.
+    """
     for time, value, start in sorted(one.samples, key=lambda sample: sample[0]):
         written = entry.samples.add(value=value, timestamp=time)
         if has_start and start:

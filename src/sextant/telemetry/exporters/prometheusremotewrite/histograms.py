@@ -10,7 +10,7 @@ from sextant.telemetry.processors.buckets import Buckets
 
 
 def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
-    """Convert an exponential histogram data point to a native histogram.
+    """Convert an exponential histogram data point to a native histogram, or to a stale marker if ``is_stale``.
 
     Raises:
         ValueError: its scale is coarser than Prometheus allows.
@@ -32,7 +32,10 @@ def exponential(point: Any, *, is_stale: bool) -> NativeHistogram:
 
 
 def custom(point: Any, *, is_stale: bool) -> NativeHistogram:
-    """Convert an explicit-bucket histogram point to a native histogram with custom buckets. Indexes start at 0."""
+    """Convert an explicit-bucket histogram data point to a native histogram with custom buckets.
+
+    Bucket indexes start at 0. With ``is_stale``, the count and sum are stale markers.
+    """
     found = spans(Buckets(-1, tuple(point.bucket_counts)))
     return NativeHistogram(
         CUSTOM_BUCKETS,

@@ -9,7 +9,7 @@ Labels = tuple[tuple[str, str], ...]
 
 STALE_BITS: Final = 0x7FF0000000000002
 STALE: Final[float] = struct.unpack("<d", STALE_BITS.to_bytes(8, "little"))[0]
-"""The stale marker."""
+"""Prometheus' stale marker: the special NaN value that ends a series."""
 
 TYPES: Final = {"counter": 1, "gauge": 2, "histogram": 3, "summary": 5}
 """The remote write protocol's enum value for each metric type. 0 means unknown."""
@@ -17,7 +17,7 @@ TYPES: Final = {"counter": 1, "gauge": 2, "histogram": 3, "summary": 5}
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """The metadata of a metric."""
+    """The metadata of a metric, as sent by remote write."""
 
     name: str
     type: int

@@ -48,7 +48,7 @@ class Translator:
         self._external = {self._names.label(name): value for name, value in config.external_labels.items()}
 
     def series(self, resources: Iterable[Any]) -> tuple[AllSeries, list[str]]:
-        """Translate resource metrics.
+        """Translate OTLP ``ResourceMetrics`` to Prometheus series.
 
         Return the series by label set, and an error message for each failed translation.
         """
@@ -71,7 +71,10 @@ class Translator:
         return found, errors
 
     def _add_metric(self, found: dict[Labels, Series], metric: Any, origin: _Origin) -> int:
-        """Add the series of a metric and return the latest time among its data points."""
+        """Add an OTLP metric's series to ``found``, and return the latest timestamp among its data points.
+
+        ``origin`` has the labels from the metric's resource and scope.
+        """
         kind = metric.WhichOneof("data")
         data = getattr(metric, kind) if kind else None
         if data is None or not is_cumulative(data):
@@ -104,7 +107,10 @@ class Translator:
     def _add_target(
         self, found: dict[Labels, Series], attributes: Mapping[str, str], names: Mapping[str, str], time: int
     ) -> None:
-        """Add the ``target_info`` series, unless it would carry no information."""
+        """Add a resource's ``target_info`` series to ``found``. ``names`` has its ``job`` and ``instance`` labels.
+
+        Nothing is added if the resource has neither of these labels, or no other attributes.
+        """
         others = {key: value for key, value in attributes.items() if key not in IDENTIFYING}
         if not self._config.target_info.enabled or not time or not others or not names:
             return

@@ -24,7 +24,7 @@ def read_entries(lines: Iterable[str]) -> dict[str, str]:
 
 
 def is_right(password: str, kept: str) -> bool:
-    """Verify ``password`` against a stored hash: bcrypt, MD5 (``$apr1$``), ``{SHA}``, ``{SSHA}`` or plain text."""
+    """Verify ``password`` against the stored hash ``kept``: bcrypt, ``$apr1$``, ``{SHA}``, ``{SSHA}`` or plain text."""
     given = password.encode()
     if kept.startswith(("$2a$", "$2b$", "$2y$")):
         return matches_bcrypt(given, kept)

@@ -54,7 +54,11 @@ class FileStorage:
         """Do nothing: components close their own files."""
 
     def directory(self, kind: str, id_: str, name: str = "") -> Path:
-        """Return a component's directory, whose name is escaped to be valid on any file system."""
+        """Create and return the storage directory of the component with this ``kind`` and ID.
+
+        ``name``, if not empty, tells apart several directories of one component. The directory's name is escaped to be
+        valid on any file system.
+        """
         parts = [part for part in (kind, id_, name) if part]
         folder = self._root / "_".join(
             re.sub(r"[^A-Za-z0-9.-]", lambda found: f"~{ord(found[0]):x}~", part) for part in parts

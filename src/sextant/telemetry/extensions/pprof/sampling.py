@@ -97,7 +97,10 @@ def _frames(frame: Any) -> Iterator[Frame]:
 
 
 def encode(stacks: Counter[Stack], began: float, seconds: float) -> bytes:
-    """Encode the sampled stacks as a CPU profile in pprof's format."""
+    """Encode sample counts by stack as a CPU profile in pprof's format.
+
+    ``began`` is the profile's start in Unix seconds, and ``seconds`` its duration.
+    """
     profile = _PROFILE(time_nanos=round(began * 1e9), duration_nanos=round(seconds * 1e9))
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}

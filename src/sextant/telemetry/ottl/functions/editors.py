@@ -178,7 +178,7 @@ _SIZE: Final = at_least(0, "invalid limit for truncate_all function, {} cannot b
 def build_truncate_all(
     _: Environment, target: Expression, limit: Expression, utf8_safe: Expression, truncation_marker: Expression
 ) -> Getter:
-    """Truncate long strings at a character boundary.
+    """Build OTTL's ``truncate_all`` editor, which cuts a map's strings to ``limit`` bytes at a character boundary.
 
     ``utf8_safe`` is ignored, since OTLP strings must be valid UTF-8.
     """
@@ -199,7 +199,10 @@ def build_truncate_all(
 
 @declare_builder(EDITORS, "append", ("target", TARGET), ("value", ANY, ...), ("values", optional(LIST), None))
 def build_append(_: Environment, target: Expression, value: Expression, values: Expression) -> Getter:
-    """Append to a list. A scalar target becomes the list's first element, and a missing one is created."""
+    """Build OTTL's ``append`` editor, which appends ``value`` or ``values`` to the list ``target``.
+
+    A scalar target becomes the list's first element, and a missing one is created.
+    """
     if value.constant is ... and values.constant is None:
         raise EvalError("at least one of the optional arguments ('value' or 'values') must be provided")
     change = setter(target)

@@ -46,7 +46,10 @@ def concat(values: list[Value], delimiter: str) -> str:
 
 @declare(TEXTS, "ToValidUTF8", _TARGET, ("replacement", STRING, "\ufffd"))
 def to_valid_utf8(target: str, replacement: str) -> str:
-    """Replace the U+FFFD characters that were substituted for invalid UTF-8 on receipt."""
+    """OTTL's ``ToValidUTF8``: put ``replacement`` in place of the U+FFFD characters in ``target``.
+
+    Invalid UTF-8 was already replaced with U+FFFD when the request was received.
+    """
     return _REPAIRED.replace_each(target, lambda _: replacement)
 
 

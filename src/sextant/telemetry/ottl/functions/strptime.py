@@ -228,7 +228,10 @@ def _assembled(parts: _Parts, zone: tzinfo) -> Time:
 
 
 def _zone_of_name(name: str, seconds: int, zone: tzinfo) -> tzinfo:
-    """Return ``zone`` if it defines the abbreviation. As in Go, an unknown abbreviation has offset zero."""
+    """Return the time zone for the abbreviation ``name``: ``zone``, if it uses that name at the time ``seconds``.
+
+    As in Go, an unknown abbreviation has offset zero.
+    """
     naive = Time(seconds * SECOND).local.replace(tzinfo=zone)
     return zone if naive.tzname() == name else timezone(timedelta(0), name)
 

@@ -85,7 +85,10 @@ def compile_path(path: str) -> Evaluate:
 
 
 def _anchor(path: str) -> tuple[str, set[str]]:
-    """Return the path with its absolute parts starting at the copy's root element, and the prefixes in it."""
+    """Rewrite an XPath expression for the lxml copy, where a root element stands for the document.
+
+    Return the expression with its absolute paths starting at that element, and the namespace prefixes that it uses.
+    """
     pieces: list[str] = []
     prefixes: set[str] = set()
     end = depth = 0

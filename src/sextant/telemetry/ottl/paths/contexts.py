@@ -33,7 +33,10 @@ SCOPE: Final[dict[str, Entry]] = {
 
 @dataclass(frozen=True, slots=True)
 class ContextPaths:
-    """The paths of one OTTL context. ``around`` lists the enclosing contexts, innermost first."""
+    """The paths, such as ``span.name``, of one OTTL context.
+
+    ``around`` lists the enclosing contexts, innermost first.
+    """
 
     name: str
     title: str
@@ -72,7 +75,10 @@ CONTEXTS: Final = {
 
 
 def find(path: Path, context: ContextPaths, compile_key: Callable[[Node], Expression]) -> Expression:
-    """Resolve ``path`` to an expression. A path without a context prefix belongs to ``context``."""
+    """Resolve an OTTL ``path`` to its getter and setter. A path without a context prefix belongs to ``context``.
+
+    ``compile_key`` compiles the path's index keys.
+    """
     first = path.segments[0]
     owner = CONTEXTS[first.name] if first.name in context.names and not first.keys else context
     rest = path.segments[1:] if owner.name == first.name and not first.keys else path.segments

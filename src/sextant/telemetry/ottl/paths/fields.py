@@ -46,7 +46,10 @@ def boolean(owner: str, name: str) -> Entry:
 
 
 def number(owner: str, name: str, *, mask: int = _UINT32) -> Entry:
-    """Return the path accessors for a count or enum field. As in Go, values that overflow lose their upper bits."""
+    """Return the OTTL getter and setter of the count or enum field ``name`` of the context's message ``owner``.
+
+    The setter keeps only the bits in ``mask``, so that values overflow as in Go.
+    """
 
     def set_(context: Context, value: Value) -> None:
         expect(value, int, "int64")
@@ -60,7 +63,10 @@ def unix_nano(owner: str, name: str) -> Entry:
 
 
 def instant(owner: str, name: str) -> Entry:
-    """Return the path accessors that expose a nanosecond timestamp field as a ``Time``."""
+    """Return the OTTL getter and setter that expose a nanosecond timestamp field as a ``Time``.
+
+    The field is ``name`` of the context's message ``owner``, such as ``span``.
+    """
     get_nanoseconds = attrgetter(f"{owner}.{name}")
 
     def set_(context: Context, value: Value) -> None:
@@ -71,9 +77,10 @@ def instant(owner: str, name: str) -> Entry:
 
 
 def identifier(owner: str, name: str, kind: str) -> Entry:
-    """Return the path accessors for an ID field, with the subfield ``string`` for its hex form.
+    """Return the OTTL getter and setter of the ID field ``name`` of the context's message ``owner``.
 
-    An empty ID reads as all zeros.
+    ``kind`` is Go's name of the ID's type, such as ``TraceID``. The subfield ``string`` is the hex form. An empty ID
+    reads as all zeros.
     """
     length = 16 if kind == "TraceID" else 8
     none = bytes(length)
@@ -108,7 +115,7 @@ def _from_hex(value: str, length: int) -> bytes:
 
 
 def attributes(pairs: str) -> Entry:
-    """Return the path accessors for an attribute map. ``pairs`` is its dotted location in the context."""
+    """Return the OTTL getter and setter of an attribute map. ``pairs`` is its dotted location in the context."""
     pairs_of = attrgetter(pairs)
     whole = Expression(
         lambda context: Map(pairs_of(context)), lambda context, value: set_map(Map(pairs_of(context)), value)
@@ -117,7 +124,10 @@ def attributes(pairs: str) -> Entry:
 
 
 def message(path: str, fields: dict[str, Entry]) -> Entry:
-    """Return the path accessors for a whole protobuf message. The setter copies from a message of the same type."""
+    """Return the OTTL getter and setter of the protobuf message at the dotted ``path`` in the context.
+
+    ``fields`` has the accessors of its subfields. The setter copies from a message of the same type.
+    """
     get = attrgetter(path)
 
     def set_(context: Context, value: Value) -> None:
@@ -131,7 +141,10 @@ def message(path: str, fields: dict[str, Entry]) -> Entry:
 
 
 def messages(path: str) -> Entry:
-    """Return the path accessors for a repeated message field. The setter copies from a list of the same type."""
+    """Return the OTTL getter and setter of the repeated message field at the dotted ``path`` in the context.
+
+    The setter copies from a list of the same type.
+    """
     get = attrgetter(path)
     return Entry(Expression(get, lambda context, value: replace_messages(get(context), value)))
 

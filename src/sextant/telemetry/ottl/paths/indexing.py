@@ -21,7 +21,10 @@ _TYPES = {
 
 
 def indexed_map(pairs_of: Callable[[Context], Any], keys: Sequence[Expression]) -> Expression:
-    """Return the expression that indexes an attribute map by ``keys``. Map keys must be strings."""
+    """Return the OTTL expression that indexes an attribute map by ``keys``, as in ``attributes["a"][0]``.
+
+    ``pairs_of`` gets the attribute list from a context. Map keys must be strings.
+    """
     first, rest = keys[0], keys[1:]
     if not rest and isinstance(first.constant, str):
         return _one_key(pairs_of, first.constant)
@@ -48,7 +51,10 @@ def _one_key(pairs_of: Callable[[Context], Any], key: str) -> Expression:
 
 
 def indexed_value(value_of: Callable[[Context], AnyValue], keys: Sequence[Expression]) -> Expression:
-    """Return the expression that indexes a map or list value, such as a log body, by ``keys``."""
+    """Return the OTTL expression that indexes a map or list value, such as a log body, by ``keys``.
+
+    ``value_of`` gets that ``AnyValue`` from a context.
+    """
 
     def get(context: Context) -> Value:
         value = value_of(context)

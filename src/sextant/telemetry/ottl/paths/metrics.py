@@ -27,7 +27,10 @@ def _data(context: Context) -> Any:
 
 
 def _of_data(name: str, kind: type, type_: str) -> Entry:
-    """Return the path accessors for a field that only some metric types have."""
+    """Return the OTTL getter and setter of the field ``name``, which only some metric types have.
+
+    The setter requires the Python type ``kind``, which its error message calls ``type_``.
+    """
 
     def set_(context: Context, value: Value) -> None:
         expect(value, kind, type_)
@@ -62,7 +65,7 @@ METRIC: Final[dict[str, Entry]] = {
 
 
 def _of_point(name: str, kind: type, mask: int = 0) -> Entry:
-    """Return the path accessors for a field that only some data point types have.
+    """Return the OTTL getter and setter of the field ``name``, which only some data point types have.
 
     As in the Collector, setting a value of the wrong type is ignored.
     """

@@ -32,7 +32,10 @@ def _kind(names: tuple[str, ...], what: str) -> Entry:
 
 
 def _state_entry(keys: "tuple[Expression, ...] | list[Expression] | object") -> Expression:
-    """Return one member of the trace state. A modified member moves to the front, as W3C Trace Context requires."""
+    """Return the OTTL getter and setter for ``trace_state[key]``. ``keys`` must hold exactly one key.
+
+    A modified member moves to the front, as W3C Trace Context requires.
+    """
     if not isinstance(keys, tuple | list) or len(keys) != 1:
         raise EvalError("must provide exactly 1 key when accessing trace_state")
     key = keys[0]

@@ -35,7 +35,7 @@ class Action(Config, frozen=True):
 
 
 def check(actions: Sequence[Action]) -> None:
-    """Reject actions with missing or unused fields.
+    """Validate attribute actions, rejecting any that lacks a required field or sets one that it does not use.
 
     Raises:
         ValueError: with upstream's message and the action's index.
@@ -106,7 +106,10 @@ def compile_actions(actions: Sequence[Action]) -> Change:
 
 
 def from_client(key: str, client: Client) -> str | None:
-    """Look up client information: ``metadata.NAME``, ``auth.NAME`` or ``client.address``."""
+    """Return the client's value for a ``from_context`` key, or None if it has none.
+
+    The key is ``metadata.NAME``, ``auth.NAME`` or ``client.address``.
+    """
     if key == "client.address":
         return client.host
     if key.startswith("auth."):

@@ -83,7 +83,7 @@ class Converter(Processor):
         return not data.data_points
 
     def _drops(self, outer: bytes, metric: Any, kind: str, point: Any) -> bool:
-        """Convert a data point in place, and return whether it should be dropped."""
+        """Convert a cumulative data point of ``metric`` to a delta in place, and return whether to drop the point."""
         if point.flags & _UNRECORDED:
             return True
         value = point.WhichOneof("value") if kind == "sum" else ""
@@ -111,7 +111,14 @@ class Converter(Processor):
         return False
 
     def _begin(self, point: Any) -> None:
-        """Apply ``initial_value`` to a series' first point, which is a delta only if the series is new."""
+        """Apply the ``initial_value`` setting to the first data point seen of a series.
+
+        That point is a valid delta only if the series has just started.
+
+        Raises:
+            DroppedError: the setting says to drop the point.
+
+        """
         start, mode = point.start_time_unix_nano, self._config.initial_value
         if mode == "drop" or (mode == "auto" and (start < self._started_at or start == point.time_unix_nano)):
             raise DroppedError("initial")

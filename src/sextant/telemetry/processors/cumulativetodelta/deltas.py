@@ -15,7 +15,7 @@ class DroppedError(Exception):
 
 
 def number(point: Any, previous: Any) -> None:
-    """Convert a sum's data point to a delta.
+    """Convert a cumulative sum's data point to a delta in place, by subtracting the series' ``previous`` point.
 
     Raises:
         DroppedError: the value went down.
@@ -30,7 +30,7 @@ def number(point: Any, previous: Any) -> None:
 
 
 def histogram(point: Any, previous: Any) -> None:
-    """Convert a histogram data point to a delta.
+    """Convert a cumulative histogram data point to a delta in place, by subtracting the ``previous`` point.
 
     Raises:
         DroppedError: a count decreased, or the bucket bounds changed.
@@ -47,7 +47,7 @@ def histogram(point: Any, previous: Any) -> None:
 
 
 def exponential_histogram(point: Any, previous: Any) -> None:
-    """Convert an exponential histogram data point to a delta.
+    """Convert a cumulative exponential histogram data point to a delta in place, by subtracting ``previous``.
 
     Raises:
         DroppedError: a count went down, or the buckets became finer.

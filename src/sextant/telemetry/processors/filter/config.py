@@ -135,7 +135,7 @@ class FilterConfig(Config, frozen=True):
 
     @staticmethod
     def prepared(raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Wrap lists of plain conditions in a single group."""
+        """Rewrite the raw configuration before decoding, so that a list of plain conditions becomes a single group."""
         return {key: _groups(value) if key in _LISTS else value for key, value in raw.items()}
 
     def __post_init__(self) -> None:

@@ -10,7 +10,10 @@ _IMAGE: Final = Regex(r"(?P<name>(?:[^/\s]+/)*[^:@/\s]+)(?::(?P<tag>[^@\s]+))?(?
 
 
 def add_container(attributes: Map, pod: Mapping[str, Any], wanted: frozenset[str]) -> None:
-    """Add the attributes of the container that a resource names, or of the pod's only container."""
+    """Add the ``wanted`` container attributes of ``pod`` to a resource's ``attributes``.
+
+    The container is the one that the resource's attributes name, or the pod's only container.
+    """
     specs = {
         container["name"]: container
         for key in ("initContainers", "containers")

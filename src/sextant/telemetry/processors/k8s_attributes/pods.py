@@ -131,7 +131,7 @@ class PodCache:
         self._add(new)
 
     def _remove(self, pod: Object, kept: frozenset[Identifier] = frozenset()) -> None:
-        """Expire a pod's identifiers after a grace period for late telemetry."""
+        """Expire a pod's association identifiers, except those in ``kept``, after a grace period for late telemetry."""
         self._expire()
         at = self._clock.monotonic() + self._config.pod_delete_grace_period
         for identifier in set(self._identifiers(pod)) - kept:
@@ -205,7 +205,7 @@ class PodCache:
         return chosen | read_fields(self._pod_rules.annotations, pod, "annotations")
 
     def owners(self, pod: Object) -> dict[str, str]:
-        """Return the names and UIDs of a pod's owners."""
+        """Return the names and UIDs of a pod's owners as attributes, such as ``k8s.replicaset.name``."""
         found: dict[str, str] = {}
         for kind, name in _OWNERS.items():
             reference = owner(pod, kind)
@@ -226,7 +226,7 @@ class PodCache:
 
 
 def _keeping(objects: dict[str, Object], key: str) -> EventHandler:
-    """Return an event handler that caches the metadata of objects."""
+    """Return an informer event handler that caches objects' metadata in ``objects``, by the metadata field ``key``."""
 
     def put(found: Object) -> None:
         objects[found["metadata"][key]] = {"metadata": found["metadata"]}

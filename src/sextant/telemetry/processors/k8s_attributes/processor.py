@@ -67,7 +67,7 @@ class K8sAttributes(Processor):
         self._relate(attributes, pod, view)
 
     def _relate(self, attributes: Map, pod: Object | None, view: PodCache) -> None:
-        """Add labels and annotations of the namespace, the node and the owners."""
+        """Add the configured labels and annotations of the pod's namespace, node and owners to ``attributes``."""
         namespace = pod["metadata"].get("namespace", "") if pod else _text(attributes, "k8s.namespace.name")
         if namespace and "service.namespace" in view.wanted:
             add_missing(attributes, "service.namespace", namespace)
@@ -85,7 +85,10 @@ class K8sAttributes(Processor):
                 add_missing(attributes, "k8s.node.uid", found["metadata"]["uid"])
 
     def _identifier(self, attributes: Map, address: str) -> Identifier:
-        """Return the identifier of the first fully matching association or, without any rules, the first known IP."""
+        """Return the key for looking up a resource's pod, from the first ``pod_association`` rule that fully matches.
+
+        Without rules, it is the first known IP address. ``address`` is that of the client's connection.
+        """
         if not self._config.pod_association:
             for name in ("k8s.pod.ip", "ip"):
                 if value := _text(attributes, name):

@@ -106,7 +106,7 @@ class MemoryLimiter(Processor):
         return config.min_gc_interval_when_hard_limited if is_hard else config.min_gc_interval_when_soft_limited
 
     def _learn(self, *, is_effective: bool) -> None:
-        """Back off garbage collection if it was ineffective."""
+        """Adjust the garbage collection backoff, which grows while collections do not free enough memory."""
         config = self._config
         maximum = {True: config.max_gc_interval_when_hard_limited, False: config.max_gc_interval_when_soft_limited}
         for is_hard, limit in maximum.items():

@@ -17,7 +17,10 @@ def used_bytes() -> int:
 
 
 def total_bytes(groups: Path = Path("/proc/self/cgroup"), root: Path = Path("/sys/fs/cgroup")) -> int:
-    """Return the machine's total memory, or this process's cgroup limit if that is lower."""
+    """Return the machine's total memory, or this process's cgroup limit if that is lower.
+
+    ``groups`` is the file that lists the process's cgroups, and ``root`` is where the cgroup file system is mounted.
+    """
     machine = os.sysconf("SC_PHYS_PAGES") * _PAGE
     return min([machine, *_group_limits(groups, root)])
 

@@ -123,7 +123,7 @@ class Sampler(Processor):
         return self._threshold
 
     def _record_priority(self, record: Any) -> int | None:
-        """Return the sampling threshold for a log record's sampling priority."""
+        """Return the rejection threshold for a log record's ``sampling_priority`` attribute, or None without one."""
         if not self._config.sampling_priority:
             return None
         number = _number(Map(record.attributes).get(self._config.sampling_priority))
@@ -133,7 +133,10 @@ class Sampler(Processor):
 
 
 def _span_priority(span: Any) -> int | None:
-    """Return the never or always threshold for a span that has a ``sampling.priority`` attribute."""
+    """Return the rejection threshold that a span's ``sampling.priority`` attribute forces, or None if it forces none.
+
+    A priority of 0 always drops the span, and a positive one always keeps it.
+    """
     number = _number(Map(span.attributes).get("sampling.priority"))
     return None if number is None or number < 0 else 0 if number else NEVER
 

@@ -91,7 +91,10 @@ class Redaction(Processor):
         self._summary.write(Map(record.attributes), found, body_kinds)
 
     def _inner(self, value: Any, path: str, found: RedactedKeys, depth: int) -> None:
-        """Redact a log body recursively. Values beyond the depth limit are masked."""
+        """Redact a log body recursively, recording the affected keys in ``found``.
+
+        ``path`` is the dotted key of ``value`` within the body. Values beyond the depth limit are masked.
+        """
         content = get_value(value)
         if isinstance(content, Map) and depth < _DEEPEST:
             gone: set[str] = set()

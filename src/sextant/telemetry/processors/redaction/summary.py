@@ -40,7 +40,10 @@ class Summary:
         self.is_on = level in {"debug", "info"}
 
     def write(self, attributes: Map, found: RedactedKeys, names: Mapping[str, str]) -> None:
-        """Record ``found`` in the summary attributes with the prefixes ``names``."""
+        """Add the redaction summary for the keys in ``found`` to ``attributes``.
+
+        ``names`` maps each outcome, such as ``masked``, to the prefix of its ``.keys`` and ``.count`` attributes.
+        """
         if not self.is_on:
             return
         for kind, name in names.items():

@@ -16,10 +16,10 @@ class DetectionError(Exception):
 
 
 def from_variable(environ: Mapping[str, str], patterns: Patterns) -> dict[str, Value]:
-    """Return the attributes in ``OTEL_RESOURCE_ATTRIBUTES``: ``a=1,b=2``.
+    """Parse ``OTEL_RESOURCE_ATTRIBUTES`` (``a=1,b=2``), and return the attributes whose names ``patterns`` selects.
 
     Raises:
-        DetectionError: it has another form.
+        DetectionError: the variable is malformed.
 
     """
     text = environ.get("OTEL_RESOURCE_ATTRIBUTES", "").strip() or environ.get("OTEL_RESOURCE", "").strip()

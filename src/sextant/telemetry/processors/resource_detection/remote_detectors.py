@@ -31,7 +31,10 @@ async def _json(ask: MetadataRequest, path: str, headers: Sequence[tuple[str, st
 
 
 async def docker(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
-    """Detect host and container attributes from the Docker daemon."""
+    """Detect host and container attributes from the Docker daemon, to which ``ask`` sends requests.
+
+    The container is inspected only if ``wanted``, the enabled attributes, includes its name or image.
+    """
     info = await _json(ask, "/info")
     found: dict[str, Value] = {"os.type": str(info.get("OSType", "")).lower(), "host.name": info.get("Name", "")}
     if wanted & {"container.name", "container.image.name"}:
@@ -42,7 +45,10 @@ async def docker(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Valu
 
 
 async def ec2(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
-    """Detect EC2 attributes from the instance metadata service."""
+    """Detect EC2 attributes from the instance metadata service, to which ``ask`` sends requests.
+
+    ``tags`` are regular expressions for the instance tags to add.
+    """
     token = await ask("/latest/api/token", [(f"{_KEY}-ttl-seconds", "60")], "PUT")
     headers = [(_KEY, token)]
     document = await _json(ask, "/latest/dynamic/instance-identity/document", headers)
@@ -66,14 +72,20 @@ async def ec2(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
 
 
 async def eks(ask: MetadataRequest, wanted: frozenset[str]) -> dict[str, Value]:
-    """Detect EKS attributes. The cluster's name comes from the instance's tags."""
+    """Detect EKS attributes from the EC2 instance metadata service, to which ``ask`` sends requests.
+
+    The cluster's name is read from the instance's tags, if ``k8s.cluster.name`` is among the ``wanted`` attributes.
+    """
     found = await ec2(ask, ["^(aws:)?eks:cluster-name$"] if "k8s.cluster.name" in wanted else [])
     named = {"k8s.cluster.name" if key.startswith("ec2.tag.") else key: value for key, value in found.items()}
     return named | {"cloud.platform": "aws_eks"}
 
 
 async def aks(ask: MetadataRequest) -> dict[str, Value]:
-    """Detect AKS attributes. The cluster's name comes from the resource group, ``MC_group_cluster_location``."""
+    """Detect AKS attributes from Azure's instance metadata service, to which ``ask`` sends requests.
+
+    The cluster's name comes from the resource group, ``MC_group_cluster_location``.
+    """
     group = (await azure(ask, [])).get("azure.resourcegroup.name", "")
     parts = group.split("_")
     name = parts[2] if len(parts) == 4 and parts[0].upper() == "MC" else group
@@ -81,7 +93,10 @@ async def aks(ask: MetadataRequest) -> dict[str, Value]:
 
 
 async def gcp(ask: MetadataRequest) -> dict[str, Value]:
-    """Detect Google Cloud attributes from the metadata server, including the cluster's name on GKE."""
+    """Detect Google Cloud attributes from the metadata server, to which ``ask`` sends requests.
+
+    On GKE, they include the cluster's name.
+    """
     instance = await _json(ask, "/computeMetadata/v1/instance/?recursive=true", _GOOGLE)
     project = await ask("/computeMetadata/v1/project/project-id", _GOOGLE)
     zone = str(instance.get("zone", "")).rpartition("/")[2]
@@ -104,7 +119,10 @@ async def gcp(ask: MetadataRequest) -> dict[str, Value]:
 
 
 async def azure(ask: MetadataRequest, tags: Sequence[str]) -> dict[str, Value]:
-    """Detect Azure attributes from the instance metadata service."""
+    """Detect Azure attributes from the instance metadata service, to which ``ask`` sends requests.
+
+    ``tags`` are patterns for the instance tags to add.
+    """
     path = "/metadata/instance/compute?api-version=2020-09-01&format=json"
     compute = await _json(ask, path, [("metadata", "true")])
     keys = {
@@ -143,7 +161,7 @@ async def kubernetes_node(client: RestClient, name: str, wanted: frozenset[str])
 
 
 async def kubeadm(client: RestClient) -> dict[str, Value]:
-    """Return the name that kubeadm gave the cluster."""
+    """Detect the cluster's name from the ConfigMap ``kubeadm-config``, and return it as a resource attribute."""
     config = await client.call("GET", "/api/v1/namespaces/kube-system/configmaps/kubeadm-config")
     lines = config.get("data", {}).get("ClusterConfiguration", "").splitlines()
     names = [line.partition(":")[2].strip() for line in lines if line.startswith("clusterName:")]

@@ -25,6 +25,9 @@ _RELEASE: Final = {"NAME": "os.name", "VERSION_ID": "os.version", "BUILD_ID": "o
 async def detect(root: Path, wanted: frozenset[str], sources: Sequence[str]) -> dict[str, Value]:
     """Detect host and operating system attributes from the files under ``root``.
 
+    ``wanted`` names the enabled attributes. ``sources`` lists where to get the host name, in order of preference; the
+    default is ``dns``, then ``os``.
+
     Raises:
         DetectionError: no source gives the host name.
 

@@ -93,7 +93,10 @@ def _pattern(text: str) -> Regex:
 
 
 def _attribute(key: str, meets: Callable[[Any], bool], *, is_inverted: bool, of_type: type[Any] = object) -> Policy:
-    """Return a policy that samples if any resource or span attribute matches or, when inverted, if none does."""
+    """Return a policy that samples a trace if the attribute ``key`` of any resource or span satisfies ``meets``.
+
+    With ``is_inverted``, it samples if none does.
+    """
 
     def found(attributes: Any) -> bool:
         value = Map(attributes).find(key)

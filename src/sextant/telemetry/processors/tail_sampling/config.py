@@ -21,7 +21,7 @@ class DecisionCache(Config, frozen=True):
 
 
 class TailSamplingConfig(Config, frozen=True):
-    """Policies, how long to wait for a trace, and how many traces to hold."""
+    """Configuration of ``tail_sampling``: the policies, how long to wait for a trace, and how many to buffer."""
 
     decision_wait: Duration = Duration(30)
     decision_wait_after_root_received: Duration = Duration(0)

@@ -10,7 +10,7 @@ from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragme
 
 @dataclass(slots=True)
 class PendingTrace:
-    """A buffered trace, with the tick at which its decision is due."""
+    """A buffered trace, with the tick of the once-per-second timer at which its sampling decision is due."""
 
     due: int
     arrived_at: float
@@ -84,7 +84,10 @@ class CachedDecision:
 
 
 class Decisions:
-    """Recent sampling decisions: those that fit in the trace buffer's spare capacity, plus the LRU caches."""
+    """The cache of recent sampling decisions by trace ID, for spans that arrive late.
+
+    It keeps as many as fit in the trace buffer's spare capacity, plus those in the LRU caches.
+    """
 
     def __init__(self, sizes: DecisionCache) -> None:
         self.recent: OrderedDict[bytes, CachedDecision] = OrderedDict()

@@ -36,7 +36,7 @@ class Arrival:
 
 
 def split(message: Any) -> dict[bytes, Arrival]:
-    """Sort the spans of a ``TracesData`` by trace id."""
+    """Group the spans of a ``TracesData`` by trace ID, in encoded form."""
     arrivals: defaultdict[bytes, Arrival] = defaultdict(Arrival)
     for holder in message.resource_spans:
         head = ResourceSpans(resource=holder.resource, schema_url=holder.schema_url).SerializeToString()

@@ -79,7 +79,7 @@ class SamplerMetrics:
         self._meter.counter(f"{_PREFIX}global_count_traces_sampled", text, **_attributes(decision)).add()
 
     def asked(self, policy: str, decision: Decision, seconds: float) -> None:
-        """Count one policy evaluation."""
+        """Record one evaluation of a sampling policy in the self-metrics, with its decision and duration."""
         label, meter = self._labels[policy], self._meter
         text = "Count of traces that were sampled or not per sampling policy"
         meter.counter(f"{_PREFIX}count_traces_sampled", text, policy=label, **_attributes(decision)).add()

@@ -13,9 +13,9 @@ _UINT64: Final = (1 << 64) - 1
 def rate_limited(
     per_second: int, capacity: int, cost: Callable[[Trace], int], monotonic: Callable[[], float]
 ) -> Policy:
-    """Build a token bucket policy, which samples while tokens last.
+    """Build a token bucket policy, which samples a trace if there are ``cost(trace)`` tokens left.
 
-    They refill at ``per_second``, up to ``capacity``.
+    Tokens refill at ``per_second``, up to ``capacity``; 0 means twice the rate. ``monotonic`` is the clock.
     """
     limit = capacity or 2 * per_second
     tokens, seen = float(limit), monotonic()
@@ -48,7 +48,7 @@ def _hash(data: bytes, digest: int) -> int:
 
 
 def composite(config: Composite, parts: dict[str, Policy], now: Callable[[], float]) -> Policy:
-    """Return a composite policy, whose sub-policies each have a budget of spans per second."""
+    """Build the ``composite`` policy, whose sub-policies ``parts`` each have a budget of spans per second."""
     total = config.max_total_spans_per_second
     shares = {allocation.policy: allocation.percent for allocation in config.rate_allocation}
     allowed = {

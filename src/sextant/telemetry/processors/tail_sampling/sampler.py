@@ -106,7 +106,10 @@ class TailSampler(Processor):
             await self._take_at_once(id_, trace, arrival)
 
     async def _take_at_once(self, id_: bytes, trace: PendingTrace, arrival: Arrival) -> None:
-        """Evaluate newly arrived spans at once. Without a drop or sample decision, the trace keeps waiting."""
+        """Evaluate the policies on a trace's newly arrived spans, without waiting until its decision is due.
+
+        Unless a policy samples or drops the trace, it stays buffered.
+        """
         decision = self._decide(id_, arrival.fragments, trace.span_count, trace.size)[0]
         if decision is not Decision.NOT_SAMPLED:
             self._waiting.remove(id_)

@@ -32,7 +32,10 @@ _FUNCTION: Final = ("function", one_of("aggregation function", *_COMBINE))
 
 
 def aggregate(metric: Any, function: str) -> None:
-    """Merge data points that have the same attributes and time into the first of them; histograms are always summed."""
+    """Merge a metric's data points that have the same attributes and time into the first of them.
+
+    ``function`` names how numbers are aggregated. Histograms are always summed.
+    """
     kind = metric.WhichOneof("data")
     if kind not in {"gauge", "sum", "histogram", "exponential_histogram"}:
         return

@@ -58,7 +58,7 @@ class TransformConfig(Config, frozen=True):
 
     @staticmethod
     def prepared(raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Wrap lists of plain statements in a single group."""
+        """Rewrite the raw configuration before decoding, so that a list of plain statements becomes a single group."""
         return {key: _groups(key, value) if key in _LISTS else value for key, value in raw.items()}
 
     def __post_init__(self) -> None:

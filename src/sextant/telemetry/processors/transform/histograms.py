@@ -63,7 +63,10 @@ def build_extract_percentile(_: Environment, percentile: Expression, suffix: Exp
 
 
 def _of_histogram(point: Any, target: int) -> float | None:
-    """Return the value at rank ``target``, interpolating linearly within its bucket."""
+    """Return the value at rank ``target`` in a histogram data point, or None if it has no buckets.
+
+    The value is interpolated linearly within its bucket.
+    """
     counts, bounds = point.bucket_counts, point.explicit_bounds
     if not counts:
         return None
@@ -155,7 +158,10 @@ def _check_target(value: float | None, method: str) -> None:
 
 
 def _kept_bounds(bounds: list[float], wanted: float, method: str) -> list[int]:
-    """Return the indexes of the bucket bounds that remain after merging buckets by ``method``."""
+    """Return the indexes of the bucket bounds that remain after merging buckets by ``method``.
+
+    ``wanted`` is the bound to remove for ``remove_explicit_bound``, and otherwise the maximum number of buckets.
+    """
     if method == "remove_explicit_bound":
         gone = next((place for place, bound in enumerate(bounds) if abs(bound - wanted) < _EPSILON), None)
         return [place for place in range(len(bounds)) if place != gone]

@@ -55,7 +55,7 @@ def derived(source: Any, suffix: str) -> Any:
 
 
 def copy_point(source: Any, target: Any) -> Any:
-    """Give a new number data point the attributes and times of another one."""
+    """Copy the attributes and timestamps of the data point ``source`` to the new ``target``, and return ``target``."""
     target.attributes.extend(source.attributes)
     target.start_time_unix_nano = source.start_time_unix_nano
     target.time_unix_nano = source.time_unix_nano
@@ -71,7 +71,7 @@ def add_metric(context: Context, metric: Any) -> None:
 def _extracted(
     name: str, default: str, add: Callable[[Any, Any], None]
 ) -> Callable[[Environment, Expression, Expression], Getter]:
-    """Return the builder of a function that extracts one field of each data point into a sum metric."""
+    """Return the builder of the OTTL function ``name``, which extracts a field of each data point into a sum metric."""
 
     def build(_: Environment, is_monotonic: Expression, suffix: Expression) -> Getter:
         def run(context: Context) -> None:

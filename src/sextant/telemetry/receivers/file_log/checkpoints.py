@@ -23,7 +23,7 @@ class Checkpoint:
     """Whether the rest of a truncated record must still be skipped."""
     seen: int = 0
     waiting: int = 0
-    """The size of the incomplete last record, which has been unchanged since ``waiting_since``."""
+    """The size in bytes of the file's incomplete last record, which has been unchanged since ``waiting_since``."""
     waiting_since: float = 0.0
     path: str = ""
     stamp: tuple[int, int] = (0, 0)
@@ -37,7 +37,7 @@ class Checkpoints:
         self._by_size: dict[int, dict[bytes, Checkpoint]] = {}
 
     def find(self, fingerprint: bytes) -> Checkpoint | None:
-        """Return the checkpoint with the longest fingerprint that is a prefix of this one."""
+        """Return the checkpoint whose fingerprint is the longest prefix of ``fingerprint``, or None."""
         for size in sorted(self._by_size, reverse=True):
             if size <= len(fingerprint):
                 mark = self._by_size[size].get(fingerprint[:size])

@@ -51,7 +51,7 @@ class LogFile:
         return self.stat().st_size
 
     def fingerprint(self) -> bytes:
-        """Return the file's first bytes, or none if it is compressed and incomplete."""
+        """Return the file's first bytes, which identify it. The result is empty for an incomplete compressed file."""
         return self._read(0, self._config.fingerprint_size)
 
     def end(self) -> int:
@@ -80,9 +80,9 @@ class LogFile:
         self._file.close()
 
     def records(self, mark: Checkpoint, splitter: Splitter, now: float, *, is_last: bool = False) -> list[Record]:
-        """Return the next records after the checkpoint, without advancing it.
+        """Return the next records after the checkpoint ``mark``, without advancing it.
 
-        ``is_last`` includes an incomplete one.
+        With ``is_last``, an incomplete record at the end of the file is returned too.
         """
         if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
             mark.offset = len(splitter.byte_order_mark)

@@ -32,7 +32,7 @@ class Scraper(Protocol):
     """A host metrics scraper. It runs in a worker thread, and never concurrently with itself."""
 
     def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
-        """Record the current values in the metrics builder.
+        """Record the current values in the metrics builder. ``start`` is the host's boot time in Unix nanoseconds.
 
         Metrics with their own resources are written directly to ``message``.
 
@@ -50,7 +50,9 @@ class NameMatch(Config, frozen=True):
     regexp: RegexpOptions | None = None
 
     def test(self, names: Sequence[str], what: str) -> Callable[[str], bool] | None:
-        """Return a predicate on names, or None if no names are configured.
+        """Return a predicate that matches ``names`` according to ``match_type``, or None if ``names`` is empty.
+
+        ``what`` names the filter in error messages.
 
         Raises:
             ValueError: ``match_type`` is missing, or a pattern is invalid.
@@ -64,5 +66,5 @@ class NameMatch(Config, frozen=True):
 
 
 def chooser(included: Callable[[str], bool] | None, excluded: Callable[[str], bool] | None) -> Callable[[str], bool]:
-    """Return a predicate for names that are included and not excluded."""
+    """Combine two predicates into one for names that are included and not excluded. None means no filter."""
     return lambda name: (included is None or included(name)) and not (excluded is not None and excluded(name))

@@ -27,7 +27,12 @@ class HostFiles:
         return self.path(path).read_text(errors="replace")
 
     def numbers(self, path: str, separator: str | None = None) -> dict[str, int]:
-        """Parse a host file of ``name value`` lines, such as /proc/meminfo, into a dict. Errors are as in ``text``."""
+        """Parse a host file of ``name value`` lines, such as /proc/meminfo, into a dict.
+
+        Raises:
+            OSError: the file cannot be read.
+
+        """
         found = {}
         for line in self.text(path).splitlines():
             name, *values = line.replace(":", " ", 1).split(separator)

@@ -79,7 +79,10 @@ processors
 
 
 class K8sClusterConfig(ClusterAccess, frozen=True):
-    """The cluster and what to report of it. Without ``namespaces``, all are watched."""
+    """Configuration of the ``k8s_cluster`` receiver: API access and the metrics to report.
+
+    Without ``namespaces``, all are watched.
+    """
 
     collection_interval: Duration = Duration(10)
     node_conditions_to_report: list[str] = msgspec.field(default_factory=lambda: ["Ready"])

@@ -91,7 +91,7 @@ class ClusterMetrics:
         }
 
     def add(self, message: MetricsData, kind: str, one: Object, now: int) -> None:
-        """Write the metrics of an object to ``message``."""
+        """Write the metrics of the Kubernetes object ``one`` to ``message``, with the timestamp ``now``."""
         metadata = one["metadata"]
         name = _NAMES[kind]
         resource = {f"k8s.{name}.name": metadata["name"], f"k8s.{name}.uid": metadata.get("uid", "")}

@@ -81,5 +81,5 @@ class K8sObjectsConfig(ClusterAccess, frozen=True):
                 )
 
     def interval_of(self, one: ObjectConfig) -> Duration:
-        """Return the pull interval for a kind of object."""
+        """Return the pull interval of an entry of ``objects``: its own, else the receiver's, else one hour."""
         return one.interval or self.interval or _HOUR

@@ -45,10 +45,7 @@ _VOLUME: Final = {
 
 
 class MetricAccumulator:
-    """Builds metrics from a kubelet stats summary.
-
-    ``claimed`` looks up a PersistentVolumeClaim's volume type by namespace and name.
-    """
+    """Builds OTLP metrics from a kubelet stats summary."""
 
     def __init__(self, config: KubeletStatsConfig) -> None:
         self._config = config
@@ -62,7 +59,10 @@ class MetricAccumulator:
         return bool(self._config.extra_metadata_labels) or self._builder.is_enabled(*names)
 
     def metrics(self, summary: Stats, facts: PodMetadata, now: int, claimed: Callable[[str, str], str]) -> MetricsData:
-        """Return the enabled metrics of a kubelet stats summary."""
+        """Convert a kubelet stats summary to the enabled OTLP metrics, adding the pod metadata in ``facts``.
+
+        ``claimed`` looks up a PersistentVolumeClaim's volume type by namespace and name.
+        """
         self._now = now
         message, groups = MetricsData(), self._config.metric_groups
         if "node" in groups:
@@ -140,7 +140,11 @@ class MetricAccumulator:
     def _add_common(
         self, name: str, shares: str, stats: Stats, allowance: RequestsAndLimits, node: NodeCapacity
     ) -> None:
-        """Record CPU, memory and uptime metrics. ``shares`` is the name prefix of the utilization metrics."""
+        """Record the CPU, memory and uptime metrics in ``stats``, under the name prefix ``name``.
+
+        ``shares`` is the name prefix of the utilization metrics, which relate usage to the requests and limits in
+        ``allowance`` and to the capacity of ``node``.
+        """
         cpu, memory = stats.get("cpu") or {}, stats.get("memory") or {}
         if "usageCoreNanoSeconds" in cpu:
             self._builder.add(f"{name}.cpu.time", cpu["usageCoreNanoSeconds"] / _NANO)

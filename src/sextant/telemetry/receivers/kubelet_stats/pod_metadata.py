@@ -51,7 +51,7 @@ class PodMetadata:
 
 
 def facts_of(pods: Iterable[Mapping[str, Any]], node: NodeCapacity) -> PodMetadata:
-    """Extract ``PodMetadata`` from Pod objects."""
+    """Extract the metadata, requests and limits of Pod objects. ``node`` is the capacity of their node."""
     facts = PodMetadata(node=node)
     for pod in pods:
         uid, spec, status = pod["metadata"]["uid"], pod.get("spec") or {}, pod.get("status") or {}

@@ -145,7 +145,7 @@ class OTLPReceiver:
 
 
 async def _counted(taking: Awaitable[None], counters: ReceiverCounters, items: int) -> None:
-    """Await the consumer and count the outcome.
+    """Await ``taking``, the next consumer's result, and count ``items`` as accepted or refused.
 
     Raises:
         GrpcError: the pipeline rejected the payload.

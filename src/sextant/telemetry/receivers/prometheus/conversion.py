@@ -59,7 +59,7 @@ class Conversion:
             self._series = None
 
     def metrics(self, batch: Batch) -> MetricsData:
-        """Convert a batch, including its stale markers."""
+        """Convert one scrape's batch of samples, including its stale markers, to OTLP metrics."""
         custom = frozenset(at for at, one in batch.histograms.items() if one.schema == CUSTOM_BUCKETS)
         forms = (frozenset(batch.histograms) - custom, custom)
         if batch.vanished:

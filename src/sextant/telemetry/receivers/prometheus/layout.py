@@ -28,7 +28,7 @@ Scope = tuple[tuple[str, str], ...]
 
 @dataclass(slots=True)
 class Group:
-    """The indexes of the series that form one data point, with -1 for those that are missing."""
+    """The scraped series that form one OTLP data point, as indexes into the scrape's values; -1 means missing."""
 
     attributes: list[KeyValue]
     value: int = -1
@@ -36,7 +36,7 @@ class Group:
     total: int = -1
     created: int = -1
     parts: list[tuple[float, int]] = field(default_factory=list)
-    """Buckets by upper bound, or quantiles."""
+    """The histogram's buckets or the summary's quantiles, as (upper bound or quantile, series index)."""
 
     @property
     def places(self) -> Iterable[int]:

@@ -36,7 +36,7 @@ def without_suffix(name: str) -> str:
 
 
 def trimmed(name: str, unit: str, *, is_sum: bool) -> str:
-    """Strip the type (``_total``) and unit suffixes from a metric name."""
+    """Strip the ``unit`` suffix from a Prometheus metric name, and also ``_total`` if ``is_sum``."""
     words = name.split("_")
     if is_sum and len(words) > 1 and words[-1] == "total":
         words.pop()

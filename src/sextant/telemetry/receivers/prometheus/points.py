@@ -45,7 +45,7 @@ Writer = Callable[[Any, Group, Scrape], None]
 
 
 def add_number(points: Any, group: Group, scrape: Scrape) -> None:
-    """Append a number data point, if the group has a value series."""
+    """Append a number data point to ``points``, unless ``group``, the point's scraped series, has no value."""
     if group.value < 0:
         return
     point = _added(points, group, scrape, group.value)
@@ -54,7 +54,7 @@ def add_number(points: Any, group: Group, scrape: Scrape) -> None:
 
 
 def add_counted(points: Any, group: Group, scrape: Scrape) -> None:
-    """Add a number data point with a start time."""
+    """Append a number data point for the scraped series ``group`` to ``points``, with its start time if known."""
     add_number(points, group, scrape)
     start = scrape.start(group)
     if group.value >= 0 and start:

@@ -53,7 +53,7 @@ class PrometheusReceiver:
             await self._allocation.close()
 
     def target(self, labels: Labels) -> "TargetAppender":
-        """Return the appender for a target."""
+        """Return the appender that receives the scraped samples of the target with these labels."""
         conversion = Conversion(
             dict(labels),
             self._external,

@@ -23,7 +23,7 @@ _CONTROLLERS: Final = {
 
 
 def resource_attributes(job: str, instance: str, discovered: Mapping[str, str]) -> dict[str, str]:
-    """Return the resource attributes of a scrape target. ``discovered`` has its labels before relabeling."""
+    """Return the resource attributes of a scrape target. ``discovered`` has the target's labels before relabeling."""
     host, port = _host_and_port(instance)
     attributes = {"service.name": job, "service.instance.id": instance}
     if _tells_hosts_apart(host):

@@ -47,7 +47,10 @@ def hinted(endpoint: Endpoint, discovery: Discovery, signals: Collection[str]) -
 
 
 def is_scraper(keys: Collection[str]) -> bool:
-    """Whether a receiver with these keys scrapes an endpoint without using the collector's cluster credentials."""
+    """Whether a receiver with these configuration keys is a scraper that a pod's annotations may request.
+
+    It must scrape an endpoint without using the collector's cluster credentials.
+    """
     return "collection_interval" in keys and "endpoint" in keys and "auth_type" not in keys
 
 

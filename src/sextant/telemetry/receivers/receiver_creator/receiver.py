@@ -47,7 +47,7 @@ _ATTRIBUTES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
-    """The desired state of one receiver for one endpoint."""
+    """The desired state of one receiver that ``receiver_creator`` runs for an observed endpoint."""
 
     id: ComponentID
     factory: TelemetryFactory

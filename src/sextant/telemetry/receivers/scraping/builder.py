@@ -96,7 +96,10 @@ class MetricsBuilder:
             recorded.add(value, attributes)
 
     def emit(self, message: Any, now: int, start: int = 0, resource: Mapping[str, str | int] | None = None) -> None:
-        """Write the pending points to ``message``, as metrics of one resource; times are nanoseconds."""
+        """Write the recorded data points to ``message``, as metrics of a resource with the attributes ``resource``.
+
+        ``now`` and ``start`` are the points' timestamp and start time, in nanoseconds.
+        """
         metrics = [
             found for found in (metric.take(start, now) for metric in self._metrics.values()) if found is not None
         ]

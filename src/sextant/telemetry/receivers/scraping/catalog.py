@@ -37,7 +37,11 @@ class Catalog:
 
 
 def catalog(scope: str, table: str, resource: str = "") -> Catalog:
-    """Parse a metric table. ``resource`` lists resource attributes; a leading ``-`` disables one by default."""
+    """Parse a table of ``name | unit | kind | attributes | description`` lines into a scraper's metric catalog.
+
+    ``scope`` names the instrumentation scope. ``resource`` lists resource attributes, separated by whitespace; a
+    leading ``-`` disables one by default.
+    """
     measures = {measure.name: measure for measure in _measures(table)}
     names = resource.split()
     return Catalog(scope, measures, {name.removeprefix("-"): not name.startswith("-") for name in names})

@@ -46,10 +46,10 @@ def check_measures(
     metrics: Mapping[str, MetricSettings],
     resource: Mapping[str, AttributeSettings] | None = None,
 ) -> None:
-    """Reject settings for unknown metrics or attributes.
+    """Reject ``metrics`` and ``resource_attributes`` settings for names that none of the ``catalogs`` defines.
 
     Raises:
-        ValueError: the message names them.
+        ValueError: the message lists the unknown names.
 
     """
     known = {name: measure for catalog in catalogs for name, measure in catalog.measures.items()}

@@ -50,7 +50,7 @@ class Field:
         return hash((self.root, self.keys))
 
     def get(self, entry: Entry) -> Any:
-        """Return the value, or ``MISSING``."""
+        """Return this field's value in the log entry, or ``MISSING`` if the entry has no such field."""
         value = getattr(entry, self.root)
         for key in self.keys:
             if not isinstance(value, dict) or key not in value:
@@ -75,7 +75,7 @@ class Field:
             raise ValueError(f"cannot set {self.root} to a value that is no map")
 
     def delete(self, entry: Entry) -> Any:
-        """Remove the value and return it, or ``MISSING``."""
+        """Remove this field from the log entry and return its value, or ``MISSING`` if the entry has no such field."""
         value = self.get(entry)
         if value is MISSING:
             return value

@@ -103,7 +103,10 @@ class LogPipeline:
         return self._taken()
 
     def flush(self, now: int, *, is_end: bool = False) -> list[Entry]:
-        """Return the buffered entries that have timed out, or all of them at shutdown."""
+        """Flush the operators' buffers, and return the entries that have timed out.
+
+        With ``is_end`` (at shutdown), all buffered entries are returned.
+        """
         for operator in self._operators:
             operator.flush(now, is_end=is_end)
         return self._taken()

@@ -19,7 +19,7 @@ class ByteSize(int):
 
     @classmethod
     def parse(cls, text: str) -> "ByteSize":
-        """Read a number with a unit.
+        """Parse a byte size such as ``16kb``, ``1MiB`` or ``1000``.
 
         Raises:
             ValueError: the input is invalid.

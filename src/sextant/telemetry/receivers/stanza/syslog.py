@@ -137,6 +137,6 @@ def _rfc3339(text: str, now: int, zone: tzinfo) -> int:
 
 
 def severity_of(parts: Mapping[str, Any]) -> tuple[int, str]:
-    """Return OpenTelemetry's severity number and its text; 0 and "" if there is none."""
+    """Return the OpenTelemetry severity number and text for a parsed syslog message, or (0, "") if it has none."""
     severity = parts.get("severity")
     return (0, "") if severity is None else _SEVERITIES[severity]

@@ -86,10 +86,10 @@ def local_zone() -> tzinfo:
 
 
 def zone(name: str, default: tzinfo) -> tzinfo:
-    """Return a time zone by its IANA name.
+    """Return a time zone by its IANA name. ``Local`` means this machine's zone, and "" means ``default``.
 
     Raises:
-        ValueError: there is none.
+        ValueError: no time zone has that name.
 
     """
     if name in {"", "Local"}:
@@ -101,7 +101,9 @@ def zone(name: str, default: tzinfo) -> tzinfo:
 
 
 def by_layout(layout: str, location: tzinfo, others: Mapping[str, tzinfo]) -> ReadTime:
-    """Return a parser for a strptime layout. ``others`` maps abbreviations to time zones.
+    """Return a timestamp parser for a strptime layout.
+
+    ``location`` is the default time zone, and ``others`` maps zone abbreviations to time zones.
 
     Raises:
         ValueError: the layout has unknown directives.

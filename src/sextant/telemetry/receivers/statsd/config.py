@@ -72,7 +72,7 @@ class Mapping(Config, frozen=True):
 
 
 class StatsDConfig(Config, frozen=True):
-    """The endpoint, the transport and the aggregation interval."""
+    """Configuration of the ``statsd`` receiver: the endpoint, the transport and the aggregation interval."""
 
     endpoint: str = "localhost:8125"
     transport: Literal["udp", "udp4", "udp6", "tcp", "tcp4", "tcp6", "unixgram"] = "udp"

@@ -9,7 +9,7 @@ _NANOSECONDS: Final = 1_000_000_000
 
 
 class LineError(ValueError):
-    """A line is malformed."""
+    """A StatsD line is malformed."""
 
 
 @dataclass(frozen=True, slots=True)

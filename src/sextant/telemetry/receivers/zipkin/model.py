@@ -57,10 +57,12 @@ class ZipkinSpan:
 
 
 def hex_id(text: Any, size: int, what: str) -> bytes:
-    """Parse a hexadecimal ID, padding it with leading zeros.
+    """Parse a hexadecimal ID into ``size`` bytes, padding it with leading zeros.
+
+    ``what`` names the field in the error message.
 
     Raises:
-        SpanError: it is invalid.
+        SpanError: the text is empty, too long or not hexadecimal.
 
     """
     if isinstance(text, str) and 0 < len(text) <= 2 * size:
@@ -141,7 +143,12 @@ def _endpoint(given: Any) -> Endpoint:
 
 
 def spans_of_protobuf(data: bytes) -> Iterator[ZipkinSpan]:
-    """Decode Zipkin v2 spans from protobuf. Errors are as in ``spans_of_json``."""
+    """Decode Zipkin v2 spans from protobuf.
+
+    Raises:
+        SpanError: the request is malformed.
+
+    """
     try:
         found = _PROTO["ListOfSpans"].FromString(data)
     except DecodeError as error:

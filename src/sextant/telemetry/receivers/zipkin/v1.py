@@ -26,7 +26,7 @@ _NUMBERS: Final = {2: ">h", 3: ">i", 4: ">q", 5: ">d"}
 
 
 def traces_of_json(data: bytes, now: int, *, parses_tags: bool) -> TracesData:
-    """Decode Zipkin v1 JSON spans to OTLP traces.
+    """Decode Zipkin v1 JSON spans to OTLP traces. With ``parses_tags``, numeric tag values become numbers.
 
     Raises:
         SpanError: the request is malformed.
@@ -36,7 +36,12 @@ def traces_of_json(data: bytes, now: int, *, parses_tags: bool) -> TracesData:
 
 
 def traces_of_thrift(data: bytes, now: int) -> TracesData:
-    """Decode Zipkin v1 spans in Thrift's binary protocol to OTLP traces. Errors are as in ``traces_of_json``."""
+    """Decode Zipkin v1 spans in Thrift's binary protocol to OTLP traces.
+
+    Raises:
+        SpanError: the request is malformed.
+
+    """
     try:
         return _traces(map(_plain_span, BinaryReader(data).list()), now, parses_tags=False)
     except (ThriftError, AttributeError, TypeError) as error:

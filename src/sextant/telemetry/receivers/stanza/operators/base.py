@@ -44,7 +44,7 @@ class OperatorConfig(Config, frozen=True):
 
 
 def condition(text: str) -> Callable[[dict[str, Any]], bool]:
-    """Compile a condition on an entry.
+    """Compile an operator's boolean expression to a predicate on a log entry's variables, such as ``body``.
 
     Raises:
         ValueError: the expression is invalid.
@@ -152,4 +152,4 @@ class Operator:
             self.send(entry, now)
 
     def flush(self, now: int, *, is_end: bool = False) -> None:
-        """Emit the buffered entries that have timed out, or all of them at shutdown."""
+        """Emit the buffered entries that have timed out, or all of them if ``is_end`` (at shutdown)."""

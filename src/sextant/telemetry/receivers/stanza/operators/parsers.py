@@ -64,7 +64,9 @@ class TimeBlock(Config, frozen=True):
 
 
 def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None:
-    """Set an entry's timestamp from the block's ``parse_from`` field.
+    """Set an entry's timestamp by parsing the block's ``parse_from`` field with ``read``.
+
+    ``now``, in Unix nanoseconds, supplies the year if the timestamp has none.
 
     Raises:
         OperatorError: the field is missing, or is not a valid time.

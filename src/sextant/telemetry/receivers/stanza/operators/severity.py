@@ -38,7 +38,7 @@ class SeverityBlock(Config, frozen=True):
         self.numbers()
 
     def numbers(self) -> dict[str, int]:
-        """Return the mapping from written values to severity numbers.
+        """Return the mapping from severity values as they appear in logs to OpenTelemetry severity numbers.
 
         Raises:
             ValueError: a severity or value is invalid, or ``parse_from`` is missing.

@@ -14,10 +14,10 @@ from sextant.telemetry.receivers.stanza.operators.parsers import ParserConfig, P
 
 
 def text_of(value: Any, what: str) -> str:
-    """Return a value that must be a string.
+    """Return ``value`` if it is a string. ``what`` names the format being parsed, for the error message.
 
     Raises:
-        OperatorError: it has another type.
+        OperatorError: the value is not a string.
 
     """
     if not isinstance(value, str):

@@ -281,7 +281,7 @@ class Retain(Operator):
 
 
 class FilterConfig(OperatorConfig, frozen=True):
-    """The expression that selects entries to drop, and the share of them that is dropped."""
+    """Configuration of the ``filter`` operator: which entries to drop, and what share of them."""
 
     expr: str = ""
     drop_ratio: float = 1.0
