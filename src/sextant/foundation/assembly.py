@@ -25,10 +25,10 @@ class Assembly:
 def assemble(
     registry: Registry, kind: str, configs: Mapping[str, Any], provided: Mapping[str, Any] | None = None
 ) -> Assembly:
-    """Create one component per entry of ``configs`` (None means the factory's default config).
+    """Create one component per entry of ``configs``, with the ``registry``'s factory of this ``kind`` and that name.
 
-    ``provided`` holds existing objects that satisfy a dependency, such as a remote API server or an external etcd. The
-    registry itself is provided as ``"registry"``.
+    A config of None means the factory's default. ``provided`` holds existing objects that satisfy a dependency, such as
+    a remote API server or an external etcd. The registry itself is provided as ``"registry"``.
 
     Raises:
         AssemblyError: a dependency is neither configured nor provided.

@@ -142,7 +142,10 @@ class CgroupTree:
         return removed
 
     def path_of(self, pid: int, controller: str = "memory") -> str:
-        """Return the cgroup path of ``pid``. On v1 it can be nested under the cgroup of the process that started it."""
+        """Return the cgroup path of ``pid``; on cgroup v1, in the hierarchy of ``controller``.
+
+        On v1 the path can be nested under the cgroup of the process that started ``pid``.
+        """
         for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
             _, names, path = line.split(":", 2)
             if (self.version == 2 and not names) or controller in names.split(","):

@@ -40,9 +40,11 @@ def load(
     environ: Mapping[str, str] | None = None,
     default: S | None = None,
 ) -> Loaded[S]:
-    """Load a configuration, merging all sources over ``default`` or the defaults of ``struct_type``.
+    """Load a configuration from ``flags``, the environment and a YAML ``file``, in that order of precedence.
 
-    Flags that are None count as unset.
+    They override ``default``, or the defaults of ``struct_type``. ``flags`` are keyed by dotted path, and those that
+    are None count as unset. Variables that start with ``env_prefix`` are read from ``environ``, by default the
+    process's.
 
     Raises:
         ConfigError: a path is unknown, or a value is invalid.
@@ -154,7 +156,10 @@ def _build(struct_type: type[S], values: Mapping[str, Any], origins: Mapping[str
 
 
 def _changed(base: S, tree: Mapping[str, Any], prefix: str, origins: Mapping[str, str]) -> S:
-    """Return ``base`` overridden by ``tree``, merging sections recursively."""
+    """Return the configuration ``base`` overridden by the nested dict ``tree``, merging sections recursively.
+
+    ``prefix`` is the dotted path of ``base``. ``origins`` names the source of each field's value, for errors.
+    """
     hints = get_type_hints(type(base), include_extras=True)
     changes: dict[str, Any] = {}
     for name, value in tree.items():

@@ -35,7 +35,7 @@ class Flow:
 
 
 def forget_flows(is_stale: Callable[[Flow], bool]) -> int:
-    """Delete the stale IPv4 UDP conntrack entries and return their number.
+    """Delete the IPv4 UDP conntrack entries for which ``is_stale`` returns True, and return their number.
 
     Raises:
         OSError: conntrack is unavailable, or permission is denied.
@@ -50,7 +50,10 @@ def forget_flows(is_stale: Callable[[Flow], bool]) -> int:
 
 
 def local_addresses(table: Path = Path("/proc/net/fib_trie")) -> frozenset[str]:
-    """Return the local IPv4 addresses in the calling thread's network namespace."""
+    """Return the local IPv4 addresses in the calling thread's network namespace.
+
+    ``table`` is the kernel's ``fib_trie`` file, which lists them.
+    """
     found, last = set(), ""
     for line in table.read_text().splitlines():
         if "|--" in line:

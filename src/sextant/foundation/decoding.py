@@ -59,9 +59,9 @@ class Decoder(ABC):
         self.problems: list[str] = []
 
     def decode(self, raw: Any, target: Target) -> Any:
-        """Decode ``raw`` as the target's type, or as the first union member that fits.
+        """Decode the input ``raw`` as the target's type, or as the first union member that fits.
 
-        If nothing fits, return the default.
+        If nothing fits, add a message to ``problems`` and return the target's default.
         """
         if self._is_null(raw):
             return self._null(target)

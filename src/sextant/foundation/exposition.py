@@ -15,7 +15,10 @@ Value = float | str
 
 
 def family(name: str, kind: Literal["counter", "gauge", "summary"], text: str, *values: Value) -> list[str]:
-    """Render a metric family with its help text. Samples are numbers, or text such as ``{label="x"} 1``."""
+    """Render a Prometheus metric family of type ``kind`` with the help ``text``, as exposition lines.
+
+    Each of ``values`` is a number, or the text after the metric name, such as ``{label="x"} 1``.
+    """
     samples = [f"{name}{value}" if isinstance(value, str) else f"{name} {value:.16g}" for value in values]
     return [f"# HELP {name} {text}", f"# TYPE {name} {kind}", *samples]
 

@@ -50,9 +50,9 @@ class _Crash:
             self._is_cancelled = self._task.cancel()
 
     def close(self) -> bool:
-        """Stop cancelling and only record later failures.
+        """Stop cancelling the task on failures; later failures are only recorded.
 
-        Return whether this object caused the pending cancellation.
+        Return whether this object caused the task's pending cancellation.
         """
         self._is_closed = True
         return self._is_cancelled and self._task is not None and self._task.uncancel() == 0
@@ -83,7 +83,7 @@ class _Host:
 
 
 def start_order(components: Mapping[str, Component], requires: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return the names in a stable topological order, dependencies first."""
+    """Return the component names in a stable topological order. ``requires`` lists what must start before each."""
     for name, needed in requires.items():
         for other in (name, *needed):
             if other not in components:

@@ -39,7 +39,10 @@ def is_in_kernel(table: str) -> bool:
 
 
 async def is_lost(table: str, nft: str = "nft") -> bool:
-    """Whether ``nft list tables`` confirms that ``table`` (family and name) is missing. False if the check fails."""
+    """Whether the nftables ``table`` (family and name) is missing, according to ``list tables`` of the program ``nft``.
+
+    False if the check fails.
+    """
     try:
         listing = await output_of(nft, "list", "tables")
     except ProgramError as error:

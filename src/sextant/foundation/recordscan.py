@@ -15,10 +15,11 @@ def intact_records(
     *,
     mark_offset: int = 0,
 ) -> Iterator[R]:
-    """Yield the intact records from ``start`` on, resuming after damage at the next ``mark``.
+    """Yield the intact records of a log segment from the offset ``start`` on, skipping damaged bytes.
 
-    Every record has ``mark`` at ``mark_offset``. ``read`` returns the record at a position, or None if its checksum
-    fails. The contents of an intact record are never searched, so a record that is stored inside one is not yielded.
+    Every record has the magic bytes ``mark`` at ``mark_offset``; after damage, the scan resumes at the next ``mark``.
+    ``read`` returns the record at a position, or None if its checksum fails, and ``end_of`` the position after a
+    record. The contents of an intact record are never searched, so a record that is stored inside one is not yielded.
     """
     position = start
     while 0 <= position < len(data):

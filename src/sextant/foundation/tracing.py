@@ -62,13 +62,19 @@ def span(clock: Clock, service: str, name: str, metadata: JSONMapping) -> Iterat
 
 
 def record(clock: Clock, start: float, service: str, name: str, metadata: JSONMapping, *, error: str = "") -> None:
-    """Record a span that ends now for the object with this ``metadata``."""
+    """Record a span from the Unix time ``start`` until now, for the API object with this ``metadata``.
+
+    A non-empty ``error`` marks the span as failed.
+    """
     for recorder in _recorders:
         recorder(Span(service, name, start, clock.now(), _identity(metadata), error))
 
 
 def record_write(clock: Clock, start: float, new: JSONMapping, old: JSONMapping | None) -> None:
-    """Record a span for an API server write, if it created a new generation of the object."""
+    """Record a span from ``start`` until now for an API server write, if it changed the object's generation.
+
+    ``new`` is the object as written, and ``old`` its previous version, or None on creation.
+    """
     metadata = new["metadata"]
     if not _recorders or metadata.get("generation") == (old["metadata"].get("generation") if old else None):
         return

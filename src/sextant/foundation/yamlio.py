@@ -282,7 +282,7 @@ _Dumper.add_representer(float, _represent_float)
 
 
 def dump(value: Any, *, sort_keys: bool = True) -> str:
-    """Write one document, keys sorted, as kubectl prints it."""
+    """Return ``value`` as one YAML document, as kubectl prints it. Keys are sorted unless ``sort_keys`` is false."""
     return _emit([value], sort_keys=sort_keys)
 
 

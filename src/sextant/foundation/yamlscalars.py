@@ -24,7 +24,10 @@ _MIN_SIGNED = -(2**63)
 
 
 def resolve_scalar(text: str, tag: str | None, *, is_plain: bool) -> Any:
-    """Return the value of a scalar: None, bool, int, float or str.
+    """Return the value of a YAML scalar: None, bool, int, float or str.
+
+    ``tag`` is its explicit tag, if any. Without a tag, the type is inferred only if the scalar is unquoted
+    (``is_plain``).
 
     Raises:
         ValueError: the text does not fit its explicit tag, or JSON cannot express it.

@@ -27,9 +27,10 @@ async def fetch_file(
     *,
     egress: EgressPolicy | None = None,
 ) -> bytes:
-    """Fetch a file from a path, a URL or an OCI registry.
+    """Fetch a file of at most ``max_bytes`` from a path, a URL or an OCI registry (``oci://``, ``registry://``).
 
     If an ``image_policy`` file is given, the content is returned only if one of its policies accepts it.
+    ``media_types`` restricts an OCI artifact's layer type, and ``egress`` the addresses that may be contacted.
     """
     scheme = location.partition("://")[0].lower() if "://" in location else ""
     if scheme in ("oci", "registry"):

@@ -137,14 +137,17 @@ class CRIClient:
         await self.call(RUNTIME, "RemoveContainer", {"containerId": container_id})
 
     async def exec_sync(self, container_id: str, command: list[str], seconds: int) -> tuple[bytes, int]:
-        """Run a command and return its output (stdout, then stderr) and exit code."""
+        """Run a command in a container and return its output (stdout, then stderr) and exit code.
+
+        ``seconds`` is the command's timeout.
+        """
         body = {"containerId": container_id, "cmd": command, "timeout": seconds}
         reply = await self.call(RUNTIME, "ExecSync", body, seconds=seconds + 10 if seconds else CALL_SECONDS)
         output = base64.b64decode(reply.get("stdout") or "") + base64.b64decode(reply.get("stderr") or "")
         return output, int(reply.get("exitCode") or 0)
 
     async def streaming_url(self, method: str, body: JSONObject) -> str:
-        """Return the streaming URL for Exec, Attach or PortForward."""
+        """Call the CRI ``method`` Exec, Attach or PortForward with the request ``body``; return the streaming URL."""
         return str((await self.call(RUNTIME, method, body))["url"])
 
     async def image(self, image: str) -> JSONObject | None:
@@ -164,7 +167,10 @@ class CRIClient:
         return await self._transport.stream("POST", f"/{RUNTIME}/GetContainerEvents", body=b"{}")
 
     async def follow(self, on_begun: Callable[[], None], on_change: Callable[[str], None]) -> None:
-        """Call ``on_change`` with the pod UID of every container event, until the runtime ends the stream."""
+        """Call ``on_change`` with the pod UID of every container event, until the runtime ends the stream.
+
+        ``on_begun`` is called when the stream has started. Requires a gRPC channel.
+        """
         assert isinstance(self._transport, GrpcChannel), "events are followed over gRPC"
         stream = Stub(self._transport, SCHEMA, RUNTIME).stream("GetContainerEvents", {}, on_begun)
         try:
@@ -244,7 +250,7 @@ async def _present(question: Awaitable[T]) -> T | None:
 
 
 def container_of(item: Mapping[str, Any], status: Mapping[str, Any]) -> Container:
-    """Convert a CRI container and its status to a ``Container``."""
+    """Convert a ListContainers entry (``item``) and its CRI ContainerStatus to a ``Container``."""
     labels = item.get("labels") or {}
     annotations = item.get("annotations") or {}
     metadata = item.get("metadata") or {}

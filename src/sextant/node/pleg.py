@@ -13,6 +13,8 @@ async def follow(
 ) -> None:
     """Call ``on_change`` with the UID of each changed pod, from the runtime's events or, without those, by relisting.
 
+    ``on_connect`` is called when the event stream has started.
+
     Raises:
         CRIError: the runtime ended the stream or does not answer.
 

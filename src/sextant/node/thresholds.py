@@ -100,7 +100,10 @@ def parse_thresholds(
     *,
     merges_defaults: bool = False,
 ) -> tuple[Threshold, ...]:
-    """Parse the kubelet's eviction settings. ``hard`` replaces all the defaults unless ``merges_defaults``.
+    """Parse the kubelet's eviction settings, each a map by signal name, into thresholds.
+
+    ``grace_periods`` belong to the ``soft`` thresholds. ``hard`` replaces all the default thresholds unless
+    ``merges_defaults`` is set.
 
     Raises:
         ValueError: a signal is unknown or a value invalid.
@@ -131,7 +134,10 @@ def _statements(values: Mapping[str, str]) -> list[Threshold]:
 
 
 def with_allocatable(thresholds: Iterable[Threshold]) -> tuple[Threshold, ...]:
-    """Apply the hard memory threshold to the pods' cgroup as well, so that eviction precedes the OOM killer there."""
+    """Return the thresholds plus a copy of the hard memory threshold for ``allocatableMemory.available``.
+
+    That signal measures the cgroup of all pods, so eviction precedes the OOM killer there too.
+    """
     given = tuple(thresholds)
     hard = [threshold for threshold in given if threshold.signal == "memory.available" and not threshold.grace_seconds]
     return (*given, *(replace(threshold, signal="allocatableMemory.available") for threshold in hard))

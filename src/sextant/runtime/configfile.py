@@ -37,7 +37,10 @@ logger = logging.getLogger("sextant.runtime.config")
 
 
 def read_document(path: Path, seen: frozenset[Path] = frozenset()) -> JSONObject:
-    """Read a containerd ``config.toml`` and merge the files in its ``imports`` over it."""
+    """Read a containerd ``config.toml`` and merge the files in its ``imports`` over it.
+
+    ``seen`` holds the files that are already being read, which breaks import cycles.
+    """
     try:
         data = path.read_bytes()
         document = tomllib.loads(data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
@@ -102,7 +105,12 @@ def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
 
 
 def take(table: JSONObject, path: str, default: T) -> T:
-    """Remove and return the value at a dotted path, which must be of the default's type."""
+    """Remove and return the value at a dotted ``path`` of a TOML table, or ``default`` if it is missing.
+
+    Raises:
+        ConfigError: the value's type differs from that of ``default``.
+
+    """
     head, dot, rest = path.partition(".")
     if path not in table and dot and isinstance(table.get(head), dict):
         return take(table[head], rest, default)

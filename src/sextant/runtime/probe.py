@@ -77,7 +77,10 @@ def own_oom_score_adj() -> int:
 
 
 async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: bool = True) -> HostFeatures:
-    """Detect the host's features. Takes tens of milliseconds if all are available."""
+    """Detect the host's features by running a test container with the OCI runtime ``binary``, below ``root``.
+
+    This takes tens of milliseconds if all features are available.
+    """
     findings = HostFeatures(cgroup_version=cgroups.version, has_openat2=has_openat2())
     mask = current_capabilities()
     minimum = -1000

@@ -46,7 +46,12 @@ def parse_nanoseconds(text: str) -> int:
 
 
 def parse_seconds(text: str) -> float:
-    """Parse a Go duration such as ``1h30m`` into seconds. Errors are those of ``parse_nanoseconds``."""
+    """Parse a Go duration such as ``1h30m`` into seconds.
+
+    Raises:
+        ValueError: the text is not a duration, or exceeds 64 bits of nanoseconds; the message is Go's.
+
+    """
     return parse_nanoseconds(text) / SECOND
 
 

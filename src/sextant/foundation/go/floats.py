@@ -27,7 +27,7 @@ def format_sample(value: float) -> str:
 
 
 def format_json(value: float) -> str:
-    """Format like ``encoding/json``, which differs from ``format_sample`` in not padding the exponent: ``1e-7``."""
+    """Format a float like Go's ``encoding/json``: with an unpadded exponent (``1e-7``) below 1e-6 and from 1e21 on."""
     return format_sample(value).replace("e-0", "e-")
 
 

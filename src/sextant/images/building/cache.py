@@ -59,7 +59,7 @@ class BuildCache:
             self._lock.release()
 
     def image(self, key: str) -> LocalImage | None:
-        """Return the image cached under ``key``."""
+        """Return the image cached under ``key``, or None if there is none."""
         top = self._read(self.root / _IMAGES / hashlib.sha256(key.encode()).hexdigest())
         return LocalImage(self.content, top) if top else None
 
@@ -83,7 +83,10 @@ class BuildCache:
         return blob if blob and (self.root / "content/blobs" / blob.digest.replace(":", "/")).exists() else None
 
     def node_image(self, name: str) -> LocalImage | None:
-        """Return the node's image of this name. Its blobs are linked into the cache, so the node may remove it."""
+        """Return the node's image of this name, or None if the node does not have it.
+
+        Its blobs are linked into the cache, so it stays usable if the node removes it.
+        """
         if (image := self._node.find(parse_reference(name))) is None:
             return None
         content = self.content

@@ -96,7 +96,7 @@ class Dockerfile:
             raise InvalidArgumentError(f"{place}: only ARG may come before the first FROM")
 
     def _assignments(self, instruction: Instruction, variables: Mapping[str, str]) -> dict[str, str]:
-        """Return the variables that an ``ARG`` or ``ENV`` sets."""
+        """Return the variables that an ``ARG`` or ``ENV`` sets, with ``variables`` expanded in their values."""
         words = [word.partition("=") for word in _WORD.findall(instruction.arguments)]
         if instruction.keyword == "ENV" and words and not words[0][1]:  # the legacy form: ENV NAME VALUE
             words = [(words[0][0], "=", instruction.arguments.removeprefix(words[0][0]).strip())]
@@ -136,8 +136,8 @@ class Dockerfile:
     def for_buildah(self, image_ids: Mapping[str, str]) -> str:
         """Return an equivalent Dockerfile that names images by id and avoids syntax that older buildah rejects.
 
-        Stages that the target does not need are emptied, ``--link`` is dropped, and a ``RUN`` with here-documents
-        becomes the call of the shell that BuildKit makes of it.
+        ``image_ids`` maps each image name to its id. Stages that the target does not need are emptied, ``--link`` is
+        dropped, and a ``RUN`` with here-documents becomes the shell command that BuildKit would run.
         """
         lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
         for stage in self.stages[: self.stages.index(self._final) + 1]:
@@ -203,7 +203,10 @@ def find_dockerfile(directory: Path) -> Path | None:
 
 
 def expand(text: str, variables: Mapping[str, str], *, keep: bool = False) -> str:
-    """Replace ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and ``${NAME:+other}``; ``keep`` leaves unknown names."""
+    """Expand ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and ``${NAME:+other}`` in Dockerfile text.
+
+    A name missing from ``variables`` counts as empty or, with ``keep``, is left as written.
+    """
 
     def value(match: re.Match[str]) -> str:
         name = match[1] or match[2]

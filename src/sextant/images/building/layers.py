@@ -47,7 +47,8 @@ def tree_of(
 ) -> Tree:
     """Return the layer entries that place the host file or directory ``source`` at ``target`` in the image.
 
-    ``exclude`` holds patterns for file names and for paths below ``source``.
+    The entries belong to ``owner``. Files are left out if the ``.dockerignore`` rules ``ignore`` exclude them, or if a
+    pattern in ``exclude`` matches their name or their path below ``source``.
     """
     ignore = ignore or DockerIgnore(source)
     if source.is_dir():

@@ -29,7 +29,11 @@ logger = logging.getLogger("sextant.images")
 
 
 def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
-    """Install ``project`` (a path with optional extras, as for pip) and its dependencies for Python ``version``."""
+    """Install a Python project and its dependencies with pip, and return them as layer entries.
+
+    ``project`` is a path relative to ``directory``, with optional extras. ``version`` and ``interpreter`` are the
+    version and path of the image's Python. ``work`` is a scratch directory.
+    """
     path, bracket, extras = project.partition("[")
     # By default setuptools builds in the project's build/, and ships from there what was deleted from the sources.
     (work / "setuptools.cfg").write_text(f"[build]\nbuild_base={work}/build\n[egg_info]\negg_base={work}\n")
@@ -85,7 +89,10 @@ def _pip(*arguments: str, env: dict[str, str] | None = None) -> None:
 
 
 def installed_tree(requirements: Iterable[str], interpreter: str) -> Tree:
-    """Return layer entries for the locally installed distributions in ``requirements``, and their dependencies."""
+    """Return layer entries for the locally installed distributions in ``requirements``, and their dependencies.
+
+    ``interpreter`` is the path of the image's Python, which the console scripts run.
+    """
     distributions, tree = _closure(requirements), Tree()
     for distribution in distributions:
         is_editable = '"editable":true' in (distribution.read_text("direct_url.json") or "").replace(" ", "")

@@ -26,7 +26,10 @@ def as_utf8(data: bytes) -> bytes:
 
 
 def from_base64(text: str, place: str) -> bytes:
-    """Decode standard or URL-safe base64, with or without padding, as DSSE and protobuf's JSON require."""
+    """Decode standard or URL-safe base64, with or without padding, as DSSE and protobuf's JSON require.
+
+    ``place`` names the field in the ``ImageError`` for invalid text.
+    """
     try:
         return base64.b64decode(text.replace("-", "+").replace("_", "/") + "=" * (-len(text) % 4), validate=True)
     except ValueError as problem:

@@ -188,7 +188,7 @@ def _manifest(document: dict[str, Any], media_type: str) -> Manifest:
 
 
 def parse_config(data: bytes, layer_count: int) -> ImageConfig:
-    """Read an image config and check that it describes exactly the manifest's layers."""
+    """Parse an OCI image config, and check that it has a diff id for each of the manifest's ``layer_count`` layers."""
     document = load_object(data, "image config")
     rootfs = document.get("rootfs") or {}
     diff_ids = rootfs.get("diff_ids") if isinstance(rootfs, dict) else None

@@ -28,10 +28,13 @@ class Verdict:
 async def verify_image(
     image: Reference, fetcher: Fetcher, policies: Sequence[Policy], *, must_be_covered: bool = False
 ) -> Verdict:
-    """Verify ``image`` against ``policies``. It must include its digest if a policy needs one.
+    """Verify ``image`` against the ``policies`` that match it, reading signatures through ``fetcher``.
+
+    The reference must include its digest if a policy needs one.
 
     Raises:
-        VerificationError: a policy rejects it, or cannot be evaluated.
+        VerificationError: a policy rejects it or cannot be evaluated, or none matches although ``must_be_covered`` is
+          set.
 
     """
     covering = [
@@ -124,7 +127,7 @@ def _trusted_statement(authority: Authority, evidence: SignedPayload, digest: st
 
 
 def _objection(wanted: Attestation, predicate: Any) -> str:
-    """Return why an attestation's predicate does not match, or "" if it does."""
+    """Return why an attestation's ``predicate`` fails the policy's requirement ``wanted``, or "" if it meets it."""
     parts = [wanted.require] if wanted.require else []
     if wanted.builder:
         builder = {"builder": {"id": wanted.builder}}
@@ -133,7 +136,10 @@ def _objection(wanted: Attestation, predicate: Any) -> str:
 
 
 def _difference(wanted: Any, found: Any, place: str) -> str:
-    """Return where ``wanted`` is not a subset of ``found``. Mappings match by key, list items in any position."""
+    """Describe where the JSON value ``wanted`` is not a subset of ``found``; "" if it is one.
+
+    ``place`` is the path of both values, for the message. Mappings match by key, list items in any position.
+    """
     if isinstance(wanted, dict) and isinstance(found, dict):
         differences = (_difference(value, found.get(key), f"{place}.{key}") for key, value in wanted.items())
         return next(filter(None, differences), "")

@@ -107,7 +107,10 @@ class DistributionAPI:
         return self._node.repository(name) if self._node and name.startswith(PREFIX) else call.repository
 
     async def _change(self, action: str, record: dict[str, str], change: Callable[[], None]) -> None:
-        """Write the audit record durably before applying a change, so the log has every change in order."""
+        """Durably append ``action`` and ``record`` to the audit log, then call ``change``.
+
+        The log therefore has every change, in order.
+        """
 
         def run() -> None:
             with self._changing:

@@ -54,9 +54,10 @@ class AuditLog:
             os.ftruncate(self._descriptor, self._size)
 
     def append(self, action: str, details: dict[str, str], *, durable: bool = True) -> None:
-        """Append a record.
+        """Append an audit record for ``action`` with the fields ``details``.
 
-        If the write of a non-``durable`` record fails, it is only counted, so that pulls continue.
+        A failed write raises ``OSError`` if ``durable`` is set. Otherwise it is only counted, so that pulls continue on
+        a failing disk.
         """
         with self._lock:
             try:
@@ -106,7 +107,7 @@ class AuditLog:
 
 
 def verify_log(path: Path, known_head: str = GENESIS) -> tuple[int, str]:
-    """Verify the hash chain and return the record count and the head.
+    """Verify an audit log's hash chain; return the record count and the head, the digest of the last line.
 
     ``known_head``, a head recorded earlier, must be part of the chain.
 

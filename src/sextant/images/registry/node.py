@@ -64,7 +64,7 @@ class NodeImages:
         return NodeRepository(name, self._root / "content/blobs/sha256", manifests)
 
     def find(self, reference: Reference) -> LocalImage | None:
-        """Return the image with this tag or digest, in the node's own content store."""
+        """Return the image with this tag or digest, in the node's own content store; None if there is none."""
         for file in self._root.glob("images/*.json"):
             with contextlib.suppress(FileNotFoundError):  # removed meanwhile
                 image = orjson.loads(file.read_bytes())

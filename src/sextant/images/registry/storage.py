@@ -61,7 +61,10 @@ class Storage:
         return sorted(name.replace("+", "/") for name in _names(self._repositories))
 
     def collect_garbage(self, *, dry_run: bool = False, delete_untagged: bool = False) -> tuple[int, int]:
-        """Remove the blobs that no manifest references; return their count and total size in bytes."""
+        """Remove the blobs that no manifest references; return their count and total size in bytes.
+
+        ``delete_untagged`` first deletes the manifests that no tag reaches. With ``dry_run``, nothing is removed.
+        """
         repositories = [self.repository(name) for name in self.names()]
         doomed = {repository: repository.untagged() if delete_untagged else [] for repository in repositories}
         garbage = self.unused_blobs(doomed)

@@ -95,7 +95,9 @@ class Authorizer:
         return value if expires > self._clock.monotonic() else ""
 
     async def answer(self, fields: Iterable[str], scope: str, refused: str) -> None:
-        """Handle the registry's challenge; ``refused`` is the authorization that it rejected.
+        """Obtain an authorization for ``scope`` in answer to the registry's ``WWW-Authenticate`` headers, ``fields``.
+
+        ``refused`` is the ``Authorization`` header that the registry rejected.
 
         Raises:
             PermissionDeniedError: there are no other credentials to try.

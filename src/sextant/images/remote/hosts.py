@@ -55,7 +55,10 @@ def default_host(registry: str, *, plain_http: bool) -> RegistryHost:
 
 
 def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) -> list[RegistryHost]:
-    """Return the hosts to try for ``registry``, in order. The default is the registry itself."""
+    """Return the mirrors and hosts to try for ``registry``, in order, as the ``certs.d``-style ``directories`` say.
+
+    The default is the registry itself, over HTTP if ``plain_http`` is set.
+    """
     own = default_host(registry, plain_http=plain_http)
     for directory in directories:
         for name in (_directory_name(registry), registry, "_default"):
@@ -87,7 +90,9 @@ def _configured(directory: Path, own: RegistryHost) -> list[RegistryHost]:
 
 
 def parse_hosts(document: Mapping[str, Any], directory: Path, own: RegistryHost) -> list[RegistryHost]:
-    """Parse a ``hosts.toml`` into its hosts, followed by its ``server`` (by default the registry itself).
+    """Parse a ``hosts.toml`` into its hosts, followed by its ``server``, which defaults to the registry ``own``.
+
+    File paths are relative to ``directory``.
 
     Raises:
         InvalidArgumentError: a value is invalid.
@@ -154,7 +159,7 @@ def _seconds(text: str) -> float:
 
 
 def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
-    """Add a host's TLS files in Docker's ``certs.d`` layout.
+    """Return the host ``own`` with the TLS files of ``directory``, which is in Docker's ``certs.d`` layout.
 
     ``*.crt`` files are CAs, and ``*.cert`` files are client certificates with a ``.key`` of the same name.
     """

@@ -55,7 +55,10 @@ class Fetcher(Protocol):
 
 
 def attachment_tag(digest: str, suffix: str = "") -> str:
-    """Return the fallback tag for the attachments of ``digest``, for use without the referrers API."""
+    """Return the tag ``sha256-<hex><suffix>`` under which signatures and other attachments of ``digest`` are stored.
+
+    It is the fallback for registries without the referrers API.
+    """
     return digest.replace(":", "-") + suffix
 
 
@@ -72,9 +75,9 @@ class Repository:
         return Descriptor(parse_manifest(data, kind).media_type, digest, len(data)), data
 
     async def claimed_digest(self) -> str:
-        """Return the reference's digest as the registry reports it, unverified, or "".
+        """Return the reference's digest as the registry reports it, unverified; "" if it reports none.
 
-        This does not count as a pull.
+        This is a HEAD request, which registries do not count as a pull.
         """
         return await self._first(PULL if self.reference.digest else RESOLVE, lambda one: one.resolve(self.reference))
 
@@ -174,9 +177,9 @@ class Repository:
             await reply.close()
 
     async def _first(self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
-        """Try each host and return the first success, or raise the last error.
+        """Call ``ask`` with each host that has ``capability`` (pull, resolve or push); return the first success.
 
-        Writes go only to the origin, the last host.
+        If all fail, the last error is raised. Writes go only to the origin registry, the last host.
         """
         able = [registry for registry in self._registries if capability in registry.server.capabilities]
         if not able:

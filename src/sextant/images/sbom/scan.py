@@ -44,7 +44,10 @@ def scan_image(image: LocalImage) -> list[Package]:
 
 
 def _read_layer(blob: Path, room: int) -> tuple[dict[str, bytes], set[str]]:
-    """Return the files that a layer adds, and the paths that its whiteouts hide."""
+    """Return the package database files that a layer adds, and the paths that it hides in lower layers.
+
+    ``room`` limits the bytes that may be read.
+    """
     added, hidden = {}, set()
     with open_layer(blob) as archive:
         for member in archive:

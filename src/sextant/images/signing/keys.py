@@ -127,7 +127,10 @@ class _Sealed(msgspec.Struct):
 
 
 def load_public_keys(pem: bytes, place: str, hash_name: str = "") -> list[PublicKey]:
-    """Parse all public keys in ``pem``. It is an error if there is none."""
+    """Parse all public keys in ``pem``; it is an error if there is none.
+
+    ``place`` names the source in errors. ``hash_name`` is the keys' signature hash, or "" for Sigstore's default.
+    """
     try:
         keys = [serialization.load_pem_public_key(block) for block in _PUBLIC.findall(as_utf8(pem))]
     except (ValueError, UnsupportedAlgorithm) as problem:

@@ -99,9 +99,10 @@ async def collect_evidence(fetcher: Fetcher, digest: str) -> tuple[list[SignedPa
 
 
 def _newest(attached: list[Descriptor], problems: list[str]) -> list[Descriptor]:
-    """Select the newest signatures and attestations, round-robin by predicate type.
+    """Select the newest of an image's signatures and attestations, round-robin by predicate type.
 
-    A reproducible image keeps its digest, so it accumulates more of them with each build.
+    A reproducible image keeps its digest, so it accumulates more of them with each build. If some are left out, a note
+    is appended to ``problems``.
     """
     by_type = defaultdict(list)
     for one in sorted(attached, key=lambda one: one.annotations.get(CREATED, ""))[::-1]:

@@ -40,7 +40,11 @@ class ImageRecord:
 def to_remove(
     images: Iterable[JSONObject], seen: dict[str, ImageRecord], in_use: Collection[str], wanted_bytes: int, now: float
 ) -> list[JSONObject]:
-    """Select images to free ``wanted_bytes``, least recently used first. No I/O."""
+    """Select the images to remove to free ``wanted_bytes``, least recently used first. No I/O.
+
+    ``seen`` holds each image's GC record by id. Images that are pinned, have an id in ``in_use``, or were first
+    detected less than ``MINIMUM_AGE_SECONDS`` before ``now`` are never selected.
+    """
     candidates = [
         image
         for image in images
@@ -89,7 +93,10 @@ class ImageGCManager:
                 logger.warning("image %s was not removed: %s", names[0], error)
 
     async def remove_unused(self, is_enough: Callable[[], Awaitable[bool]]) -> None:
-        """Under disk pressure, remove unused images, the least recently used first, until ``is_enough``."""
+        """Remove unused images under disk pressure, least recently used first.
+
+        ``is_enough`` is awaited before each removal, and ends the clean-up by returning True.
+        """
         images, in_use, now = await self._look()
         for image in to_remove(images, self._seen, in_use, sys.maxsize, now):
             if await is_enough():

@@ -75,7 +75,7 @@ def _total_limit(pod: JSONMapping) -> Quantity | None:
 
 
 def _on_disk(pod: JSONMapping) -> dict[str, JSONMapping]:
-    """Return the disk-backed emptyDirs. The kernel itself limits memory-backed ones."""
+    """Return the pod's disk-backed emptyDirs by volume name. The kernel itself limits memory-backed ones."""
     sources = {
         volume["name"]: volume["emptyDir"] or {} for volume in pod["spec"].get("volumes") or () if "emptyDir" in volume
     }
@@ -98,7 +98,8 @@ def _storage_limits(pod: JSONMapping) -> dict[str, str]:
 def excess(pod: JSONMapping, volumes: Path, logs: Path, layers: Mapping[str, int]) -> str:
     """Check a pod's ephemeral storage usage against its limits; return the eviction message, or "" if it fits.
 
-    ``layers`` holds the sizes of the containers' writable layers.
+    ``volumes`` and ``logs`` are the pod's volume and log directories. ``layers`` holds the bytes in each container's
+    writable layer, by container name. Critical pods always fit.
     """
     if (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY:
         return ""

@@ -50,7 +50,8 @@ def _skeleton(uid: str, namespace: str, name: str) -> JSONObject:
 def release_pods(root: Path, cgroups: CgroupTree, pods_cgroup: str = PODS_CGROUP) -> None:
     """Remove the mounts and cgroups of all pods, after their containers have stopped.
 
-    Pod directories are kept, for pods that still exist at the next start.
+    The pod directories below ``root`` are kept, for pods that still exist at the next start. ``pods_cgroup`` is the
+    parent cgroup of all pods.
     """
     unmount_below(root)
     if cgroups.version:

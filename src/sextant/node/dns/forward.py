@@ -35,7 +35,10 @@ class Forwarder:
         return bool(self._upstreams())
 
     async def ask(self, data: bytes, query: dns.Query, *, over_tcp: bool) -> bytes:
-        """Forward a query and return the first reply, or SERVFAIL if no resolver answers in time."""
+        """Forward a DNS query upstream and return the first reply, or SERVFAIL if no resolver answers in time.
+
+        ``data`` is the query in wire format, and ``query`` the same query parsed.
+        """
         exchange = _exchange_tcp if over_tcp else _exchange_udp
         for upstream in self._upstreams():
             try:
@@ -46,7 +49,7 @@ class Forwarder:
         return dns.build_reply(query, dns.Answer(dns.SERVFAIL, is_authoritative=False))
 
     async def records(self, name: str, kind: int) -> list[dns.Record]:
-        """Resolve a name through the upstream resolvers and return its records; empty if it cannot be resolved."""
+        """Look up the records of DNS type ``kind`` for ``name`` upstream; empty if it cannot be resolved."""
         data = dns.build_query(name, kind)
         query = dns.parse_query(data)
         reply = await self.ask(data, query, over_tcp=False)

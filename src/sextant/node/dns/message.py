@@ -113,7 +113,7 @@ def decode_name(data: bytes) -> str:
 
 
 def build_query(name: str, kind: int) -> bytes:
-    """Build a recursive query that advertises a UDP size of ``MAX_UDP_SIZE``."""
+    """Build a recursive DNS query for the record type ``kind``, advertising a UDP size of ``MAX_UDP_SIZE``."""
     opt = b"\0" + struct.pack("!HHIH", OPT, MAX_UDP_SIZE, 0, 0)
     return _HEADER.pack(0, 0x0100, 1, 0, 0, 1) + encode_name(name) + struct.pack("!HH", kind, CLASS_IN) + opt
 
@@ -158,9 +158,10 @@ def encode_name(name: str) -> bytes:
 
 
 def build_reply(query: Query, answer: Answer, *, limit: int | None = None) -> bytes:
-    """Encode a reply. If it exceeds ``limit``, only the question is kept and the TC bit is set.
+    """Encode the DNS reply to ``query``.
 
-    Without a limit the reply is for TCP, where a client cannot ask again: it keeps the records that fit in a message.
+    If it exceeds ``limit`` bytes, only the question is kept and the TC bit is set. Without a limit the reply is for
+    TCP, where a client cannot ask again: it keeps the records that fit in a message.
     """
     room = (MAX_TCP_SIZE if limit is None else limit) - len(_encode(query, Answer(), truncated=False))
     for count, record in enumerate(chain(answer.records, answer.authority)):

@@ -51,7 +51,10 @@ def _is_address(text: str) -> bool:
 
 
 def read_resolv_conf(path: Path = HOST_FILE, behind_stub: Path = BEHIND_STUB) -> ResolverSettings:
-    """Read the host's resolv.conf. If it points to systemd-resolved's stub, read the real resolvers instead."""
+    """Read the host's resolv.conf at ``path``.
+
+    If it names only systemd-resolved's stub, the file ``behind_stub``, which lists the real resolvers, is read instead.
+    """
     found = _read(path)
     return _read(behind_stub) if found.servers == (STUB,) and behind_stub.exists() else found
 

@@ -71,9 +71,9 @@ class DNSServer:
         self._udp = self._tcp = None
 
     def received(self, data: bytes, reply: Callable[[bytes], None]) -> None:
-        """Handle a UDP query: answer it from the cluster zone, or else forward it upstream.
+        """Handle the UDP query ``data``: answer it from the cluster zone, or else forward it upstream.
 
-        The number of concurrent forwarding tasks is bounded.
+        ``reply`` sends the response to the client. The number of concurrent forwarding tasks is bounded.
         """
         query = _parse(data)
         if query is None:

@@ -62,7 +62,10 @@ class Zone:
         return dns.address_record(name, address) if is_ipv4(address) else None
 
     def add_service(self, service: JSONMapping, slices: Iterable[JSONMapping]) -> None:
-        """Add a Service's records: its address, SRV records for ports, and endpoint records if it is headless."""
+        """Add a Service's DNS records: its address, SRV records for ports, and endpoint records if it is headless.
+
+        ``slices`` are the Service's EndpointSlices.
+        """
         meta, spec = service["metadata"], service["spec"]
         base = f"{meta['name']}.{meta['namespace']}.svc.{self.domain}"
         self._exists.add(f"{meta['namespace']}.svc.{self.domain}")
@@ -100,7 +103,10 @@ class Zone:
         self._add_reverse(address, name)
 
     def _add_port(self, base: str, name: str, protocol: str, port: int, target: str) -> None:
-        """Add the SRV record for a Service port. Unnamed ports get none."""
+        """Add the SRV record ``_<name>._<protocol>.<base>`` for a Service port, pointing to the host ``target``.
+
+        ``base`` is the Service's DNS name. Unnamed ports get no record.
+        """
         if name:
             self._exists.add(f"_{protocol.lower()}.{base}")
             self._add(dns.srv_record(f"_{name}._{protocol.lower()}.{base}", port, target))
@@ -128,7 +134,10 @@ def _endpoint_name(base: str, endpoint: Endpoint) -> str:
 
 
 def build_zone(domain: str, serial: int, services: Iterable[JSONMapping], slices: Iterable[JSONMapping]) -> Zone:
-    """Build the zone from all Services and EndpointSlices."""
+    """Build the DNS zone of the cluster ``domain`` from all Services and EndpointSlices.
+
+    ``serial`` is its SOA serial.
+    """
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for endpoint_slice in slices:
         meta = endpoint_slice["metadata"]

@@ -32,10 +32,11 @@ def _priority(pod: JSONMapping) -> int:
 
 
 def rank(pods: Iterable[JSONObject], resource: str, usage: Mapping[str, PodUsage]) -> list[JSONObject]:
-    """Sort for eviction: pods above their request first, then by priority, then by usage above the request.
+    """Sort pods for eviction: those above their request first, then by priority, then by usage above the request.
 
-    Process ids have no requests and go by priority, then usage. Critical pods are left out. Unlike in the kubelet, a
-    pod without statistics comes last: it has not started, so evicting it would free nothing.
+    ``usage`` holds each pod's usage of the starved ``resource``, by UID. Process ids have no requests and go by
+    priority, then usage. Critical pods are left out. Unlike in the kubelet, a pod without statistics comes last: it has
+    not started, so evicting it would free nothing.
     """
 
     def key(pod: JSONObject) -> tuple[bool, bool, int, int]:
@@ -48,7 +49,10 @@ def rank(pods: Iterable[JSONObject], resource: str, usage: Mapping[str, PodUsage
 
 
 def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, usage: PodUsage) -> str:
-    """Return the eviction message for a pod's status and Event, worded as the kubelet's."""
+    """Return the eviction message for a pod's status and Event, worded as the kubelet's.
+
+    ``seen`` is the signal reading that met ``threshold``, and ``usage`` the pod's usage of that resource.
+    """
     resource = threshold.resource
 
     def shown(value: int) -> Quantity:
@@ -67,8 +71,8 @@ def eviction_message(pod: JSONMapping, threshold: Threshold, seen: Observation, 
 def pressure_rejection(pod: JSONMapping, conditions: Collection[str]) -> Rejection | None:
     """Return the admission rejection for a new pod on a node under pressure, or None to admit it.
 
-    Under memory pressure alone, only BestEffort pods that do not tolerate it are rejected. Under any other pressure,
-    all non-critical pods are.
+    ``conditions`` are the node's true pressure conditions. Under MemoryPressure alone, only BestEffort pods without a
+    toleration for it are rejected. Under any other pressure, all non-critical pods are.
     """
     if not conditions or is_critical(pod):
         return None

@@ -18,7 +18,8 @@ async def pod_usage(
 ) -> dict[str, PodUsage]:
     """Return each pod's usage of ``resource``, by pod UID.
 
-    For disk resources, ``layers`` includes writable layers, and ``files`` includes logs and local volumes.
+    For disk resources, the flag ``layers`` counts the containers' writable layers, and the flag ``files`` counts logs
+    and local volumes.
     """
     if resource in (MEMORY, PIDS):
         return await _cgroup_usage(services.cri, resource)

@@ -16,7 +16,12 @@ _SUBRESOURCES = {"metrics": ("metrics",), "stats": ("stats",), "pods": ("pods", 
 
 
 async def authorize(request: Request, section: str, node: str, reviews: ReviewClient | None) -> None:
-    """Raise RequestError unless the caller may access ``section``, the first path segment."""
+    """Authorize a kubelet API request; raise RequestError if it is denied.
+
+    ``section`` is the first segment of the URL path. The API server and cluster admins always pass. Other callers need
+    ``get`` on the section's subresource of the Node named ``node``, checked by a SubjectAccessReview through
+    ``reviews``; without ``reviews`` they are denied.
+    """
     identity = request.peer.identity
     if identity is not None and (identity.common_name in ALLOWED_NAMES or ALLOWED_GROUP in identity.organizations):
         return

@@ -25,7 +25,7 @@ class Subprotocol:
 
     @property
     def runtime_protocol(self) -> str:
-        """The subprotocol to use towards the runtime for this client."""
+        """The WebSocket subprotocol to use towards the runtime: v5 if the client speaks v5, else v4."""
         return V5 if self.protocol == V5 else V4
 
     def to_client(self, message: bytes | str) -> bytes | str | None:

@@ -34,7 +34,10 @@ class PodLogs:
         self._host = host
 
     async def reply(self, query: Mapping[str, list[str]], pod: JSONObject, container: str) -> Reply:
-        """Serve a container's log. ``previous`` selects the previous instance; ``follow`` streams until it exits."""
+        """Serve a container's log, with the options in the URL ``query``.
+
+        The option ``previous`` selects the container's previous instance; ``follow`` streams until the container exits.
+        """
         options = log_options(query, self._host.clock.now())
         name = pod["metadata"]["name"]
         if container not in [container["name"] for container in every_container(pod)]:
@@ -85,7 +88,7 @@ class _RunWatch:
         return self._runs
 
     async def until_read(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """Yield ``pieces`` unchanged, and stop polling when the reader finishes."""
+        """Yield the log chunks ``pieces`` unchanged, and stop polling the runtime when the reader finishes."""
         try:
             async for piece in pieces:
                 yield piece
@@ -129,7 +132,7 @@ def is_true(query: Mapping[str, list[str]], *names: str) -> bool:
 
 
 def log_options(query: Mapping[str, list[str]], now: float) -> LogOptions:
-    """Parse the options of a log request.
+    """Parse the URL query of a container log request. ``sinceSeconds`` counts back from the Unix time ``now``.
 
     Raises:
         RequestError: an option is invalid.

@@ -64,9 +64,10 @@ async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
 
 
 async def relay_websocket(url: str, protocol: str, far_protocol: str, *translations: Translation) -> Reply:
-    """Proxy a WebSocket between the client (``protocol``) and the runtime (``far_protocol``).
+    """Proxy a client's WebSocket to the runtime's streaming ``url``.
 
-    ``translations`` are the message converters passed to ``pump``.
+    ``protocol`` is the client's subprotocol and ``far_protocol`` the runtime's. ``translations`` are two optional
+    message converters: towards the runtime, then towards the client.
     """
     async with _dialing(url) as (client, target):
         far = await client.websocket(target, subprotocols=[far_protocol])
@@ -74,7 +75,10 @@ async def relay_websocket(url: str, protocol: str, far_protocol: str, *translati
 
 
 async def relay_spdy(request: Request, url: str) -> Reply:
-    """Relay SPDY unchanged, unwrapping it if it is tunnelled in a WebSocket."""
+    """Proxy a client's SPDY connection to the runtime's streaming ``url``, unchanged.
+
+    SPDY that the client tunnels in a WebSocket is unwrapped.
+    """
     offered = [spdy_transports.FORWARD_PROTOCOL] if request.is_websocket else spdy_transports.offered_protocols(request)
     async with _dialing(url) as (client, target):
         headers, stream = await client.upgrade("POST", target, headers=spdy_transports.upgrade_headers(*offered))
@@ -107,7 +111,10 @@ async def _splice(near: spdy_transports.SpdyTransport, far: spdy_transports.Spdy
 async def pump(
     left: WebSocket, right: WebSocket, to_right: Translation = _as_it_is, to_left: Translation = _as_it_is
 ) -> None:
-    """Relay messages both ways until either side closes, then close both. Messages translated to None are dropped."""
+    """Relay messages between two WebSockets until either side closes, then close both.
+
+    ``to_right`` and ``to_left`` convert each message for that side; a message converted to None is dropped.
+    """
     async with asyncio.TaskGroup() as group:
         group.create_task(_one_way(left, right, to_right))
         group.create_task(_one_way(right, left, to_left))

@@ -31,7 +31,7 @@ def pod_limits(pod: Mapping[str, Any]) -> Limits:
 
 
 def remove_groups(tree: CgroupTree, uids: Iterable[str], pods_cgroup: str = PODS_CGROUP) -> None:
-    """Remove the cgroups of stopped pods, in any QoS class."""
+    """Remove the cgroups of the stopped pods with these UIDs, in any QoS class below the parent ``pods_cgroup``."""
     for uid in uids:
         for path in _possible_paths(uid, pods_cgroup):
             tree.remove(path)
@@ -67,7 +67,7 @@ class PodCgroups:
         self._limit(cgroup_parent(pod, self._pods_cgroup), replace(pod_limits(pod), pids=self._pids_limit))
 
     def widen(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
-        """Raise the pod cgroup's limits to fit both the old and the new size during a resize."""
+        """Raise the pod cgroup's limits during a resize, to fit both the ``old`` and the ``new`` version of the pod."""
 
         def wider(*limits: int | None) -> int:
             return UNLIMITED if {None, UNLIMITED} & set(limits) else max(limit or 0 for limit in limits)

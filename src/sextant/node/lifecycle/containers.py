@@ -51,7 +51,9 @@ class ContainerStarter:
     async def start(
         self, pod: JSONObject, start: Start, volumes: Mapping[str, Path], observed: RuntimePodStatus
     ) -> None:
-        """Start a container instance in the newest sandbox.
+        """Start the container instance that ``start`` describes, in the pod's newest sandbox.
+
+        ``volumes`` holds host paths by volume name, and ``observed`` is the pod's runtime status.
 
         Raises:
             ImagePending: the image is still being pulled.
@@ -93,9 +95,10 @@ class ContainerStarter:
     async def _image(
         self, pod: JSONObject, wanted: JSONObject, start: Start, container: JSONObject | None, waiter: str = ""
     ) -> PresentImage:
-        """Ensure that the image named in ``wanted`` is present.
+        """Return the image named by ``wanted["image"]``, pulling it if needed.
 
-        Events are recorded for ``container``, or for the pod.
+        Events are recorded for ``container``, or for the pod if that is None. ``waiter`` identifies who waits for the
+        pull, by default the container in ``start``.
         """
         services, name = self._services, wanted.get("image") or ""
         credentials = every_credential(name, await services.pull_secrets(pod))
@@ -227,7 +230,10 @@ def _default_user(security: JSONObject, image: Mapping[str, Any]) -> None:
 
 
 def root_problem(pod: Mapping[str, Any], container: Mapping[str, Any], image: Mapping[str, Any]) -> str:
-    """Check ``runAsNonRoot``: return why the container would or might run as root, or ""."""
+    """Check ``runAsNonRoot``: return why the container might run as root, or "" if it passes.
+
+    ``image`` is the CRI Image, which supplies the default user.
+    """
     merged = {**(pod["spec"].get("securityContext") or {}), **(container.get("securityContext") or {})}
     if not merged.get("runAsNonRoot"):
         return ""

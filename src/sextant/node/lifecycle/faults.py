@@ -25,7 +25,7 @@ class FaultStreak:
         self._last = ""
 
     def note(self, error: BaseException | None) -> None:
-        """Record the outcome of a sync; anything but a node fault ends the streak."""
+        """Record a pod sync's error, or None for success. Anything but a node fault ends the streak of failures."""
         if error is None or not is_node_fault(error):
             self._since = None
             return

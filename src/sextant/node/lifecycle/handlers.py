@@ -31,6 +31,9 @@ class UnsupportedHandlerError(Exception):
 async def attempt(handler: JSONMapping, container: JSONMapping, address: str, run_command: RunCommand) -> str:
     """Run a probe or lifecycle hook handler once; return the failure message, or "" on success.
 
+    ``address`` is the pod's IP. ``run_command`` runs an exec handler's command in the container and returns the same
+    kind of message.
+
     Raises:
         UnsupportedHandlerError: the node does not support this kind of handler.
         OSError: the connection failed, or the named port does not exist.
@@ -96,9 +99,9 @@ async def _http_get(action: JSONMapping, container: JSONMapping, address: str) -
 
 
 async def _follow(url: str, headers: list[tuple[str, str]], named: str) -> ClientResponse:
-    """Follow same-host redirects and return the response. A redirect to another host is returned as it is.
+    """GET ``url``, following same-host redirects. A redirect to another host is returned as the response.
 
-    ``named`` is the Host header; a redirect that names the host replaces it.
+    ``named`` is the Host header to send; it is dropped after a redirect to a URL that includes a host.
     """
     first = urlsplit(url).hostname
     for _ in range(MAX_REDIRECTS):

@@ -28,7 +28,10 @@ logger = logging.getLogger("sextant.node.hooks")
 async def run_hook(
     hook: JSONMapping, container: JSONMapping, run_id: str, address: str, cri: CRIClient, clock: Clock, seconds: float
 ) -> str:
-    """Run a lifecycle hook; return the failure message, or "" on success."""
+    """Run a postStart or preStop hook for at most ``seconds``; return the failure message, or "" on success.
+
+    ``container`` is the container's spec, ``run_id`` its CRI container id, and ``address`` the pod's IP.
+    """
     if "sleep" in hook:
         await clock.sleep(min(float(hook["sleep"].get("seconds") or 0), seconds))
         return ""
@@ -64,7 +67,10 @@ class PostStartHooks:
         self.failed: set[str] = set()
 
     def ensure(self, pod: JSONMapping, observed: RuntimePodStatus, address: str) -> None:
-        """Start the postStart hook of each container instance that has not run it yet."""
+        """Start the postStart hook of each running container that has not run it yet.
+
+        ``observed`` is the pod's runtime status, and ``address`` its IP.
+        """
         for container in (*init_containers(pod), *app_containers(pod)):
             hook = (container.get("lifecycle") or {}).get("postStart")
             run = observed.latest(container["name"])

@@ -37,7 +37,7 @@ class ImageError(Exception):
 
 
 class ImagePending(Exception):  # noqa: N818 - an answer, not an error
-    """The image is still being pulled, and the caller will be woken.
+    """The image is still being pulled; the caller's ``wake`` callback runs when the pull ends.
 
     ``has_begun`` is true when the wait has just started.
     """

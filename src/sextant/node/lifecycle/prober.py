@@ -71,9 +71,10 @@ class ProbeManager:
     def results(
         self, pod: JSONMapping, observed: RuntimePodStatus, address: str, in_post_start: Collection[str] = ()
     ) -> Probes:
-        """Return current probe results.
+        """Return the pod's current probe results, starting probes of new containers and stopping those of exited ones.
 
-        Starts probes for new containers after postStart, and stops those of exited ones.
+        ``observed`` is the pod's runtime status and ``address`` its IP. ``in_post_start`` holds the ids of containers
+        whose postStart hook is still running; they are not probed yet.
         """
         awaiting, unready, dead = set(), set(), set()
         runs = [
@@ -151,7 +152,10 @@ class ProbeManager:
             await self._clock.sleep(period)
 
     async def _once(self, kind: str, container: JSONMapping, run: Container, address: str) -> bool:
-        """Run the probe once and count the result; return True if a threshold has been reached."""
+        """Run a container's probe once and count the result. ``kind`` is the spec field, such as ``livenessProbe``.
+
+        Return True if the success or failure threshold has been reached.
+        """
         verdict = self._verdicts[run.id, kind]
         try:
             error = await self._attempt(container[kind], container, run, address)
@@ -237,7 +241,10 @@ def _title(kind: str) -> str:
 
 
 def _remembered(pod: JSONMapping, run: Container, kind: str) -> bool | None:
-    """Return the probe result that the pod status records for this container instance; None unless it passed."""
+    """Return True if the pod status shows that the probe ``kind`` passed for the container instance ``run``, else None.
+
+    This seeds the probe results after an agent restart.
+    """
     status = pod.get("status") or {}
     for entry in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         if entry["name"] == run.name and str(entry.get("containerID") or "").endswith(f"://{run.id}"):

@@ -36,7 +36,10 @@ class PodResizer:
         return with_sizes(pod, self._reserved)
 
     def marked(self, observed: RuntimePodStatus) -> RuntimePodStatus:
-        """Mark containers that need a restart for their resize as having a changed spec."""
+        """Return the runtime status with a changed spec hash on each container that must restart to be resized.
+
+        The next pod sync then treats those containers as outdated and restarts them.
+        """
         containers = {
             name: tuple(replace(run, spec_hash="outgrown") if run.id in self._outgrown else run for run in runs)
             for name, runs in observed.containers.items()

@@ -77,7 +77,7 @@ class PodServices:
         message: str,
         container: Mapping[str, Any] | None = None,
     ) -> None:
-        """Record an Event for the pod or one of its containers."""
+        """Record an Event of type ``kind`` (Normal or Warning) for the pod, or for ``container`` if that is given."""
         meta = pod["metadata"]
         reference = {
             "apiVersion": "v1",
@@ -115,7 +115,10 @@ class PodServices:
         return await self.volumes.make(Context(pod, self.node(), self.objects))
 
     def addressed(self, pod: JSONObject, observed: RuntimePodStatus) -> JSONObject:
-        """Return the pod with its current IPs, for downward API variables."""
+        """Return the pod with its current host and pod IPs in its status, for downward API variables.
+
+        The pod IPs come from the sandbox in ``observed``.
+        """
         addresses = observed.sandbox.addresses if observed.sandbox else ()
         if pod["spec"].get("hostNetwork"):
             addresses = (self.host_ip,)
@@ -179,7 +182,7 @@ class PodServices:
 
 
 def field_path(pod: Mapping[str, Any], name: str) -> str:
-    """Return the container's field path in the pod, as used in Events."""
+    """Return a container's field path for an Event's object reference, such as ``spec.containers{name}``."""
     if any(container["name"] == name for container in app_containers(pod)):
         return f"spec.containers{{{name}}}"
     kind = (

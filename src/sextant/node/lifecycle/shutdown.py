@@ -40,9 +40,10 @@ logger = logging.getLogger("sextant.node.shutdown")
 async def end_pods(
     cri: CRIClient, clock: Clock, *, longest: int = LONGEST_SECONDS, tell: Callable[[str], None] = logger.info
 ) -> None:
-    """Terminate all pods of the runtime concurrently; ``tell`` receives one line per problem.
+    """Terminate all pods of the runtime concurrently, with grace periods capped at ``longest`` seconds.
 
-    The runtime is first told to start nothing new. Idempotent, and safe while an agent is running.
+    ``tell`` receives one line per problem. The runtime is first told to start nothing new. Idempotent, and safe while
+    an agent is running.
 
     Raises:
         CRIError: a pod could not be terminated.
@@ -86,7 +87,10 @@ async def _end(pod: JSONObject, means: _ShutdownServices) -> None:
 
 
 def restored_pods(sandboxes: Iterable[JSONObject], containers: Iterable[JSONObject], longest: int) -> list[JSONObject]:
-    """Reconstruct enough of each pod to terminate it, from the runtime's labels and annotations. No I/O."""
+    """Reconstruct enough of each pod to terminate it, from the runtime's labels and annotations. No I/O.
+
+    Grace periods are capped at ``longest`` seconds.
+    """
     pods = {uid: _skeleton(sandbox) for sandbox in sandboxes if (uid := (sandbox.get("labels") or {}).get(POD_UID))}
     for container in sorted(containers, key=_order):
         notes, pod = container.get("annotations") or {}, pods.get((container.get("labels") or {}).get(POD_UID) or "")

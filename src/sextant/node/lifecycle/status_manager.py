@@ -133,7 +133,10 @@ class StatusManager:
 
 
 def status_patch(uid: str, status: Mapping[str, Any]) -> JSONObject:
-    """Return a strategic merge patch for the kubelet-owned status: its own conditions, and all the addresses."""
+    """Return a strategic merge patch for the kubelet-owned parts of a pod's status.
+
+    It includes only the kubelet's own conditions, and all the addresses.
+    """
     own = [
         {"reason": None, "message": None, **condition}  # null removes the text of the condition's previous state
         for condition in status.get("conditions") or ()

@@ -107,7 +107,10 @@ class PodTerminator:
         return lambda: self.stop_run(run, left() if self._grace else 0, observed)
 
     async def stop_run(self, run: Container, grace: int, observed: RuntimePodStatus) -> None:
-        """Stop a container. The preStop hook counts against the grace period; the signal gets at least two seconds."""
+        """Stop the container instance ``run`` within a grace period of ``grace`` seconds.
+
+        The preStop hook counts against the grace period, but the stop signal always gets at least two seconds.
+        """
         started = self._services.clock.monotonic()
         spec = next((container for container in every_container(self._pod) if container["name"] == run.name), {})
         hook = (spec.get("lifecycle") or {}).get("preStop")

@@ -25,7 +25,7 @@ class UserNamespaces:
         self._root = root
 
     def applied(self, pod: JSONObject, config: JSONObject) -> JSONObject:
-        """Add the pod's user namespace, if it has one, to a sandbox or container config."""
+        """Add the pod's user namespace, if any, to a CRI sandbox or container ``config``; return the config."""
         if pod["spec"].get("hostUsers") is False:
             maps = self._mappings(pod["metadata"]["uid"])
             options = {"mode": "POD", "uids": maps["uidMappings"], "gids": maps["gidMappings"]}

@@ -139,7 +139,11 @@ class PodWorker:
         self.wake()
 
     def evict(self, reason: str, grace: int = EVICTION_GRACE_SECONDS, *, is_disruption: bool = False) -> None:
-        """Evict the pod: terminate it permanently, starting now."""
+        """Evict the pod: terminate it permanently, within a grace period of ``grace`` seconds.
+
+        ``reason`` is the eviction message. ``is_disruption`` adds the DisruptionTarget condition. Only the first call
+        counts.
+        """
         if not self._eviction:
             self._eviction, self._eviction_grace, self._is_disruption = reason, grace, is_disruption
             self._ender.hurry(grace)
@@ -147,7 +151,10 @@ class PodWorker:
             self.wake()
 
     async def reclaim(self, *, only_memory: bool = False) -> None:
-        """Free a finished pod's resources, or the dead containers that a running pod keeps for ``logs --previous``."""
+        """Free a finished pod's resources, or the dead containers that a running pod keeps for ``logs --previous``.
+
+        With ``only_memory``, only a finished pod that has a memory-backed emptyDir is freed.
+        """
         volumes = self.pod["spec"].get("volumes") or ()
         holds_memory = any((volume.get("emptyDir") or {}).get("medium") == "Memory" for volume in volumes)
         if self._syncing.locked() or self._ending.is_set() or self.released.is_set():
@@ -164,7 +171,10 @@ class PodWorker:
         return self._is_finished and (self._current().get("status") or {}).get("phase") in FINAL_PHASES
 
     def remove(self, last: JSONObject) -> None:
-        """Terminate the pod without reporting status, since its API object is already deleted."""
+        """Terminate the pod without reporting status, since its API object is already deleted.
+
+        ``last`` is the last known version of the Pod.
+        """
         self.is_removed = True
         self.update(last)
         self._ender.hurry(0)
@@ -291,7 +301,10 @@ class PodWorker:
         )
 
     async def _admit(self, observed: RuntimePodStatus) -> bool:
-        """Run kubelet admission, unless the pod has already run on this node."""
+        """Run kubelet admission and return whether the pod may run.
+
+        A pod that has already run here is not rechecked.
+        """
         status = self._current().get("status") or {}
         is_new = (
             observed.is_empty and status.get("phase", "Pending") == "Pending" and not status.get("containerStatuses")
@@ -532,7 +545,7 @@ class PodWorker:
 
 
 def _is_swap(done: PodActions, after: PodActions) -> bool:
-    """Whether a sync killed containers only to restart them.
+    """Whether the sync actions ``done`` only killed containers that the next actions, ``after``, start again.
 
     Like the kubelet, the node reports no status in between.
     """

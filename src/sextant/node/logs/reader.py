@@ -90,7 +90,7 @@ def rotation_of(path: Path) -> str:
 
 
 def log_files(directory: Path, attempt: int) -> list[Path]:
-    """Return a container instance's log files, oldest first: the rotated ones, then the current one."""
+    """Return a container instance's log files, oldest first: the rotated ones, then the current ``<attempt>.log``."""
     current = directory / f"{attempt}.log"
     return [*rotated_files(current), *([current] if current.exists() else [])]
 
@@ -133,7 +133,10 @@ def tail_offset(path: Path, lines: int) -> tuple[int, int]:
 
 
 def _full_line_ends(data: bytes, is_start: bool) -> list[int]:
-    """Return the offset after each full (tag F) CRI log line in ``data``."""
+    """Return the offset after each full (tag F) CRI log line in ``data``.
+
+    ``is_start`` says that ``data`` begins at the start of the file, so that its first line is not cut off.
+    """
     ends, offset = ([0] if is_start else []), 0
     for index, line in enumerate(data.split(b"\n")[:-1]):
         offset += len(line) + 1
@@ -146,7 +149,10 @@ def _full_line_ends(data: bytes, is_start: bool) -> list[int]:
 
 
 def tail_text(directory: Path, attempt: int, options: LogOptions) -> bytes:
-    """Return the last lines of a container instance's log."""
+    """Return the last ``options.tail_lines`` lines of a container's log, formatted for output.
+
+    ``directory`` is the container's log directory, and ``attempt`` the restart count of the instance to read.
+    """
     past, offset = _tail_place(directory, attempt, options.tail_lines)
     formatter = LineFormatter(options)
     text = b"".join(formatter.format(lines) for lines in past)
@@ -159,7 +165,10 @@ def tail_text(directory: Path, attempt: int, options: LogOptions) -> bytes:
 async def stream_log(
     directory: Path, attempt: int, options: LogOptions, clock: Clock, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    """Yield the formatted log in chunks. With ``follow``, continue until the container exits and all is read."""
+    """Yield the formatted log ``<attempt>.log`` of the container log ``directory``, in chunks.
+
+    With ``options.follow``, continue until ``is_running`` reports that the container has exited and all is read.
+    """
     left = options.limit_bytes
     async for piece in _pieces(directory, attempt, options, clock, is_running):
         if left is not None:
@@ -205,7 +214,10 @@ def _batches(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 def _tail_place(directory: Path, attempt: int, wanted: int | None) -> tuple[list[Iterable[bytes]], int]:
-    """Locate the last ``wanted`` log lines: return those in rotated files, and the offset in the current file."""
+    """Locate the last ``wanted`` log lines, or all if None.
+
+    Return the lines that are in rotated files, and the offset at which the rest begins in the current file.
+    """
     current = directory / f"{attempt}.log"
     rotated = rotated_files(current)
     if wanted is None:

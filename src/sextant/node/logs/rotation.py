@@ -28,7 +28,9 @@ class LogRotator:
         self._max_files = max_files
 
     async def rotate(self, path: Path, reopen: Callable[[], Awaitable[None]]) -> bool:
-        """Rotate the log at ``path`` if it is too large; ``reopen`` makes the runtime reopen it.
+        """Rotate the log at ``path`` if it is too large, and return whether it was rotated.
+
+        ``reopen`` makes the runtime reopen the log.
 
         Raises:
             CRIError: reopening failed, and the rename was undone.

@@ -80,7 +80,10 @@ class NodeCapacity:
             self._tree.set_limits(self._config.pods_cgroup, limits)
 
     def observe(self, image_dir: Path | None = None) -> dict[str, Observation]:
-        """Read every eviction signal that this machine has."""
+        """Read every eviction signal that this machine has, by signal name.
+
+        ``image_dir`` is a directory on the image file system, for the ``imagefs`` signals.
+        """
         found = {"memory.available": self._memory(), "pid.available": self._pids()}
         if pods := self._group_memory(self._config.pods_cgroup):
             found["allocatableMemory.available"] = pods

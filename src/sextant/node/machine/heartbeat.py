@@ -55,7 +55,10 @@ class NodeHeartbeat:
         self._written_at = 0.0
 
     async def register(self, version: JSONObject) -> None:
-        """Create or take over the Node and write its first status."""
+        """Create or take over the Node and write its first status.
+
+        ``version`` is the runtime's CRI Version response.
+        """
         self._version = version
         health = await self.look()
         await self._registration.register(_labels(version, health))

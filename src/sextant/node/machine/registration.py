@@ -123,7 +123,11 @@ def node_status(
     health: Health,
     resources: NodeCapacity | None = None,
 ) -> JSONObject:
-    """Return the Node's status without condition timestamps. ``runtime`` is the CRI Version response."""
+    """Return the Node's status without condition timestamps.
+
+    ``runtime`` is the CRI Version response, and ``images`` the CRI image list. ``resources`` supplies capacity and
+    allocatable; by default they follow the default kubelet configuration.
+    """
     resources = resources or NodeCapacity(KubeletConfiguration(), facts.data_dir, None)
     return {
         "capacity": _quantities(resources.capacity()),
@@ -192,7 +196,7 @@ def _image(image: JSONObject) -> JSONObject:
 
 
 def is_disk_full(free: int, total: int) -> bool:
-    """Whether less than 10% (the kubelet's threshold) and also less than 5 GiB is free."""
+    """Whether a disk's ``free`` bytes are below both 10% of ``total`` (the kubelet's threshold) and 5 GiB."""
     return free < min(total / 10, 5 << 30)
 
 

@@ -46,7 +46,14 @@ def pin_of(authority: x509.Certificate) -> str:
 
 
 async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> bytes:
-    """Return the CA certificates in ``cluster-info`` that match a pinned hash."""
+    """Return, in PEM, the CA certificates of the ``cluster-info`` ConfigMap whose public key hash is in ``pins``.
+
+    ``untrusted`` is a client for the API server, which is not verified yet.
+
+    Raises:
+        BootstrapError: no certificate matches.
+
+    """
     info = await untrusted.get(CONFIGMAPS, "cluster-info", "kube-public")
     try:
         cluster = yamlio.load(info["data"]["kubeconfig"].encode())["clusters"][0]["cluster"]
@@ -60,7 +67,10 @@ async def discover_authority(untrusted: RestClient, pins: Collection[str]) -> by
 
 
 def certificate_request(key: ec.EllipticCurvePrivateKey, node: str, serving: str = "") -> JSONObject:
-    """Return a CSR spec: a serving certificate for the address ``serving``, or else a client certificate."""
+    """Return a CertificateSigningRequest spec for the node named ``node``, with the private ``key``.
+
+    It requests a serving certificate if ``serving`` is an address, and a client certificate otherwise.
+    """
     subject = [
         x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes"),
         x509.NameAttribute(NameOID.COMMON_NAME, f"system:node:{node}"),
@@ -100,7 +110,7 @@ async def claim_range(client: RestClient, node: str, address: str) -> str:
 
 
 def renewal_time(certificate: bytes) -> float:
-    """Return the Unix time at 80% of the certificate's lifetime."""
+    """Return when to renew a PEM certificate: the Unix time at 80% of its lifetime."""
     parsed = x509.load_pem_x509_certificate(certificate)
     return 0.2 * parsed.not_valid_before_utc.timestamp() + 0.8 * parsed.not_valid_after_utc.timestamp()
 

@@ -130,7 +130,7 @@ class LocalPortPublisher:
         self._problems = {(service["metadata"]["uid"], message) for service, message in problems}
 
     async def _publish(self, route: _Route, host: Host) -> str:
-        """Start listening. Returns why that failed, or an empty string."""
+        """Start forwarding a local port to its Service. Return why that failed, or "" on success."""
         if route.local_port in self._reserved:
             return "the port is reserved for the cluster's own systems"
         if len(self._forwarders) >= MAX_PUBLISHED_PORTS:

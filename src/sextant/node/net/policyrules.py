@@ -65,7 +65,11 @@ class Cluster:
 
 
 def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str) -> str:
-    """Return the ``nft -f`` script that atomically replaces the table, or removes it if no local pod is selected."""
+    """Compile NetworkPolicies to an ``nft -f`` script that atomically replaces the policy table.
+
+    ``node`` is this node's name and ``bridge`` its pod bridge. If no policy selects a pod of this node, the script
+    removes the table.
+    """
     chains: dict[str, list[str]] = {}
     jumps: dict[str, dict[IPv4Network, list[str]]] = {way: {} for way in _SIDES}
     for number, policy in enumerate(policies):

@@ -42,7 +42,11 @@ NO_PROBES = Probes()
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A container instance to start. ``replaces`` is a created but never started instance to remove first."""
+    """A sync action that starts a container instance.
+
+    ``attempt`` is its restart count, and ``streak`` the restarts since the back-off was last reset. ``replaces`` is the
+    id of a created but never started instance to remove first.
+    """
 
     name: str
     attempt: int
@@ -92,7 +96,11 @@ class PodActions:
 def compute(
     pod: JSONMapping, observed: RuntimePodStatus, probes: Probes, now: float, started: float | None = None
 ) -> PodActions:
-    """Compute the sync actions of a pod that is not being deleted. ``started`` is the pod's start time."""
+    """Compute the sync actions of a pod that is not being deleted, like the kubelet's ``computePodActions``.
+
+    ``observed`` is the pod's runtime status. ``started`` is its start time, from which ``activeDeadlineSeconds``
+    counts.
+    """
     if _is_final(pod) or has_ended(pod, observed):
         return PodActions(finish=True)
     left = _time_left(pod, now, started)
@@ -132,7 +140,10 @@ def lost_exit_code(pod: JSONMapping, name: str) -> int | None:
 
 
 def is_done(pod: JSONMapping, container: JSONMapping, run: Container | None) -> bool:
-    """Whether a container has exited and will not restart, even if only the pod status records that."""
+    """Whether a container has exited and will not restart.
+
+    ``run`` is its latest instance. If that is None, the exit code recorded in the pod status decides.
+    """
     if run is not None:
         return run.is_over and not _restarts(pod, container, run)
     code = lost_exit_code(pod, container["name"])
@@ -140,7 +151,10 @@ def is_done(pod: JSONMapping, container: JSONMapping, run: Container | None) -> 
 
 
 def backoff_seconds(run: Container) -> float:
-    """Return the CrashLoopBackOff delay: 0, 10, 20 … 300 s. It resets after ten minutes of running."""
+    """Return the CrashLoopBackOff delay after the container instance ``run``: 0, 10, 20 … 300 s.
+
+    The delay resets after ten minutes of running.
+    """
     if run.streak == 0 or _was_good(run):
         return 0.0
     return float(min(FIRST_BACKOFF_SECONDS * 2.0 ** min(run.streak - 1, 16), MAX_BACKOFF_SECONDS))
@@ -213,7 +227,10 @@ def _has_post_start(container: JSONMapping) -> bool:
 
 
 def _start(pod: JSONMapping, name: str, last: Container | None) -> Start:
-    """Plan a container's start. The first one in a sandbox has no back-off, since a reboot is not a crash."""
+    """Plan the first start of the container ``name`` in a sandbox. ``last`` is its previous instance, if any.
+
+    There is no back-off, since a reboot is not a crash.
+    """
     if last is None:
         return Start(name, _lost_runs(pod, name))
     if last.state is State.CREATED:

@@ -44,7 +44,10 @@ def admit(pod: JSONMapping, others: Iterable[JSONMapping], node: JSONMapping) ->
 
 
 def forbidden_sysctl(pod: JSONMapping, allowed_unsafe: Sequence[str]) -> Rejection | None:
-    """Reject a pod with a forbidden sysctl. ``allowed_unsafe`` holds names or patterns such as ``net.core.*``."""
+    """Return an admission rejection if the pod sets a sysctl that is neither safe nor allowed; else None.
+
+    ``allowed_unsafe`` holds names or patterns such as ``net.core.*``.
+    """
     for sysctl in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
         name = dotted(sysctl["name"])
         if not any(fnmatchcase(name, dotted(pattern)) for pattern in (*_SAFE_SYSCTLS, *allowed_unsafe)):

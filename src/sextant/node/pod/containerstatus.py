@@ -44,7 +44,10 @@ class StatusInputs:
 def container_statuses(
     pod: Mapping[str, Any], containers: list[JSONObject], key: str, view: StatusInputs, *, is_init: bool = False
 ) -> list[JSONObject]:
-    """Return the container statuses for the pod status field ``key``."""
+    """Compute the API ContainerStatus of each of ``containers``.
+
+    ``key`` is the pod status field that holds their previous statuses, such as ``initContainerStatuses``.
+    """
     known = {entry["name"]: entry for entry in (pod.get("status") or {}).get(key) or ()}
     return [
         _ContainerView(pod, container, view, known.get(container["name"]) or {}, is_init).status()

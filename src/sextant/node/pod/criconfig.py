@@ -56,7 +56,10 @@ def pod_labels(pod: Mapping[str, Any]) -> dict[str, str]:
 def sandbox_config(
     pod: Mapping[str, Any], attempt: int, dns: DNSSettings, logs: Path, pods_cgroup: str = PODS_CGROUP
 ) -> JSONObject:
-    """Build a CRI PodSandboxConfig.
+    """Build a pod's CRI PodSandboxConfig.
+
+    ``attempt`` counts the pod's earlier sandboxes, ``logs`` locates the log directory, and ``pods_cgroup`` is the
+    parent cgroup of all pods.
 
     Raises:
         CRIError: the pod's FQDN exceeds the kernel's host name limit.
@@ -91,7 +94,10 @@ def hostname(pod: Mapping[str, Any]) -> str:
 
 
 def host_domain(pod: Mapping[str, Any], domain: str) -> str:
-    """Return the pod's DNS domain, or "" if it has no subdomain."""
+    """Return the pod's DNS domain, ``<subdomain>.<namespace>.svc.<domain>``.
+
+    It is "" if the pod has no subdomain or sets ``hostnameOverride``.
+    """
     spec = pod["spec"]
     if spec.get("hostnameOverride") or not spec.get("subdomain"):
         return ""
@@ -190,9 +196,11 @@ def _ending_notes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[
 
 
 def linux_resources(pod: Mapping[str, Any], container: Mapping[str, Any], memory_capacity: int) -> JSONObject:
-    """Return CPU shares from the request, CPU quota and memory from the limits, and the QoS class's OOM score.
+    """Return a container's CRI LinuxContainerResources.
 
-    A container without a limit inherits the pod's, since programs size themselves by their own cgroup.
+    CPU shares come from the request, CPU quota and memory from the limits. The OOM score depends on the QoS class and
+    on ``memory_capacity``, the node's memory in bytes. A container without a limit inherits the pod's, since programs
+    size themselves by their own cgroup.
     """
     whole = (pod["spec"].get("resources") or {}).get("limits") or {}
     resources = container.get("resources") or {}
@@ -278,7 +286,10 @@ def _with_annotated_profile(pod: Mapping[str, Any], container: Mapping[str, Any]
 
 
 def _container_security(spec: Mapping[str, Any], container: Mapping[str, Any], target_id: str) -> JSONObject:
-    """Return the effective security context: the container's settings override the pod's."""
+    """Return a container's CRI security context, in which its settings override those of the pod ``spec``.
+
+    ``target_id`` is the id of an ephemeral container's target container.
+    """
     pod_level, own = spec.get("securityContext") or {}, container.get("securityContext") or {}
     merged = {**pod_level, **own}
     capabilities = own.get("capabilities") or {}

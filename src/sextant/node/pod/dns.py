@@ -30,7 +30,7 @@ def dns_config(pod: Mapping[str, Any], dns: DNSSettings) -> JSONObject:
 
 
 def dns_problems(pod: Mapping[str, Any], dns: DNSSettings) -> list[str]:
-    """Return event messages for the DNS settings that had to be dropped."""
+    """Return Event messages for the name servers and search domains that exceed resolver limits and are dropped."""
     return _formed(pod, dns)[1]
 
 

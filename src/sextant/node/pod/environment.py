@@ -40,10 +40,10 @@ def environment(
     node: JSONMapping,
     files: Mapping[tuple[str, str, str], str] | None = None,
 ) -> dict[str, str]:
-    """Return a container's environment variables: Service variables, then ``envFrom``, then ``env``.
+    """Return a container's environment variables: the Service variables ``services``, then ``envFrom``, then ``env``.
 
-    Later ones override earlier ones and may refer to them. ``files`` has the ``fileKeyRef`` values by volume, path and
-    key.
+    Later ones override earlier ones and may refer to them. ``source`` looks up ConfigMaps and Secrets, and ``node``
+    supplies defaults for ``resourceFieldRef``. ``files`` has the ``fileKeyRef`` values by volume, path and key.
 
     Raises:
         EnvironmentSourceError: a referenced source that is not optional does not exist.

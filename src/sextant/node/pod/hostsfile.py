@@ -21,7 +21,10 @@ _LOOPBACK = (
 
 
 def hosts_text(pod: Mapping[str, Any], addresses: Sequence[str], domain: str, host_file: str = "") -> str:
-    """Return the hosts file. A host-network pod gets the host's file plus its ``hostAliases``."""
+    """Return the text of a pod's ``/etc/hosts``, given its IP ``addresses`` and the cluster ``domain``.
+
+    A host-network pod gets ``host_file``, the text of the host's file, plus the pod's ``hostAliases``.
+    """
     spec = pod["spec"]
     lines = [_HOST_HEADER, host_file.rstrip("\n")] if spec.get("hostNetwork") else [*_LOOPBACK]
     if not spec.get("hostNetwork"):
@@ -39,7 +42,11 @@ def hosts_text(pod: Mapping[str, Any], addresses: Sequence[str], domain: str, ho
 def hosts_mount(
     pod: Mapping[str, Any], container: Mapping[str, Any], addresses: Sequence[str], domain: str, pod_dir: Path
 ) -> list[JSONObject]:
-    """Write the pod's hosts file and return its CRI mount, unless the container mounts ``/etc/hosts`` itself."""
+    """Write the pod's hosts file into ``pod_dir`` and return a list with its CRI mount.
+
+    The list is empty if the container mounts ``/etc/hosts`` itself. ``addresses`` are the pod's IPs, and ``domain`` is
+    the cluster domain.
+    """
     paths = {volume_mount["mountPath"].rstrip("/") for volume_mount in container.get("volumeMounts") or ()}
     if CONTAINER_PATH in paths:
         return []

@@ -41,7 +41,10 @@ def with_sizes(pod: JSONObject, sizes: Sizes) -> JSONObject:
 
 
 def needs_restart(container: Mapping[str, Any], before: JSONObject) -> bool:
-    """Whether a changed resource requires a container restart."""
+    """Whether resizing a container from the resources ``before`` to those in its spec requires a restart.
+
+    It does if a changed resource has the resize policy ``RestartContainer``.
+    """
     after = container.get("resources") or {}
     fixed = [
         resize_policy["resourceName"]

@@ -16,7 +16,7 @@ def amount(resource: str, text: str | float) -> int:
 
 
 def pod_amounts(spec: JSONMapping, which: str) -> Amounts:
-    """Return a pod's effective requests or limits.
+    """Return a pod's effective resources; ``which`` is "requests" or "limits".
 
     That is the larger of the sum of containers and sidecars, and any init container plus the sidecars before it. A
     limit exists only if every container, including init containers, has one.

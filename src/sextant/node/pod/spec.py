@@ -55,7 +55,7 @@ def container_hash(container: JSONMapping) -> str:
 
 
 def rule_action(container: JSONMapping, exit_code: int) -> str:
-    """Return the action of the first matching restart rule, or ""."""
+    """Return the action of the container's first ``restartPolicyRules`` entry that matches ``exit_code``, or ""."""
     for rule in container.get("restartPolicyRules") or ():
         codes = rule.get("exitCodes") or {}
         if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):

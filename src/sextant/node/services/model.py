@@ -79,7 +79,11 @@ def is_ipv4(text: str) -> bool:
 def endpoints_of(
     slices: Iterable[JSONMapping], port_name: str, protocol: str, wanted: Callable[[JSONMapping], bool] | None = None
 ) -> Iterator[Endpoint]:
-    """Yield a named port's ready (or ``wanted``) endpoints. The port number may differ between EndpointSlices."""
+    """Yield the endpoints that the EndpointSlices list for a Service port.
+
+    ``wanted`` is a predicate that selects endpoints; by default, the ready ones. The port number may differ between
+    EndpointSlices.
+    """
     is_wanted = wanted or takes_traffic
     for endpoint_slice in slices:
         for port in endpoint_slice.get("ports") or ():

@@ -104,7 +104,10 @@ def removal() -> str:
 
 # ------------------------------------------------------------------------------------------------------------- the text
 def _declarations(table: Table, known: Iterable[str] = ()) -> list[str]:
-    """Return nft declarations of maps, sets and chains. An existing base chain's hook cannot be redeclared."""
+    """Return the nft declarations of a table's maps, sets and chains.
+
+    Chains named in ``known`` already exist and are declared without their hook, which cannot be redeclared.
+    """
     lines = [f"  {text}" for text in MAPS.values()]
     for name, seconds in table.sticky.items():
         lines.append(f"  set {name} {{ type ipv4_addr; flags dynamic,timeout; timeout {seconds}s; }}")
@@ -166,7 +169,10 @@ def _outside(port: ServicePort, node_name: str) -> Sequence[Endpoint]:
 
 
 def _entry(port: ServicePort, outside: Sequence[Endpoint]) -> list[str]:
-    """Return the rules for external traffic. Unless it stays local, it is masqueraded so replies return this way."""
+    """Return a Service port's nftables rules that balance external traffic over the endpoints ``outside``.
+
+    Except under ``externalTrafficPolicy: Local``, the traffic is masqueraded so that replies return through this node.
+    """
     if port.local_only:
         return _balance(port, outside)
     choice = _balance(port, outside) if port.elsewhere else [f"goto {_chain(port)}"]

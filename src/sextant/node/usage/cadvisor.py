@@ -57,7 +57,11 @@ def container_metrics(
     tree: CgroupTree | None,
     pods_cgroup: str = PODS_CGROUP,
 ) -> str:
-    """Render ``/metrics/cadvisor``. ``pods`` are API objects, and ``stats`` the runtime's PodSandboxStats."""
+    """Render ``/metrics/cadvisor`` from the node's ``usage`` and its number of ``cpus``.
+
+    ``pods`` are API objects, ``stats`` the runtime's PodSandboxStats, and ``pods_cgroup`` the parent cgroup of all
+    pods.
+    """
     samples = Samples()
     samples.add("machine_cpu_cores", "gauge", cpus)
     samples.add("machine_memory_bytes", "gauge", usage.memory_total)

@@ -41,7 +41,7 @@ def block_io(tree: CgroupTree, path: str) -> Iterator[Reading]:
 
 
 def packets(tree: CgroupTree, path: str, interface: str) -> Iterator[Reading]:
-    """Read an interface's packet counters through a process of the cgroup."""
+    """Yield the packet counters of a network ``interface``, as seen by a process in the cgroup ``path``."""
     for pid in tree.pids(path)[:1]:
         for name, *columns in _rows(Path(f"/proc/{pid}/net/dev")):
             if name == f"{interface}:":

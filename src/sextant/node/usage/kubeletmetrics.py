@@ -21,7 +21,10 @@ _RUNNING = {"running": "running", "terminated": "exited", "waiting": "created"}
 def kubelet_metrics(
     name: str, pods: Iterable[JSONMapping], counts: RuntimeOperationMetrics, claims: Iterable[tuple[str, str, Path]]
 ) -> str:
-    """Render ``/metrics``. ``claims`` holds the namespace, name and path of each PVC in use."""
+    """Render the kubelet's ``/metrics`` for the node ``name``.
+
+    ``counts`` holds the metrics of CRI calls, and ``claims`` the namespace, name and path of each PVC in use.
+    """
     samples, pods = Samples(), list(pods)
     samples.add("kubelet_node_name", "gauge", 1, {"node": name})
     running = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]

@@ -49,7 +49,11 @@ def read_node_usage(place: Path, proc: Path = Path("/proc")) -> NodeUsage:
 def summary(
     name: str, usage: NodeUsage, cpu_rate: int, pods: Iterable[JSONObject], stats: Iterable[JSONObject], now: float
 ) -> JSONObject:
-    """Build the ``/stats/summary`` document. ``pods`` are API objects, and ``stats`` the runtime's PodSandboxStats."""
+    """Build the ``/stats/summary`` document for the node ``name``.
+
+    ``cpu_rate`` is the node's CPU usage in nanocores. ``pods`` are API objects, and ``stats`` the runtime's
+    PodSandboxStats.
+    """
     by_uid = {(pod["metadata"]["uid"]): pod for pod in pods}
     total, used, free = usage.disk
     disk = {"time": rfc3339(now), "capacityBytes": total, "usedBytes": used, "availableBytes": free}
@@ -135,7 +139,10 @@ def _time(nanoseconds: Any) -> str:
 
 # ----------------------------------------------------------------------------------------------------------- as metrics
 def resource_metrics(document: JSONObject, starts: Mapping[tuple[str, str, str], float]) -> str:
-    """Render ``/metrics/resource`` from a Summary. ``starts`` holds Unix times by namespace, pod and container."""
+    """Render ``/metrics/resource`` from a ``/stats/summary`` document.
+
+    ``starts`` holds container start times in Unix seconds, by namespace, pod and container.
+    """
     lines = Samples()
     node = document["node"]
     lines.add("node_cpu_usage_seconds_total", "counter", node["cpu"]["usageCoreNanoSeconds"] / NANO)

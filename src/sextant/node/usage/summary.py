@@ -50,7 +50,10 @@ class StatsProvider:
         return summary(self._config.name, usage, rate, self._pods(), stats, self._clock.now())
 
     async def text(self, which: str) -> bytes:
-        """Render one of the endpoints in ``METRICS``."""
+        """Render a metrics endpoint in the Prometheus text format.
+
+        ``which`` names it, such as "resource" or "cadvisor".
+        """
         if which == "resource":
             document = await self.summary()
             return resource_metrics(document, _starts(document)).encode()

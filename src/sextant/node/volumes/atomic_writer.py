@@ -31,9 +31,10 @@ def check_path(path: str) -> None:
 
 
 def write_payload(target: Path, files: Mapping[str, PayloadFile], group: int | None = None) -> bool:
-    """Make ``target`` hold exactly ``files``. Returns whether anything changed.
+    """Atomically make the directory ``target`` hold exactly ``files``; return whether anything changed.
 
-    User-visible names are links into ``..data``, itself a link that one rename moves from the old set to the new.
+    ``group`` is the pod's ``fsGroup``, if any. User-visible names are links into ``..data``, itself a link that one
+    rename moves from the old set of files to the new.
     """
     for path in files:
         check_path(path)

@@ -67,7 +67,9 @@ class PodCertificates:
         self._records: dict[tuple[str, str, int], _Record] = {}
 
     async def bundle(self, pod: Mapping[str, Any], node: Mapping[str, Any], place: tuple[str, int]) -> Bundle:
-        """Return the key and chain for the source at ``place`` (volume, index). The old ones are served during renewal.
+        """Return the key and certificate chain of a podCertificate volume source, requesting them if needed.
+
+        ``place`` is the volume's name and the source's index in it. During a renewal the old certificate is returned.
 
         Raises:
             VolumePendingError: the signer has not issued the certificate yet.

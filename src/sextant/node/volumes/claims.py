@@ -75,9 +75,10 @@ def persistent_directory(data_dir: Path) -> Path:
 
 
 def is_provisioned(volume: JSONMapping, own: Path) -> bool:
-    """Whether Sextant provisioned this local PersistentVolume, in a volumes directory such as ``own``.
+    """Whether Sextant provisioned this local PersistentVolume. No I/O.
 
-    The data directory may have moved since. No I/O.
+    ``own`` is this node's directory of provisioned volumes. The volume's path need not be below it, since the data
+    directory may have moved.
     """
     metadata, path = volume["metadata"], Path((volume["spec"].get("local") or {}).get("path") or "")
     provisioner = (metadata.get("annotations") or {}).get("pv.kubernetes.io/provisioned-by")
@@ -97,7 +98,10 @@ def host_directory(volume: JSONMapping, own: Path | None) -> Path | None:
 
 
 def local_place(volume: JSONMapping, own: Path) -> Path:
-    """Return a ``local`` volume's path. A volume that this node provisions is created below ``own``."""
+    """Return the host path of a ``local`` PersistentVolume.
+
+    If it belongs in ``own``, this node's directory of provisioned volumes, it is created there.
+    """
     name, place = volume["metadata"]["name"], host_directory(volume, own)
     assert place is not None, "the volume is local"
     if place == own / name:

@@ -41,7 +41,10 @@ class CSIVolumes:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def publish(self, spec: JSONMapping, context: Context, *, read_only: bool = False) -> Path:
-        """Publish a persistent or inline CSI volume and return its target path."""
+        """Mount a CSI volume for a pod (NodePublishVolume) and return its target path.
+
+        ``spec`` is a PersistentVolume's spec or an inline volume; either has a ``csi`` field.
+        """
         source, uid = spec["csi"], context.pod["metadata"]["uid"]
         target = self._pods / str(uid) / _IN_POD / context.volume / "mount"
         policy = (await context.objects.get("CSIDriver", "", source["driver"]) or {}).get("spec") or {}
@@ -125,7 +128,10 @@ def _remove_empty(*directories: Path) -> None:
 
 
 async def _request(spec: JSONMapping, context: Context, policy: JSONMapping, driver: Driver) -> JSONObject:
-    """Return the fields shared by the stage and publish requests."""
+    """Return the fields shared by the CSI NodeStageVolume and NodePublishVolume requests.
+
+    ``spec`` is the volume's spec, and ``policy`` the spec of its CSIDriver object.
+    """
     source = spec["csi"]
     handle = source.get("volumeHandle")
     life = "Persistent" if handle else "Ephemeral"
@@ -188,7 +194,10 @@ def _group(context: Context) -> int | None:
 
 
 def _is_group_ours(spec: JSONMapping, policy: JSONMapping, driver: Driver) -> bool:
-    """Whether the node, rather than the driver, must apply the pod's ``fsGroup``."""
+    """Whether the node, rather than the CSI driver, must apply the pod's ``fsGroup``.
+
+    ``spec`` is the volume's spec, and ``policy`` the spec of its CSIDriver object.
+    """
     rule = policy.get("fsGroupPolicy")
     if "VOLUME_MOUNT_GROUP" in driver.capabilities or rule == "None":
         return False

@@ -45,9 +45,11 @@ def file_variables(container: JSONMapping, volumes: Mapping[str, Path]) -> dict[
 
 
 def value_in(text: str, key: str) -> str:
-    """Return the first value of ``key`` in an env file, or "".
+    """Return the first value of ``key`` in the ``text`` of an env file, or "" if there is none.
 
-    Raises ``ValueError`` if an earlier line is malformed.
+    Raises:
+        ValueError: an earlier line is malformed.
+
     """
     text, at = text.replace("\r\n", "\n"), 0
     while at < len(text):

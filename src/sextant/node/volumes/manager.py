@@ -143,10 +143,10 @@ def container_mounts(
     read_only: Collection[str] = (),
     images: Mapping[str, JSONObject] = MappingProxyType({}),
 ) -> list[JSONObject]:
-    """Return a container's CRI mounts: its volumeMounts, and its termination message file.
+    """Return a container's CRI mounts: its volumeMounts, and the termination message file of instance ``attempt``.
 
-    Volumes named in ``read_only`` are mounted read-only regardless of the volumeMount. ``images`` holds the image
-    volumes.
+    ``volumes`` holds host paths and ``images`` the image volumes, both by volume name. ``env`` expands ``subPathExpr``.
+    Volumes named in ``read_only`` are mounted read-only regardless of the volumeMount.
     """
     mounts = []
     for index, wanted in enumerate(container.get("volumeMounts") or ()):
@@ -188,7 +188,7 @@ def _image_mount(wanted: Mapping[str, Any], image: JSONObject, env: Mapping[str,
 
 
 def _part(wanted: Mapping[str, Any], env: Mapping[str, str]) -> str:
-    """Return a volumeMount's expanded subPath, or "" for the whole volume."""
+    """Return the subPath of the volumeMount ``wanted``, or "" for the whole volume. ``env`` expands ``subPathExpr``."""
     if not (expression := wanted.get("subPathExpr")):
         return wanted.get("subPath") or ""
     part = expand(expression, env)
@@ -230,7 +230,11 @@ def _memory_bound(context: Context) -> int:
 
 
 def _empty_dir(place: Path, source: Mapping[str, Any], group: int | None, memory_bound: int = 0) -> None:
-    """Create an emptyDir writable by all of the pod's users; a tmpfs if its medium is Memory."""
+    """Create an emptyDir at ``place``, writable by all of the pod's users.
+
+    If the medium in ``source`` is Memory, it is a tmpfs of at most ``memory_bound`` bytes. ``group`` is the pod's
+    ``fsGroup``, if any.
+    """
     is_memory = source.get("medium") == "Memory"
     if place.is_dir() and (not is_memory or place.is_mount()):
         return

@@ -56,9 +56,9 @@ class VolumeReclaimer:
 
 
 def is_to_go(volume: JSONObject, node: str, own: Path) -> bool:
-    """Whether this node must delete a PersistentVolume: provisioned here, released, and reclaim policy Delete.
+    """Whether the node ``node`` must delete a PersistentVolume: provisioned there, released, and reclaim policy Delete.
 
-    No I/O.
+    ``own`` is the node's directory of provisioned volumes. No I/O.
     """
     return (
         is_provisioned(volume, own)

@@ -42,7 +42,10 @@ class Objects(Protocol):
         ...
 
     async def token(self, pod: JSONMapping, audience: str, seconds: int) -> str:
-        """Return a service account token bound to the pod, with at least 20% of its lifetime left."""
+        """Return a service account token bound to the pod, with at least 20% of its lifetime left.
+
+        ``seconds`` is the lifetime to request.
+        """
         ...
 
 
@@ -173,7 +176,10 @@ async def _certificate(wanted: JSONMapping, index: int, context: Context) -> dic
 
 
 def _owned_file(data: bytes, mode: int, pod: JSONMapping, user: int | None) -> PayloadFile:
-    """Return a file restricted to the pod's single user or its fsGroup, if either is known."""
+    """Return a volume file with mode 0600 if it has an owner or the pod has an ``fsGroup``, else with ``mode``.
+
+    The owner is ``user``, or else the ``runAsUser`` that all of the pod's containers share.
+    """
     spec = pod["spec"]
     pod_level = spec.get("securityContext") or {}
     contexts = [

@@ -83,7 +83,10 @@ def _make_directory(parent: int, name: str, mode: int) -> None:
 
 
 def bind(volume: Path, sub: str, place: Path) -> Path:
-    """Bind-mount a subPath at ``place`` and return it. Without mount privileges, return the validated path."""
+    """Bind-mount the subPath ``sub`` of ``volume`` at ``place``, and return the path to mount into the container.
+
+    That is ``place``; without root, nothing is mounted and it is the validated subPath itself.
+    """
     part = open_beneath(volume, sub)
     try:
         if os.geteuid() != 0:

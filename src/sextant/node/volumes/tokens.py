@@ -35,7 +35,10 @@ class TokenCache:
         self._tokens: dict[tuple[str, str, int], _Token] = {}
 
     async def token(self, pod: Mapping[str, Any], audience: str, seconds: int) -> str:
-        """Return a valid token for the pod's service account, from the cache if possible."""
+        """Return a valid token for the pod's service account, from the cache if possible.
+
+        ``seconds`` is the lifetime to request.
+        """
         key = (pod["metadata"]["uid"], audience, seconds)
         known = self._tokens.get(key)
         if known is None or self._clock.now() >= known.renew_at:
@@ -45,7 +48,10 @@ class TokenCache:
     async def _renewed(
         self, key: tuple[str, str, int], known: _Token | None, pod: Mapping[str, Any], audience: str, seconds: int
     ) -> _Token:
-        """Request a new token. If that fails, keep using the old one until it expires."""
+        """Request a new service account token for the cache entry ``key``.
+
+        If that fails, return the cached token ``known`` as long as it has not expired.
+        """
         try:
             async with timeout(self._clock, REQUEST_SECONDS):
                 fresh = await self._request(pod, audience, seconds)

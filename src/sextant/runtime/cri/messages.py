@@ -66,7 +66,10 @@ def container_status(container: Container, images: ImageStore) -> dict[str, Any]
 
 
 def matches(item: dict[str, Any], given: dict[str, Any]) -> bool:
-    """Whether a sandbox or container matches the common fields of a CRI list filter. An id prefix matches too."""
+    """Whether a sandbox or container, as a CRI message, matches the common fields of the CRI list filter ``given``.
+
+    An id prefix matches too.
+    """
     if given.get("id") and not str(item["id"]).startswith(str(given["id"])):
         return False
     wanted = _wanted_state(given, item)
@@ -79,7 +82,10 @@ def matches(item: dict[str, Any], given: dict[str, Any]) -> bool:
 
 
 def _wanted_state(given: dict[str, Any], item: dict[str, Any]) -> str:
-    """Return the state that a filter selects. proto3 omits the zero enum value from the state message."""
+    """Return the state that the CRI list filter ``given`` selects, or "" for any state.
+
+    proto3 omits the zero enum value, so an empty state means created if ``item`` is a container, else ready.
+    """
     value = given.get("state")
     if value is None:
         return ""

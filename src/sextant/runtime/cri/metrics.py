@@ -67,7 +67,10 @@ def descriptors() -> list[JSONObject]:
 
 
 def render(samples: Iterable[Sample], sandbox: Sandbox, container: Container | None) -> list[JSONObject]:
-    """Return CRI ``Metric`` messages. They have no timestamp, because they are collected on demand."""
+    """Convert samples to CRI ``Metric`` messages, labelled for ``container``, or for the sandbox if that is None.
+
+    They have no timestamp, because they are collected on demand.
+    """
     labels = ["", sandbox.cgroup_parent, "", sandbox.id]
     if container is not None:
         image = container.config["image"].get("userSpecifiedImage") or container.image_id

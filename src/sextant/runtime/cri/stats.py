@@ -38,7 +38,7 @@ class StatsService:
         return document | {"writableLayer": self._layer(container)}
 
     def sandbox(self, sandbox: Sandbox) -> dict[str, Any]:
-        """Render a ``PodSandboxStats``."""
+        """Return a sandbox's resource usage as a CRI ``PodSandboxStats`` message."""
         containers = [c for c in self._state.containers_of(sandbox.id) if c.state == RUNNING]
         linux: dict[str, Any] = {"containers": [self.container(c) for c in containers]}
         if sandbox.cgroup_parent and self._cgroups.exists(sandbox.cgroup_parent):
@@ -107,7 +107,7 @@ class StatsService:
         return {"timestamp": self.now(), "defaultInterface": default, "interfaces": interfaces}
 
     def metrics(self, sandbox: Sandbox) -> dict[str, Any]:
-        """Render a ``PodSandboxMetrics``."""
+        """Return the metrics of a sandbox and its running containers as a CRI ``PodSandboxMetrics`` message."""
         containers = []
         for container in (
             container for container in self._state.containers_of(sandbox.id) if container.state == RUNNING

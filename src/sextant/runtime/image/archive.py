@@ -43,9 +43,10 @@ class _Contents:
 
 
 def import_archive(archive: Path, content: ContentStore, host: Platform, name: str = "") -> list[tuple[str, list[str]]]:
-    """Store the archive's content; returns (manifest digest, references) for each image in it that fits ``host``.
+    """Import an image archive into the content store.
 
-    ``name`` names an image that the archive itself leaves without one.
+    Return the manifest digest and references of each image that can run on the platform ``host``. ``name`` is given to
+    an image that has no name in the archive.
     """
     staging = Path(tempfile.mkdtemp(dir=content.ingests, prefix="archive-"))
     try:

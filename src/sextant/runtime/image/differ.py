@@ -26,10 +26,10 @@ class Differ:
         self._workers = asyncio.Semaphore(max(2, os.cpu_count() or 1))
 
     async def apply(self, blob: Path, target: Path, diff_id: str, download: Download | None = None) -> JSONObject:
-        """Unpack a layer into the empty ``target``; return its ``size`` and ``implied`` directories.
+        """Unpack the layer ``blob`` into the empty ``target``; return its ``size`` and ``implied`` directories.
 
         The result is in overlayfs format. Implied directories are parents that have no entry of their own in the
-        archive.
+        archive. With ``download``, the blob is read while it is still downloading.
 
         Raises:
             ImageError: the layer is damaged, or does not have the digest ``diff_id`` when uncompressed.
@@ -40,7 +40,11 @@ class Differ:
 
 
 async def run_unpack_worker(blob: Path, target: Path, diff_id: str, download: Download | None = None) -> dict[str, Any]:
-    """Unpack one layer in a process of its own."""
+    """Unpack the layer ``blob`` into ``target`` in a worker process, verifying its uncompressed digest ``diff_id``.
+
+    With ``download``, the blob is read while it is still downloading. Return the layer's ``size`` and its ``implied``
+    directories, which have no tar entry.
+    """
     request: JSONObject = {"blob": str(blob), "target": str(target), "diffID": diff_id}
     if download:
         request |= {"ingest": str(download.ingest), "size": download.size}

@@ -111,7 +111,13 @@ class Snapshotter:
         return path
 
     def commit_layer(self, path: Path, chain_id: str, parent: str, applied: dict[str, Any]) -> Snapshot:
-        """Commit an unpacked layer as the snapshot ``chain_id``. Its parent must already be committed."""
+        """Commit the layer unpacked at ``path`` as the snapshot ``chain_id``.
+
+        The snapshot ``parent`` must be committed.
+
+        ``applied`` is the result of unpacking: the layer's ``size``, and the ``implied`` directories that had no tar
+        entry.
+        """
         if chain_id in self._snapshots:
             self.abandon(path)
             return self._snapshots[chain_id]
@@ -160,7 +166,10 @@ class Snapshotter:
         return target
 
     def mount_mapped(self, key: str, user_namespace: Path, owner: tuple[int, int], target: Path) -> None:
-        """Move an unused writable snapshot to ``target`` as an idmapped mount for the user namespace."""
+        """Move the unused writable snapshot ``key`` to ``target``, as an idmapped mount for ``user_namespace``.
+
+        ``owner`` is the host UID and GID that the overlay's writable directory is given.
+        """
         snapshot = self._snapshots[key]
         own = self.directory / str(snapshot.number)
         if not self.use_overlay:

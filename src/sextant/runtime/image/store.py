@@ -150,7 +150,10 @@ class ImageStore:
             check_config(config.os, config.architecture, config.variant, self._host)
 
     def add(self, manifest_digest: str, references: Iterable[str]) -> Image:
-        """Register an unpacked image. A tag that pointed to another image moves to this one."""
+        """Register an unpacked image under the names ``references``.
+
+        A tag that named another image moves to this one.
+        """
         image = self.describe(manifest_digest)
         for reference in references:
             self._name(image, reference)

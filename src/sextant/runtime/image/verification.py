@@ -26,10 +26,13 @@ _REASON_BYTES = 1 << 15
 
 
 class ImageVerifier(Protocol):
-    """The plug-in type ``image-verifier``."""
+    """The interface of ``image-verifier`` plug-ins, which accept or reject an image before it is pulled."""
 
     async def verify(self, reference: Reference, descriptor: Descriptor, fetcher: Fetcher) -> None:
-        """Verify the manifest or index that ``reference`` resolved to. Raise ``VerificationError`` to reject it."""
+        """Verify the manifest or index (``descriptor``) that ``reference`` resolved to.
+
+        ``fetcher`` reads the image's repository, for signatures. Raise ``VerificationError`` to reject the image.
+        """
         ...
 
 

@@ -43,7 +43,10 @@ def serve(directory: str, ready: int) -> None:
 
 
 def become_monitor(directory: str, ready: int) -> None:
-    """Run the monitor and never return. Its pid, or the start-up error, is written to ``ready``."""
+    """Run the pod monitor of the sandbox ``directory`` and never return.
+
+    Its pid, or the start-up error, is written to the file descriptor ``ready``.
+    """
     try:
         serve(directory, ready)
     except BaseException as problem:  # noqa: BLE001 - reported to the starter, or to monitor.log once detached

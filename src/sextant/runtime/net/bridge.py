@@ -186,7 +186,10 @@ table ip {self.table} {{
     async def attach(
         self, pod: str, netns: Path, ports: list[dict[str, Any]], config: dict[str, Any] | None = None
     ) -> str:
-        """Connect a pod's namespace; returns its address."""
+        """Connect the network namespace ``netns`` of the sandbox ``pod`` to the bridge, and return its IP.
+
+        ``ports`` are its CRI port mappings. ``config`` is unused.
+        """
         del config
         if self.problem:
             raise UnavailableError(self.problem)
@@ -213,7 +216,10 @@ table ip {self.table} {{
             raise UnavailableError(f"host ports need nftables: {self.masquerade_problem}")
 
     def restore(self, pod: str, address: str, ports: list[dict[str, Any]]) -> None:
-        """Recover a pod attached before a restart; ``start`` then writes its rules."""
+        """Recover the host ports of a pod attached before a runtime restart; ``start`` writes their rules.
+
+        ``pod`` is the sandbox id, ``address`` its IP, and ``ports`` its CRI port mappings.
+        """
         rules = [_host_port_rule(port, address) for port in ports if int(port.get("hostPort") or 0)]
         if rules:
             self._host_ports[pod] = rules
@@ -246,7 +252,11 @@ table ip {self.table} {{
         self.pool.release(pod)
 
     async def _forget_flows(self, server: str, host_ports: AbstractSet[int], *, gone: str = "") -> None:
-        """Delete stale UDP conntrack entries, so that host ports reach the pod that now owns them."""
+        """Delete stale UDP conntrack entries, so that host ports reach the pod that now owns them.
+
+        Stale are the entries for ``host_ports`` that do not lead to the pod IP ``server``, and all that lead to the IP
+        ``gone``.
+        """
         own = local_addresses()
 
         def is_stale(flow: Flow) -> bool:

@@ -20,14 +20,14 @@ Run = Callable[..., Awaitable[Outcome]]
 async def let_through(bridge: str, run: Run = run_program) -> bool:
     """Add host firewall rules that accept traffic forwarded from and to ``bridge``, if it would be dropped.
 
-    Return True if a rule was added.
+    ``run`` runs the nft and iptables commands. Return True if a rule was added.
     """
     by_nft = await _let_through_nft(bridge, run)
     return await _let_through_legacy(bridge, run) or by_nft
 
 
 async def take_back(bridge: str, run: Run = run_program) -> None:
-    """Remove the host firewall rules that ``let_through`` added for ``bridge``."""
+    """Remove the host firewall rules that accept the forwarded traffic of ``bridge``. ``run`` runs the commands."""
     if find_program("nft"):
         for chain in (DOCKER_CHAIN, "FORWARD"):
             for handle in re.findall(rf'[io]ifname "{bridge}" .*accept # handle (\d+)', await _listing(chain, run)):

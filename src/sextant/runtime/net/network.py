@@ -17,7 +17,10 @@ class PodNetwork(Protocol):
         ...
 
     def restore(self, pod: str, address: str, ports: list[JSONObject]) -> None:
-        """Recover a pod attached before a restart. Called before ``start``."""
+        """Recover a pod that was attached before a runtime restart. Called before ``start``.
+
+        ``pod`` is the sandbox id, ``address`` its IP, and ``ports`` its CRI port mappings.
+        """
         ...
 
     async def start(self) -> None: ...
@@ -25,7 +28,10 @@ class PodNetwork(Protocol):
     async def set_pod_cidr(self, cidr: str) -> None: ...
 
     async def attach(self, pod: str, netns: Path, ports: list[JSONObject], config: JSONObject | None = None) -> str:
-        """Connect a sandbox's network namespace to the pod network and return its IP. ``config`` is its CRI config."""
+        """Connect the network namespace ``netns`` of the sandbox ``pod`` to the pod network, and return its IP.
+
+        ``ports`` are the sandbox's CRI port mappings, and ``config`` is its PodSandboxConfig.
+        """
         ...
 
     async def detach(self, pod: str) -> None:

@@ -72,7 +72,7 @@ class Plugins(dict[str, Any]):
         return {plugin.id: plugin.reason for plugin in self._members if plugin.status == "error"}
 
     def single(self, id_: str = "") -> Any:
-        """Return the plug-in with this id, or the only one of the type.
+        """Return the running plug-in with this id or, if ``id_`` is "", the only one of the type.
 
         Raises:
             PluginError: there is none, or several.

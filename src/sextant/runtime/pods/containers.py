@@ -285,7 +285,10 @@ class ContainerService:
         self._state.publish("CONTAINER_STOPPED_EVENT", container, self._now())
 
     async def on_exit(self, container: Container, document: dict[str, Any]) -> None:
-        """Record the exit of a container's init process and release its kernel resources."""
+        """Record the exit of a container's init process and release its kernel resources.
+
+        ``document`` is the exit status that the pod monitor reported.
+        """
         async with self._starting.hold(container.id):
             await self._note_exit(container, document)
 
@@ -360,7 +363,10 @@ class ContainerService:
             self._set_not_ready(sandbox)
 
     async def _reconcile(self, sandbox: Sandbox, known: dict[str, dict[str, Any]]) -> None:
-        """Update the records with what the monitor saw while the runtime was disconnected."""
+        """Update a sandbox's container records with what happened while the runtime was disconnected.
+
+        ``known`` is the pod monitor's state of each container, by id.
+        """
         for container in self._state.containers_of(sandbox.id):
             seen = known.get(container.id)
             if seen is not None and seen["exit"]:
@@ -485,7 +491,7 @@ class ContainerService:
     # --- while it runs --------------------------------------------------------------------------------------------
 
     async def update_resources(self, container: Container, linux: dict[str, Any]) -> None:
-        """Update a container's resource limits.
+        """Update a container's resource limits to ``linux``, a CRI LinuxContainerResources.
 
         They are saved in its config, so a created container starts with them.
         """

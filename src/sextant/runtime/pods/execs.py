@@ -168,7 +168,10 @@ class ExecService:
         return out, err, code
 
     async def _drain(self, process: Exec, collecting: "asyncio.Future[tuple[bytes, bytes]]") -> tuple[bytes, bytes]:
-        """Collect the remaining output without waiting for EOF, which a background process may delay forever."""
+        """Return an exec's stdout and stderr from the future ``collecting``, closing the pipes after a short wait.
+
+        A background process could otherwise delay EOF forever.
+        """
         done, _ = await asyncio.wait([collecting], timeout=_DRAIN_SECONDS)
         if not done:
             process.stdout.close()

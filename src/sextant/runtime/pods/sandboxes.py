@@ -95,7 +95,10 @@ class SandboxService:
         return MonitorLink(self._state.directory(sandbox))
 
     async def run(self, config: dict[str, Any], handler: str) -> Sandbox:
-        """Create and start a sandbox. A failure is rolled back."""
+        """Create and start a sandbox from a CRI PodSandboxConfig. A failure is rolled back.
+
+        ``handler`` is the runtime handler's name, or "" for the default.
+        """
         if handler and handler not in self._handlers:
             remedy = f": {how_to_install('wasm')} and restart" if handler == "wasm" and not is_installed("wasm") else ""
             raise InvalidArgumentError(

@@ -22,7 +22,10 @@ class IDMappedMounts:
         self._snapshotter = snapshotter
 
     def stage(self, container: str, spec: JSONObject, namespace: Path, maps: IDMaps, mapped: Collection[str]) -> None:
-        """Stage the mounts and rewrite ``spec`` to use them. Those with a destination in ``mapped`` are idmapped."""
+        """Stage a container's mounts for its user ``namespace``, and rewrite the OCI ``spec`` to use them.
+
+        ``maps`` are the namespace's id mappings. Only mounts with a destination in ``mapped`` are idmapped.
+        """
         own = self._directory / container
         for directory in (self._directory.parent, self._directory):
             if not directory.exists():

@@ -38,7 +38,10 @@ class ProcessProxy:
         return {"terminal": bool(self._console), **{name: str(path) for name, path in self._paths.items()}}
 
     def detach(self, pid_file: Path) -> None:
-        """Fork into the background once the shim has opened the streams."""
+        """Fork into the background and write the child's pid to ``pid_file``.
+
+        Call it once the shim has opened the streams.
+        """
         if self._console:
             self._open_terminal()
         passed = signal.valid_signals() - _NOT_PASSED

@@ -97,7 +97,10 @@ class Task:
         return done.stdout
 
     def call(self, method: str, **fields: Any) -> JSONObject:
-        """Make one ttrpc call on a new connection. Versions 2 and 3 of the task service use the same messages."""
+        """Call ``method`` of the shim's task service over a new ttrpc connection, and return the response.
+
+        The keyword arguments are the request's fields. Versions 2 and 3 of the service use the same messages.
+        """
         signature = SCHEMA.methods("containerd.task.v2.Task")[method]
         payload = SCHEMA.encode(signature.request, {"id": self.directory.name, **fields})
         try:

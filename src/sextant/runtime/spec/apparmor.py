@@ -50,7 +50,8 @@ async def load_default() -> None:
 def profile_name(context: JSONObject, *, is_supported: bool, loaded: Path = LOADED) -> str:
     """Return the AppArmor profile for a CRI security context, or "" for none.
 
-    A requested profile that is missing is an error.
+    ``is_supported`` says whether the host has AppArmor. ``loaded`` is the kernel's file of loaded profiles;
+    requesting a profile that it does not list is an error.
     """
     asked = context.get("apparmor")
     if asked is None:

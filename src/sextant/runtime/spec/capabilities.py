@@ -27,7 +27,8 @@ def from_mask(mask: int) -> frozenset[str]:
 def resolve(add: Sequence[str], drop: Sequence[str], *, privileged: bool, available: frozenset[str]) -> list[str]:
     """Return the container's ``CAP_…`` names: the defaults plus ``add`` minus ``drop``.
 
-    A privileged container gets all, ignoring ``drop``. Capabilities that this process lacks are omitted.
+    A privileged container gets all, ignoring ``drop``. Capabilities missing from ``available``, those that this process
+    has, are omitted.
     """
     added, dropped = [_normal(name) for name in add], [_normal(name) for name in drop]
     chosen = set(ALL) if "ALL" in added else set(DEFAULT)

@@ -20,7 +20,10 @@ def requested(config: JSONObject) -> list[str]:
 
 
 def inject(spec: JSONObject, names: Sequence[str], directories: Sequence[Path]) -> None:
-    """Inject the devices named ``vendor/class=name``. Spec files in later directories take precedence."""
+    """Add the CDI devices ``names`` (``vendor/class=name``) to the OCI ``spec``.
+
+    ``directories`` hold the CDI spec files; later directories take precedence.
+    """
     known = {
         f"{vendor.get('kind')}={device.get('name')}": (vendor, device)
         for vendor in _vendor_files(directories)

@@ -74,7 +74,10 @@ def pod_mounts(files: PodFiles, *, read_only_rootfs: bool) -> list[dict[str, Any
 
 
 def writable_volumes(rootfs: Path, paths: Iterable[str], owner: tuple[int, int] = (0, 0)) -> list[dict[str, Any]]:
-    """Return bind mounts that keep an image's ``VOLUME`` paths writable in a read-only root; they are mounted first."""
+    """Return bind mounts that keep an image's ``VOLUME`` paths writable in a read-only root; they are mounted first.
+
+    Paths missing from ``rootfs`` are created and given to ``owner``.
+    """
     sources = set()
     root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -199,7 +199,7 @@ def _resources(config: dict[str, Any]) -> dict[str, Any]:
 def oci_resources(resources: dict[str, Any], clamps: HostLimits | None = None) -> dict[str, Any]:
     """Translate CRI ``LinuxContainerResources`` to OCI; zero means unset, as in proto3.
 
-    If the host supports swap limits, swap cannot be used to exceed the memory limit.
+    ``clamps`` describes what the host supports. If it has swap limits, swap cannot be used to exceed the memory limit.
     """
     cpu = {
         "period": int(resources.get("cpuPeriod") or 0),

@@ -104,7 +104,10 @@ def requested(context: dict[str, Any]) -> dict[str, Any]:
 
 
 def profile(request: dict[str, Any], capabilities: list[str], *, privileged: bool) -> dict[str, Any] | None:
-    """Return the profile that a CRI ``SecurityProfile`` asks for; None for no filter."""
+    """Return the OCI seccomp profile for the CRI ``SecurityProfile`` ``request``; None if unconfined or privileged.
+
+    The default profile also allows the system calls that the container's ``capabilities`` cover.
+    """
     kind = str(request.get("profileType") or ("Unconfined" if not request else "RuntimeDefault"))
     if privileged or kind == "Unconfined":
         return None

@@ -137,7 +137,11 @@ class StreamingServer:
             await _send(websocket, ERROR, exit_status(code))
 
     async def _converse(self, websocket: WebSocket, process: Exec, message: Message) -> int | None:
-        """Relay stdio and return the exit code. If the client disconnects first, kill the process and return None."""
+        """Relay stdio between a client and an exec process, and return the exit code.
+
+        ``message`` is the CRI ExecRequest, which selects the streams. If the client disconnects first, the process is
+        killed and None is returned.
+        """
         outputs = [(process.stdout, STDOUT, message.get("stdout", True) or process.tty)]
         if process.stderr:
             outputs.append((process.stderr, STDERR, message.get("stderr", True)))

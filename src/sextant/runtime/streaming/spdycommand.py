@@ -36,7 +36,7 @@ class SpdyCommand:
         self._inbox: asyncio.Queue[bytes | None] = asyncio.Queue(MAX_PENDING)
 
     async def run(self, serve: Callable[[WebSocket], Awaitable[None]]) -> None:
-        """Call ``serve`` once the client has opened its streams."""
+        """Run the SPDY session, calling the exec or attach handler ``serve`` once the client has opened its streams."""
         try:
             async with asyncio.TaskGroup() as group:
                 reading = group.create_task(self._read())

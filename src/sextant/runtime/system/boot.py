@@ -11,7 +11,7 @@ logger = logging.getLogger("sextant.runtime")
 
 
 def has_rebooted(root: Path) -> bool:
-    """Return whether ``record_boot`` last ran in an earlier boot; False if it never ran."""
+    """Whether the boot id recorded in the directory ``root`` is that of an earlier boot; False if none is recorded."""
     recorded = root / "boot-id"
     return recorded.exists() and recorded.read_bytes() != BOOT_ID.read_bytes()
 

@@ -108,7 +108,7 @@ class MonitorLink:
         self._directory = directory
 
     async def request(self, operation: str, **fields: Any) -> dict[str, Any]:
-        """Send a request and return its single reply.
+        """Send ``operation`` to the pod monitor, with the keyword arguments as its fields, and return the single reply.
 
         Raises:
             MonitorGoneError: the monitor is not running.

@@ -24,7 +24,7 @@ class Runc:
     """
 
     platforms: tuple[Platform, ...] = ()
-    """The image platforms that it can run in addition to the host's."""
+    """The image platforms that this runtime handler can run in addition to the host's."""
     is_native = True
     """Whether containers are host processes, with real host pids and namespaces that can be joined."""
 
@@ -112,7 +112,10 @@ def _is_torn(state_file: Path) -> bool:
 
 
 def runtime_error(action: str, log: Path, fallback: bytes | str) -> CRIError:
-    """Build an error from runc's last log message, verbatim, since users search for that text."""
+    """Build the error for a failed runc ``action`` from the last message in runc's ``log`` file.
+
+    Without one, ``fallback`` is used. The message is kept verbatim, since users search for that text.
+    """
     text = fallback.decode(errors="replace") if isinstance(fallback, bytes) else fallback
     if log.exists():
         for line in reversed(log.read_bytes().splitlines()):

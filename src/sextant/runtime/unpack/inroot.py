@@ -50,7 +50,7 @@ def _openat2(root: int, path: bytes, flags: int = _DIRECTORY_FLAGS) -> int:
 
 
 def open_in_root(root: int, path: str, flags: int = os.O_RDONLY | os.O_CLOEXEC) -> int:
-    """Open an existing ``path`` below the directory descriptor ``root``."""
+    """Open an existing ``path`` as if the directory descriptor ``root`` were ``/``, and return the new descriptor."""
     if has_openat2():
         return _openat2(root, os.fsencode(path.lstrip("/") or "."), flags)
     head, _, base = path.rstrip("/").rpartition("/")
@@ -65,7 +65,10 @@ def open_in_root(root: int, path: str, flags: int = os.O_RDONLY | os.O_CLOEXEC) 
 
 
 def open_directory(root: int, path: str, create: Callable[[int, str, str], None] | None = None) -> int:
-    """Open a directory below ``root``; ``create(parent, name, path)`` makes each one that is missing."""
+    """Open the directory ``path`` as if the directory descriptor ``root`` were ``/``, and return the new descriptor.
+
+    If given, ``create(parent, name, path)`` makes each directory that is missing.
+    """
     if has_openat2():
         try:
             return _openat2(root, os.fsencode(path.lstrip("/") or "."))

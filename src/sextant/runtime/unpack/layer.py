@@ -241,7 +241,10 @@ class LayerApplier:
         _set_attributes_at(parent, base, entry)
 
     def _whiteout(self, parent: int, base: str) -> None:
-        """Apply a whiteout. It hides lower layers only; this layer's entry of the same name stays, in either order."""
+        """Apply the whiteout entry named ``base`` in the directory descriptor ``parent``.
+
+        It hides lower layers only; this layer's entry of the same name stays, in either order.
+        """
         if base == OPAQUE:
             os.setxattr(parent, OPAQUE_XATTR, b"y")
             return
@@ -285,7 +288,10 @@ class LayerApplier:
 
 
 def clean_path(name: str, limit: int) -> str:
-    """Normalise ``name`` within the image root: ``/a``, ``../a`` and ``b/../a`` all become ``a``."""
+    """Normalise a tar entry's ``name`` within the image root: ``/a``, ``../a`` and ``b/../a`` all become ``a``.
+
+    A path longer than ``limit`` bytes is an error.
+    """
     if "\0" in name:
         raise ImageError(f"layer: the path {name!r} is none")
     path = posixpath.normpath(f"/{name}").lstrip("/")

@@ -10,7 +10,10 @@ from sextant.runtime.unpack.layer import OPAQUE_XATTR, is_whiteout
 
 
 def adopt_directories(layer: Path, implied: Sequence[str], lowers: Sequence[Path]) -> None:
-    """Copy the attributes of directories that the archive left out from the first lower layer that has them."""
+    """Give a layer's ``implied`` directories, which had no tar entry, the attributes that they have in a lower layer.
+
+    The first of ``lowers`` that has the path counts.
+    """
     for path in implied:
         if not _is_directory(_status_inside(layer, path)):
             continue  # replaced by a later entry

@@ -34,7 +34,10 @@ def read_pieces(path: Path) -> Iterator[bytes]:
 
 
 def follow_pieces(blob: Path, ingest: Path, size: int) -> Iterator[bytes]:
-    """Yield the chunks of a blob while the parent process is still downloading it to ``ingest``."""
+    """Yield the ``size`` bytes of a blob in chunks, while the parent process is still downloading it.
+
+    They are read from the temporary file ``ingest``, or from ``blob`` once the download is complete.
+    """
     offset, writer = 0, os.getppid()
     while offset < size and os.getppid() == writer:
         wanted, piece = min(_READ_BYTES, size - offset), b""

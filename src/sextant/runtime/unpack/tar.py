@@ -284,7 +284,7 @@ def _attribute_number(attributes: dict[str, bytes], key: str, raw: bytes) -> int
 
 
 def _mtime(attributes: dict[str, bytes], header: bytes) -> int:
-    """Return the entry's mtime.
+    """Return a tar entry's mtime in nanoseconds, from its PAX ``attributes`` or else its ``header`` block.
 
     As in containerd, times outside 1970 to 2262 become 1970: some builders write year 1.
     """

@@ -24,7 +24,11 @@ _CAPABILITY_VERSION_3 = 0x20080522
 
 
 def unpack_layer(blob: Path, target: Path, diff_id: str, pieces: Iterator[bytes] | None = None) -> dict[str, Any]:
-    """Unpack the layer ``blob`` into the empty directory ``target``, and verify its diff id."""
+    """Unpack the layer ``blob`` into the empty directory ``target``, and verify its uncompressed digest ``diff_id``.
+
+    If ``pieces`` is given, it supplies the blob's bytes instead of the file. Return the layer's ``size`` and its
+    ``implied`` directories, which have no tar entry.
+    """
     stream = HashedStream(blob, pieces)
     try:
         source = ByteSource(iter(stream))
