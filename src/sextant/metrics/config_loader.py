@@ -44,7 +44,10 @@ def dialect(flags: Flags, functions: tuple[Function, ...] = ()) -> ParserOptions
 
 
 def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[Function, ...] = ()) -> LoadedConfig:
-    """Load the configuration, scrape config files and rule files.
+    """Load the file named by ``--config.file``, and the scrape config files and rule files it refers to.
+
+    ``external_url`` is the server's URL for alert templates. ``functions`` are the user-defined PromQL functions that
+    rules may call.
 
     Raises:
         OSError: a file cannot be read.
@@ -82,7 +85,10 @@ def rule_files(config: Config) -> list[Path]:
 
 
 def stamps(flags: Flags, config: Config | None) -> Stamp:
-    """Return the modification times of the configuration files, for change detection."""
+    """Return the modification time and size of each configuration file by path, for change detection.
+
+    The rule files and scrape config files of ``config`` are included, unless it is None.
+    """
     paths = [Path(flags.text("config.file"))]
     if config is not None:
         patterns = config.scrape_config_files

@@ -57,7 +57,7 @@ class Answer:
 
     @property
     def text(self) -> str:
-        """The result of a string query."""
+        """The result of a query that evaluates to a PromQL string."""
         return self._result.text
 
     def to_pandas(self) -> Any:

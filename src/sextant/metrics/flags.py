@@ -170,7 +170,7 @@ class Flags:
         return name in self.texts("enable-feature")
 
     def shown(self) -> dict[str, str]:
-        """Return all flags as ``/api/v1/status/flags`` lists them."""
+        """Return the value of every flag as text, by flag name, for ``/api/v1/status/flags``."""
         return {
             flag.name: ",".join(self.texts(flag.name)) if flag.kind == "list" else self.text(flag.name)
             for flag in FLAGS

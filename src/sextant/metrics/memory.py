@@ -109,7 +109,10 @@ def _is_same(old: float | Histogram, new: float | Histogram) -> bool:
 
 
 def _with_hint(histogram: Histogram, before: float | Histogram | None) -> Histogram:
-    """Set a counter histogram's reset hint from the previous sample. Only "no reset" is set; readers detect resets."""
+    """Set a counter histogram's reset hint by comparing it with ``before``, the previous sample of its series.
+
+    The hint is "no reset" or "unknown"; actual resets are detected on read.
+    """
     is_next = isinstance(before, Histogram) and continues(before, histogram)
     return replace(histogram, reset_hint=CounterResetHint.NO_RESET if is_next else CounterResetHint.UNKNOWN)
 

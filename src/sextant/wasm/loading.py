@@ -18,7 +18,11 @@ logger = logging.getLogger("sextant.wasm")
 async def load_module(
     location: str, host: HostFunctions, image_policy: str = "", *, egress: EgressPolicy | None = None
 ) -> Module:
-    """Fetch, verify and compile a WebAssembly module. See ``images.locations`` for the forms of ``location``."""
+    """Fetch, verify and compile a WebAssembly module, and link it with the host functions ``host``.
+
+    ``location`` is a path, a URL or an OCI reference. If an ``image_policy`` file is given, one of its policies must
+    accept the module. ``egress`` restricts the connections made to fetch it.
+    """
     code = await fetch_file(location, MAX_MODULE_BYTES, image_policy, WASM_TYPES, egress=egress)
     logger.info("compiling %s, sha256:%s", location, hashlib.sha256(code).hexdigest())
     try:

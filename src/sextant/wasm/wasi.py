@@ -24,7 +24,10 @@ class _Caller(Protocol):
 
 
 def _buffers(memory: Memory, pieces: int, count: int) -> Iterator[tuple[int, int]]:
-    """Yield the address and size of each buffer in the iovec array of a WASI read or write call."""
+    """Yield the address and size of each buffer in the iovec array of a WASI read or write call.
+
+    The array is at the guest address ``pieces`` and has ``count`` entries.
+    """
     return _PIECE.iter_unpack(memory.read(pieces, min(count, MAX_ENTRIES) * _PIECE.size))
 
 
@@ -49,7 +52,11 @@ def _fd_read(guest: _Caller, file: int, pieces: int, count: int, read: int) -> i
 
 
 def _poll_oneoff(guest: _Caller, subscriptions: int, events: int, count: int, happened: int) -> int:
-    """Report all subscribed events at once, as a real sleep would block the thread past the guest's deadline."""
+    """Implement WASI's ``poll_oneoff`` by reporting all subscribed events at once, and return the WASI error code.
+
+    A real sleep would block the thread past the guest's deadline. ``subscriptions``, ``events`` and ``happened`` are
+    guest addresses: of ``count`` subscriptions, of the resulting events, and of their number.
+    """
     if not 0 < count <= MAX_ENTRIES:
         return _INVALID
     listed = guest.memory.read(subscriptions, count * _SUBSCRIPTION.size)

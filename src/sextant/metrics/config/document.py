@@ -68,7 +68,10 @@ def _check_names(direction: str, remotes: "list[RemoteWrite] | list[RemoteRead]"
 
 
 def parse(text: str | bytes, registry: Registry | None = None, environment: Mapping[str, str] | None = None) -> Config:
-    """Parse a configuration, leaving file paths unresolved. External labels may use variables of ``environment``.
+    """Parse the text of a ``prometheus.yml``, leaving file paths unresolved.
+
+    ``registry`` provides the service discovery mechanisms. Variables in external labels are expanded from
+    ``environment``.
 
     Raises:
         SettingsError: the configuration is invalid; the message is Prometheus'.
@@ -93,11 +96,14 @@ def read(
     *,
     is_agent: bool = False,
 ) -> Config:
-    """Read a configuration file, resolving relative paths against its directory. See ``parse``.
+    """Read and validate a ``prometheus.yml``, resolving relative paths against its directory.
+
+    ``registry`` provides the service discovery mechanisms. Variables in external labels are expanded from
+    ``environment``. ``is_agent`` validates the file for agent mode.
 
     Raises:
         OSError: the file cannot be read.
-        SettingsError: Prometheus would refuse it.
+        SettingsError: Prometheus would refuse the configuration.
 
     """
     try:

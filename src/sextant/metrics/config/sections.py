@@ -106,7 +106,7 @@ class Alerting(Settings):
     alertmanagers: list[Alertmanager] = field(default_factory=list)
 
     def validate(self, names: ValidationScheme) -> None:
-        """Validate all relabeling rules."""
+        """Validate all relabeling rules of the ``alerting`` section. ``names`` is the label name validation scheme."""
         for rule in self.alert_relabel_configs:
             rule.validate(names)
         for manager in self.alertmanagers:
@@ -192,7 +192,7 @@ class Tracing(Settings):
     timeout: Duration = _NONE
 
     def check(self) -> None:
-        """Validate the tracing client settings."""
+        """Validate the ``tracing`` section, including its client type (``http`` or ``grpc``) and headers."""
         if self.client_type not in {"http", "grpc"}:
             raise SettingsError(f"expected tracing client type to be to be http or grpc, but got {self.client_type}")
         check_headers(self.headers, "custom authorization header configuration is not yet supported")
@@ -427,7 +427,7 @@ class Otlp(Settings):
         self.promote_resource_attributes = _attributes("promote", self.promote_resource_attributes, "promoted")
 
     def validate(self, names: ValidationScheme) -> None:
-        """Reject a translation strategy that is unknown or incompatible with the name validation scheme.
+        """Reject an OTLP translation strategy that is unknown or conflicts with the name validation scheme.
 
         Raises:
             SettingsError: with Prometheus' message.

@@ -112,8 +112,10 @@ class WebConfig(Settings):
 def read_web_config(path: Path) -> tuple[WebConfig, ServerTLS | None]:
     """Read the web configuration file, and check that its TLS certificates can be loaded.
 
+    Return the configuration and the server's TLS settings, which are None if TLS is not configured.
+
     Raises:
-        SettingsError: it is unreadable or invalid.
+        SettingsError: the file is unreadable or invalid.
 
     """
     try:

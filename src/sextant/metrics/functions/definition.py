@@ -31,7 +31,9 @@ class UserFunction:
         return replace(self.signature, body=lambda given, _check: self.evaluate(given))
 
     def evaluate(self, given: RangeInput | VectorInput) -> Floats:
-        """Call the Python function, and return a matrix of series by steps with NaN for missing results.
+        """Call the Python function on a query's input, and return a matrix of series by steps.
+
+        Missing results are NaN.
 
         Raises:
             QueryError: the function raised an exception or returned an invalid result.

@@ -79,9 +79,9 @@ class FunctionRunner:
             self._turn.release()
 
     def _exchange(self, connection: Connection, request: object, check: Callable[[], None]) -> Any:
-        """Send a request, if any, to the worker and wait for its next message.
+        """Send a request, if any, to the worker process and return its next message.
 
-        The worker is killed if the query times out or is cancelled.
+        ``check`` is called while waiting, and raises if the query times out or is cancelled. The worker is then killed.
         """
         try:
             if request is not None:

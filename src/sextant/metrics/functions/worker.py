@@ -29,7 +29,10 @@ def _load(source: str) -> dict[str, UserFunction]:
 
 
 def _exit_with_server(descriptor: int) -> None:
-    """End the process when the server is gone, even in the middle of a function that never returns."""
+    """End the worker process when the server closes the connection ``descriptor``.
+
+    This works even in the middle of a user function that never returns.
+    """
     poller = select.poll()
     poller.register(descriptor, select.POLLHUP)
     poller.poll()

@@ -40,24 +40,36 @@ def texts(obj: JSONObject, **paths: str) -> dict[str, str]:
 
 
 def counts(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield a sample for each numeric or boolean field. A missing field counts as 0, since the API omits zeros."""
+    """Yield a sample for each numeric or boolean field. Each keyword maps a metric name to a field path.
+
+    A missing field counts as 0, since the Kubernetes API omits zeros.
+    """
     return (Point(name, at(obj, path, 0)) for name, path in paths.items())
 
 
 def optional(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield a sample for each numeric or quantity field that is set, and skip the others."""
+    """Yield a sample for each numeric or quantity field that is set.
+
+    Each keyword maps a metric name to a field path.
+    """
     return (Point(name, amount(value)) for name, path in paths.items() if (value := at(obj, path)) is not None)
 
 
 def times(obj: JSONObject, **paths: str) -> Iterator[Point]:
-    """Yield a sample for each timestamp field that is set, with its value in Unix seconds."""
+    """Yield a sample in Unix seconds for each timestamp field that is set.
+
+    Each keyword maps a metric name to a field path.
+    """
     for name, path in paths.items():
         if text := at(obj, path):
             yield Point(name, datetime.fromisoformat(text).timestamp())
 
 
 def one_of(name: str, label: str, current: str, choices: str) -> Iterator[Point]:
-    """Yield a state set: one sample per choice, with the value 1 for the current state and 0 for the others."""
+    """Yield a state set: one sample per state, with the value 1 for ``current`` and 0 for the others.
+
+    ``choices`` lists the states, separated by spaces. Each sample has its state in the label ``label``.
+    """
     return (Point(name, choice == current, {label: choice}) for choice in choices.split())
 
 

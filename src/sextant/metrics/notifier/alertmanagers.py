@@ -28,10 +28,12 @@ PATH: Final = "__alerts_path__"
 
 
 def alertmanager_url(settings: Alertmanager, group: TargetGroup, target: Mapping[str, str]) -> tuple[str, bool]:
-    """Return an Alertmanager's alerts URL, and whether relabeling keeps it.
+    """Return the alerts URL of a discovered Alertmanager, and whether relabeling keeps that Alertmanager.
+
+    ``target`` holds its discovered labels, and ``group`` is its target group.
 
     Raises:
-        SettingsError: its address is invalid.
+        SettingsError: the Alertmanager's address is invalid.
 
     """
     prefix = settings.path_prefix.strip("/")

@@ -43,7 +43,10 @@ class Notifier:
         self._host: Host | None = None
 
     def __call__(self, expr: str, alerts: Sequence[Alert]) -> None:
-        """Queue alerts of one rule for all Alertmanagers."""
+        """Queue the alerts of one rule for all Alertmanagers.
+
+        ``expr`` is the rule's expression, for the generator URL.
+        """
         found = [notification(alert, expr, self._options.external_url) for alert in alerts]
         found = relabelled(found, self._rules, self._external_labels)
         if found:

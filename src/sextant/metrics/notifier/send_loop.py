@@ -31,7 +31,10 @@ class SendStatistics:
 
 
 class SendQueue:
-    """Holds the newest ``capacity`` alerts. Failed sends are not retried, as the rules resend alerts regularly."""
+    """The send queue of one Alertmanager, which holds the newest ``capacity`` alerts.
+
+    Failed sends are not retried, as the rules resend alerts regularly.
+    """
 
     def __init__(
         self, url: str, client: WebClient, timeout_seconds: float, capacity: int, egress: EgressPolicy | None = None

@@ -119,7 +119,7 @@ class _Run:
 
     @np.errstate(all="ignore")
     def matrix(self) -> Result:
-        """Return the raw samples of a range vector."""
+        """Evaluate an instant query whose result is a range vector, and return the raw samples as a matrix result."""
         expr = unwrap(self._expr)
         if isinstance(expr, Subquery):
             frame, grid = self._evaluator.subquery(expr)

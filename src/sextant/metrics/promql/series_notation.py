@@ -50,7 +50,7 @@ class NotationError(ValueError):
         self.at = at
 
     def placed(self, line: int = 1) -> str:
-        """Format the error as Prometheus does, for input that begins on ``line``."""
+        """Format the error as ``line:column: parse error: message``, for input that begins on ``line``."""
         return f"{line}:{self.at + 1}: parse error: {self}"
 
 
@@ -63,7 +63,7 @@ class Value:
 
 
 def parse_series(line: str) -> tuple[Labels, list[Value]]:
-    """Parse a line into labels and values.
+    """Parse a line of test series notation, such as ``up{job="a"} 1+2x10``, into labels and values.
 
     Raises:
         NotationError: the line is invalid.
@@ -126,7 +126,7 @@ def _skip(line: str, at: int) -> int:
 
 
 def parse_values(text: str, start: int = 0) -> list[Value]:
-    """Parse and expand a sequence of values, beginning at ``start``.
+    """Parse and expand values in test series notation, such as ``1+2x10 _ stale``, from index ``start`` of ``text``.
 
     Raises:
         NotationError: an item is invalid, or there are too many values.

@@ -38,7 +38,11 @@ def check_config(
     finds_long_intervals: bool = False,
     lookback: float = 300.0,
 ) -> int:
-    """Run ``promtool check config`` on configuration files and their rule files, and return the exit code."""
+    """Run ``promtool check config`` on configuration files and their rule files, and return the exit code.
+
+    ``is_syntax_only`` skips the files that a configuration refers to, and ``is_agent`` checks for agent mode.
+    ``finds_long_intervals`` reports scrape intervals of at least ``lookback`` seconds.
+    """
     code = SUCCESS
     for name in files:
         output.write(f"Checking {name}\n")
@@ -119,7 +123,10 @@ def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
 
 
 def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extended: bool, has_lint: bool) -> int:
-    """Run ``promtool check metrics``: lint metrics in the text exposition format, and return the exit code."""
+    """Run ``promtool check metrics`` on the text exposition in ``source``, and return the exit code.
+
+    ``has_lint`` reports lint problems, and ``is_extended`` prints the cardinality of each metric.
+    """
     try:
         found = families(source.read())
     except SextantError as error:

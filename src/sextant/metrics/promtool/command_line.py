@@ -84,7 +84,9 @@ class ParsedArguments:
 
 
 def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping[str, str | bool]) -> ParsedArguments:
-    """Parse promtool's command line into the subcommand, its flags and its arguments.
+    """Parse promtool's command line into one of ``commands``, its flags and its arguments.
+
+    ``common`` maps the flags that every command accepts to their defaults.
 
     Raises:
         UsageError: there is no such command or flag, or an argument is missing.

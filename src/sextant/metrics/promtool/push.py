@@ -40,7 +40,8 @@ FORMS: Final = {"prometheus.WriteRequest": ("0.1.0", _first), "io.prometheus.wri
 def push(server: Server, text: bytes, labels: Mapping[str, str], message: str, now: int) -> None:
     """Send the samples of a text exposition by remote write.
 
-    ``labels`` are added to each series, and samples without a timestamp get ``now``.
+    ``message`` is the name of the protobuf message, which selects the protocol version. ``labels`` are added to each
+    series, and samples without a timestamp get ``now``.
     """
     columns = read(TextReader(TEXT), text)
     version, encode = FORMS[message]

@@ -101,7 +101,7 @@ def shown(metric: Mapping[str, str]) -> str:
 
 
 def result_text(data: Any) -> str:
-    """Format a query result as promtool prints it."""
+    """Format the ``data`` of a query API response as the plain text output of ``promtool query``."""
     kind, result = data["resultType"], data["result"]
     if kind in ("scalar", "string"):
         return f"scalar: {_sample(*result)}" if kind == "scalar" else str(result[1])
@@ -128,7 +128,7 @@ def _sample(time: float, value: str | Mapping[str, Any]) -> str:
 
 
 def check_alive(server: Server, endpoint: str, errors: TextIO) -> int:
-    """Ask a server whether it is healthy or ready, and return the exit code."""
+    """Request a server's ``/-/healthy`` or ``/-/ready``, as named by ``endpoint``, and return the exit code."""
     url = server.url
     try:
         status, body = server.fetch(f"/-/{endpoint}")

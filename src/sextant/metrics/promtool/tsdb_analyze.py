@@ -30,7 +30,7 @@ def analyze(
     match: str = "",
     out: TextIO | None = None,
 ) -> int:
-    """Report a block's label cardinality and series churn.
+    """Report the label cardinality and series churn of a block, by default the latest. Return the exit code.
 
     This is ``promtool tsdb analyze [--limit] [--extended] [--match] [db path] [block id]``.
     """

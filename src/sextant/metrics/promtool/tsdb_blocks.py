@@ -37,7 +37,10 @@ QueryRange = Callable[[str, float, float, float], Iterable[tuple[Labels, Iterabl
 
 
 def compatible_duration(milliseconds: int) -> int:
-    """Return the largest Prometheus block duration that does not exceed the requested one."""
+    """Return the largest Prometheus block duration (2h times a power of 3) that does not exceed ``milliseconds``.
+
+    The result is in milliseconds, and at least 2h.
+    """
     duration = DEFAULT_DURATION
     for _ in range(9):
         if duration * 3 <= milliseconds:
@@ -56,9 +59,11 @@ def create_blocks_from_openmetrics(
     out: TextIO | None = None,
     clock: Clock | None = None,
 ) -> int:
-    """Backfill Prometheus blocks from an OpenMetrics file.
+    """Backfill Prometheus blocks from an OpenMetrics file, and return the exit code.
 
-    This is ``promtool tsdb create-blocks-from openmetrics [--label...] <input file> [output directory]``.
+    This is ``promtool tsdb create-blocks-from openmetrics [--label...] <input file> [output directory]``. ``duration``
+    is the block duration in milliseconds. The new blocks are listed unless ``is_quiet``, in human-readable units if
+    ``is_readable``.
     """
 
     def work() -> None:
@@ -101,7 +106,10 @@ def create_blocks_from_storage(
 
 
 def _read_openmetrics(body: bytes, more: Mapping[str, str]) -> Iterator[Columns]:
-    """Parse OpenMetrics text in chunks. Every sample must have a timestamp."""
+    """Parse OpenMetrics text, and yield its samples in batches, with the labels ``more`` added to each series.
+
+    Every sample must have a timestamp.
+    """
     known: dict[bytes, Labels] = {}
     lines = OPENMETRICS.content(body).split(b"\n")[:-1]
     for at in range(0, len(lines), PART_LINES):
@@ -127,7 +135,10 @@ def _read_openmetrics(body: bytes, more: Mapping[str, str]) -> Iterator[Columns]
 
 
 def _refuse(series: Sequence[Labels], rests: Sequence[bytes]) -> None:
-    """Raise an error that names the sample without a timestamp or value."""
+    """Raise an error that names the first OpenMetrics sample that lacks a timestamp or value.
+
+    ``rests`` holds, for each of ``series``, the text of its line after the labels.
+    """
     for labels, rest in zip(series, rests, strict=True):
         numbers = read_numbers(rest + b"\n", 1)
         if numbers is None:
@@ -148,7 +159,7 @@ def _add(
 
 
 class _Printer:
-    """Writes blocks and prints a line for each."""
+    """Writes backfilled Prometheus blocks, and prints a summary line for each."""
 
     def __init__(self, directory: Path, *, is_readable: bool, is_quiet: bool, out: TextIO) -> None:
         self._directory = directory

@@ -14,9 +14,9 @@ _EVERYTHING: Final = (Matcher(NAME, MatchOp.NOT_EQUAL, ""),)
 
 
 def batches(storage: Queryable, start: int, end: int) -> Iterator[tuple[int, Batch]]:
-    """Yield the stored samples of an inclusive time range as batches, each with its series group's number.
+    """Yield the stored samples of an inclusive time range as scrape batches, each with a group number.
 
-    The batches of a group are in time order.
+    A group is a set of series that share their timestamps. The batches of one group are in time order.
     """
     for number, group in enumerate(storage.select(_EVERYTHING, start, end)):
         absent = is_absent(group.values)

@@ -18,10 +18,10 @@ def frame(data: bytes) -> bytes:
 
 
 def frames(stream: bytes, largest: int) -> Iterator[bytes]:
-    """Yield the payload of each frame.
+    """Yield the payload of each frame of a streamed remote read response.
 
     Raises:
-        FrameError: the stream is corrupt or truncated, or a frame is too large.
+        FrameError: the stream is corrupt or truncated, or a frame exceeds ``largest`` bytes.
 
     """
     at = 0

@@ -90,7 +90,9 @@ class ReadHandler:
 
 
 def _form(accepted: Sequence[int]) -> int:
-    """Return the first supported response type.
+    """Return the first supported one of the remote read response types that a client accepts.
+
+    An empty list selects ``SAMPLES``.
 
     Raises:
         ValueError: none is supported.
@@ -107,7 +109,9 @@ def _form(accepted: Sequence[int]) -> int:
 
 
 def _matchers(messages: Sequence[Any], external: Mapping[str, str]) -> list[Matcher]:
-    """Convert protobuf matchers to storage matchers, allowing for external labels, which are not stored.
+    """Convert protobuf matchers to storage matchers.
+
+    The ``external`` labels are not stored, so an equality matcher for one becomes a matcher for the empty value.
 
     Raises:
         ValueError: an operator or regular expression is invalid.

@@ -39,10 +39,10 @@ def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
 
 
 def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], max_samples: int) -> bytes:
-    """Encode all samples as a ``prometheus.QueryResult``.
+    """Encode all samples as a remote read ``prometheus.QueryResult``, adding the ``external`` labels to each series.
 
     Raises:
-        TooManySamplesError: the sample limit is exceeded.
+        TooManySamplesError: there are more than ``max_samples`` samples.
 
     """
     pieces: list[bytes] = []
@@ -113,7 +113,11 @@ def chunks_of(group: SeriesGroup) -> list[list[Chunk]]:
 
 
 def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: int) -> Iterator[bytes]:
-    """Yield response frames with the series sorted, as the protocol requires. Only compressed samples are buffered."""
+    """Yield the frames of a streamed remote read response, with the series sorted as the protocol requires.
+
+    The ``external`` labels are added to each series, and ``query`` is the query's index in the request. Only compressed
+    samples are buffered.
+    """
     found = [
         (_with(labels, external), chunks)
         for group in groups

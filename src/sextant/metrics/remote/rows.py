@@ -26,7 +26,7 @@ class Row:
     """Native histograms by timestamp."""
 
     def joined(self, other: "Row") -> "Row":
-        """Merge two rows. For equal timestamps, this row's sample wins."""
+        """Merge these samples with ``other`` samples of the same series. For equal timestamps, ``other`` loses."""
         times, first = np.unique(np.concatenate([self.times, other.times]), return_index=True)
         values = np.concatenate([self.values, other.values])[first]
         own = set(self.times.tolist()) if other.histograms else set()

@@ -46,7 +46,7 @@ class Shards:
             self.samples += len(part)
 
     def oldest(self) -> float | None:
-        """Return when the first unblocked shard's oldest entry was queued."""
+        """Return when the oldest entry of the next shard to be sent was queued, or None if no shard is ready."""
         return self._shards[self._ready[0]].waiting[0][1] if self._ready else None
 
     def take(self, limit: int) -> ShardBatch | None:

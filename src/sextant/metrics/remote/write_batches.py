@@ -217,7 +217,10 @@ def _second(parts: Sequence[Part]) -> bytes:
 
 
 def _fill(message: Any, single: UntemplatedSeries, labelled: Callable[[Labels], dict[str, Any]]) -> None:
-    """Write a series' sample or histogram, and its exemplars, into a protobuf ``TimeSeries`` message."""
+    """Write a series' sample or histogram, and its exemplars, into a protobuf ``TimeSeries`` message.
+
+    ``labelled`` converts an exemplar's labels to the fields that the protocol version uses for them.
+    """
     if isinstance(single.value, Histogram):
         target = message.histograms.add()
         to_message(single.value, single.time, target)

@@ -90,7 +90,11 @@ class WriteClient:
                 return
 
     async def post(self, body: bytes, count: int) -> bool:
-        """Post a body, retrying recoverable errors. Return False if the endpoint rejects it permanently."""
+        """Post a remote-write request body, retrying recoverable errors.
+
+        ``count`` is the number of items in the body, for logging. Return False if the endpoint rejects the request
+        permanently.
+        """
         backoff = self._backoff()
         while (is_delivered := await self._attempt(body, count, backoff)) is None:
             pass
@@ -101,7 +105,11 @@ class WriteClient:
         return Backoff(queue.min_backoff, max(queue.max_backoff, queue.min_backoff))
 
     async def _attempt(self, body: bytes, count: int, backoff: Backoff) -> bool | None:
-        """Post once and return whether it was delivered. After a recoverable error, back off and return None."""
+        """Post a remote-write request body once, and return whether it was delivered.
+
+        After a recoverable error, wait for ``backoff`` and return None. ``count`` is the number of items in the body,
+        for logging.
+        """
         statistics = self.statistics
         try:
             await self._post_once(body)

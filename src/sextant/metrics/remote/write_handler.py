@@ -24,7 +24,7 @@ AHEAD_MILLISECONDS: Final = 10 * 60 * 1000
 LONG_BODY: Final = 256 * 1024
 """Larger bodies are decoded in a worker thread."""
 MAX_WAITING: Final = 10_000
-"""Maximum number of series with exemplars that are waiting for a sample."""
+"""Maximum number of series whose exemplars arrived without a sample, and are held until the next one."""
 MAX_EACH: Final = 10
 _MOST_TOLD: Final = 20
 """Maximum number of errors listed in a response."""
@@ -113,7 +113,10 @@ def read_v2(body: bytes) -> DecodedRequest:
 
 
 def _family(name: str, kind: str) -> str:
-    """Return the metric family name of a series, removing histogram and summary suffixes such as ``_bucket``."""
+    """Return the metric family name for the series ``name`` of metric type ``kind``.
+
+    For histograms and summaries, suffixes such as ``_bucket`` are removed.
+    """
     if kind in {"histogram", "summary"}:
         return next((name.removesuffix(end) for end in ("_bucket", "_sum", "_count") if name.endswith(end)), name)
     return name
@@ -197,7 +200,10 @@ class WriteReceiver:
         return self.store(received, tells_counts=is_second)
 
     def store(self, received: DecodedRequest, *, tells_counts: bool) -> Response:
-        """Store the decoded samples and build the response."""
+        """Store the samples of a decoded remote-write request, and build the HTTP response.
+
+        ``tells_counts`` adds the remote write 2.0 headers that count the written data.
+        """
         latest = int(self._clock.now() * 1000) + AHEAD_MILLISECONDS
         samples = [sample for sample in received.samples if sample.time <= latest]
         self._join_exemplars(samples, received.exemplars)

@@ -108,7 +108,8 @@ def template_v2(
 ) -> Template:
     """Pre-encode series and their metadata for remote write 2.0, with a placeholder for one sample each.
 
-    ``types`` lists the metric type names in the order of their protobuf enum values.
+    ``types`` lists the metric type names in the order of their protobuf enum values. ``has_start_times`` adds a
+    placeholder for each sample's start timestamp.
     """
     symbols: dict[str, int] = {}
     references: list[int] = []

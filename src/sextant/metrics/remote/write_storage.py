@@ -17,9 +17,10 @@ FLUSH_SECONDS: Final = 60.0
 
 
 class WriteStorage:
-    """Sends everything that ``storage`` ingests by remote write. Missed samples are reread from ``past``.
+    """The remote-write component, which sends every sample that ``storage`` ingests to the configured endpoints.
 
-    ``apply`` may be called before or after the start. Unchanged endpoints are not interrupted.
+    Samples that an endpoint missed are reread from the storage ``past``. ``apply`` may be called before or after the
+    start. Unchanged endpoints are not interrupted.
     """
 
     def __init__(

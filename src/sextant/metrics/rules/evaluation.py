@@ -51,7 +51,9 @@ class RecordingRule:
     """The series written by the last evaluation. Those missing from the next one get a stale marker."""
 
     def ask(self, query: Query, time: float, offset: float) -> list[Sample]:
-        """Run the rule's query and return its samples. This changes no state and may run in another thread.
+        """Run the rule's query at ``time`` minus the query offset ``offset``, and return the samples to record.
+
+        This changes no state and may run in another thread.
 
         Raises:
             RuleError: the result has duplicate label sets.
@@ -68,10 +70,10 @@ class RecordingRule:
         return list(samples.values())
 
     def settle(self, found: list[Sample], _time: float, _offset: float, limit: int) -> list[Sample]:
-        """Check the rule group's limit and return the samples to write.
+        """Return the rule's query result ``found`` as the samples to write, after checking the group's series limit.
 
         Raises:
-            RuleError: there are too many series.
+            RuleError: there are more than ``limit`` series, where 0 means unlimited.
 
         """
         if 0 < limit < len(found):
@@ -105,7 +107,7 @@ class AlertingRule:
     active: dict[Labels, Alert] = field(default_factory=dict)
     """Alerts that are pending or firing, and those resolved a short time ago."""
     is_restored: bool = True
-    """The rule writes its ``ALERTS`` series only after its state has been restored."""
+    """Whether the alerts' ``for`` state has been restored after a restart. Until then, no ``ALERTS`` are written."""
 
     @property
     def state(self) -> AlertState:
@@ -121,8 +123,10 @@ class AlertingRule:
     def settle(self, found: "dict[Labels, Alert]", time: float, offset: float, limit: int) -> list[Sample]:
         """Update the alerts' states, and return their ``ALERTS`` and ``ALERTS_FOR_STATE`` samples.
 
+        ``found`` has an alert for each series of the query result at ``time``. ``offset`` is the group's query offset.
+
         Raises:
-            RuleError: there are too many alerts.
+            RuleError: there are more than ``limit`` alerts.
 
         """
         for labels, alert in found.items():
@@ -146,7 +150,9 @@ class AlertingRule:
         return samples
 
     def ask(self, query: Query, time: float, offset: float) -> dict[Labels, Alert]:
-        """Run the rule's query and return an alert per series. This changes no state and may run in another thread.
+        """Run the rule's query at ``time`` minus the query offset ``offset``, and return an alert per series.
+
+        This changes no state and may run in another thread.
 
         Raises:
             RuleError: two alerts have the same labels.
@@ -170,7 +176,11 @@ class AlertingRule:
         return found
 
     def _is_kept(self, alert: Alert, time: float, *, is_found: bool) -> bool:
-        """Whether an alert is still pending or firing. If not, it is resolved, and later deleted."""
+        """Return whether an alert stays pending or firing. If not, resolve it, and later delete it.
+
+        ``is_found`` tells whether its series is in the query result at ``time``. A firing alert whose series is missing
+        stays for ``keep_firing_for``.
+        """
         if is_found:
             alert.keep_firing_since = 0.0
             return True
@@ -201,7 +211,10 @@ class AlertingRule:
         return Sample(state, moment, 1.0), Sample(since, moment, float(int(alert.active_at)))
 
     def send(self, notify: Notify, now: float, resend_delay: float, interval: float) -> None:
-        """Pass the alerts that are due for sending to ``notify``."""
+        """Pass to ``notify`` the alerts that were just resolved or were last sent more than ``resend_delay`` ago.
+
+        They are valid for four times the longer of ``resend_delay`` and the group's evaluation ``interval``.
+        """
         due = [alert for alert in self.active.values() if alert.is_due(now, resend_delay)]
         for alert in due:
             alert.last_sent_at = now

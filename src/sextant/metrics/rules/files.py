@@ -81,7 +81,11 @@ def read_rules(
     *,
     is_strict: bool = True,
 ) -> ParsedRules:
-    """Read and validate a rule file. Each error is prefixed with the file name."""
+    """Read and validate a rule file. Each error in the result is prefixed with the file name.
+
+    ``names`` is the name validation scheme, and ``dialect`` the PromQL parser options. ``is_strict`` rejects unknown
+    fields.
+    """
     try:
         content = path.read_bytes()
     except OSError as error:
@@ -98,7 +102,11 @@ def parse_rules(
     *,
     is_strict: bool = True,
 ) -> ParsedRules:
-    """Parse and validate the text of a rule file."""
+    """Parse and validate the text of a rule file. Errors are listed in the result, not raised.
+
+    ``names`` is the name validation scheme, and ``dialect`` the PromQL parser options. ``is_strict`` rejects unknown
+    fields.
+    """
     try:
         file = load(text, RuleFile, is_strict=is_strict)
     except SettingsError as error:
@@ -116,7 +124,7 @@ class _Places:
         self._groups = _items(_entries(root).get("groups"))
 
     def rule(self, group: int, rule: int) -> dict[str, Place]:
-        """Return the source positions of a rule's values, by key."""
+        """Return the line and column of each value of a rule, by YAML key. ``group`` and ``rule`` are indexes."""
         rules = _items(_entries(self._groups[group]).get("rules")) if group < len(self._groups) else []
         node = rules[rule] if rule < len(rules) else None  # what is merged in by ``<<`` has no place
         return {key: _place(value) for key, value in _entries(node).items()}
@@ -155,7 +163,10 @@ def _shown(place: Place) -> str:
 
 
 def _rule_problems(rule: Rule, names: ValidationScheme, dialect: ParserOptions) -> Iterator[tuple[str, str]]:
-    """Yield a rule's errors, each with the keys whose positions the message should include."""
+    """Yield a rule's validation errors as pairs of YAML keys and message.
+
+    The keys, separated by spaces, are those whose source positions should be reported with the message.
+    """
     if rule.record and rule.alert:
         yield "record alert", "only one of 'record' and 'alert' must be set"
     if not rule.record and not rule.alert:

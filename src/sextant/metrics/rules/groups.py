@@ -51,9 +51,9 @@ class Group:
         return [rule for rule in self.rules if isinstance(rule, AlertingRule)]
 
     def slot(self, now: float) -> float:
-        """Return the latest scheduled evaluation time.
+        """Return the group's latest scheduled evaluation time at or before ``now``, in Unix seconds.
 
-        Groups are offset within their interval by a hash of the name.
+        Each group is offset within its interval by a hash of its file and name, which spreads the load.
         """
         interval = round(self.interval * 1e9)
         offset = hash_labels((("file", self.file), ("name", self.name))) % interval
@@ -72,9 +72,10 @@ class Group:
             return RuleError(f"unexpected error: {error}")
 
     def settle(self, rule: Rule, found: Any, time: float, outlet: RuleOutputs) -> str:
-        """Finish a rule's evaluation: store the query result from ``ask`` and send alerts.
+        """Finish a rule's evaluation: write its samples and send its alerts to ``outlet``.
 
-        Return an error message if there is one to log.
+        ``found`` is the result of the rule's query, or the error that it raised. Return an error message to log, or an
+        empty string.
         """
         if isinstance(found, Exception):
             return self._failed(rule, found)
@@ -92,7 +93,10 @@ class Group:
         return "" if isinstance(error, QueryCanceledError) else str(error)
 
     def _write(self, rule: Rule, samples: Sequence[Sample], time: float, storage: Appendable) -> str:
-        """Append a rule's samples, and stale markers for the series that have disappeared from its result."""
+        """Append a rule's samples, and stale markers for the series that have disappeared from its result.
+
+        Return an error message to log, or an empty string.
+        """
         written = {sample.labels for sample in samples}
         try:
             refused = storage.append(samples)

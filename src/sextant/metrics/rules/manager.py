@@ -220,9 +220,10 @@ class RuleManager:
 
 
 def querying(engine: Engine, source: Queryable, limits: Limits) -> Query:
-    """Return the query function for rules. A scalar result becomes a series without labels.
+    """Return a function that runs a rule's instant query on the storage ``source``, within ``limits``.
 
-    The function raises ``QueryError`` if the result is neither a vector nor a scalar.
+    A scalar result becomes a series without labels. The function raises ``QueryError`` if the result is neither a
+    vector nor a scalar.
     """
 
     def query(expr: str | Expr, time: float) -> Vector:

@@ -22,7 +22,10 @@ class Tolerance:
 
 
 def restore(rule: AlertingRule, storage: Queryable, now: float, tolerance: Tolerance) -> None:
-    """Restore the times at which a rule's alerts became active.
+    """Restore the ``for`` state of a rule's alerts after a restart, from the stored ``ALERTS_FOR_STATE`` series.
+
+    This sets the times at which the alerts became active, subject to the outage tolerance and grace period in
+    ``tolerance``.
 
     Raises:
         OSError: the storage cannot be read.

@@ -81,7 +81,7 @@ def _exponent(value: float) -> str:
 
 
 def ignore(expr: str, alerts: Sequence[Alert]) -> None:
-    """Discard alerts."""
+    """Discard alerts. Rule unit tests use this in place of a notifier."""
     del expr, alerts
 
 
@@ -160,7 +160,11 @@ class UnitTestRunner:
         return sorted(groups, key=lambda group: self._settings.order.get(group.name, 0))
 
     def _evaluate(self, groups: list[Group], waiting: list[Sample]) -> tuple[list[str], bool]:
-        """Evaluate the rules at every interval. Return the failures, and whether every evaluation succeeded."""
+        """Evaluate the rules at every interval, and run the alert tests that fall due.
+
+        The input samples in ``waiting`` are appended as their time comes. Return the failures, and whether every
+        evaluation succeeded.
+        """
         problems: list[str] = []
         outlet = RuleOutputs(self.storage, ignore)
         tests = sorted(self._group.alert_rule_test, key=lambda test: float(test.eval_time))
@@ -269,7 +273,7 @@ def _found(labels: Labels, value: float | Histogram) -> _Found:
 
 
 def _expected(labels: str, value: float, histogram: str) -> _Found:
-    """Parse an expected sample.
+    """Parse an item of a rule unit test's ``exp_samples``. If ``histogram`` is given, it replaces ``value``.
 
     Raises:
         NotationError: the labels or the histogram are invalid.

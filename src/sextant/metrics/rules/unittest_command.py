@@ -43,7 +43,10 @@ class _AbortError(Exception):
 def run_tests(
     files: Sequence[str], options: RunOptions, output: TextIO, errors: TextIO, junit: TextIO | None = None
 ) -> int:
-    """Run test files and return the exit code."""
+    """Run the rule unit tests in ``files``, and return the exit code.
+
+    A JUnit XML report is written to ``junit``, if given.
+    """
     suites: list[Suite] = []
     for name in files:
         output.write(f"Processing test file: {name}\n")

@@ -17,10 +17,10 @@ class StartTime(float):
 
     @classmethod
     def parse(cls, text: str) -> "StartTime":
-        """Parse a time.
+        """Parse a rule unit test's start time: Unix seconds, or an ISO 8601 date and time with a time zone.
 
         Raises:
-            ValueError: it is invalid; the message is promtool's.
+            ValueError: the text is invalid; the message is promtool's.
 
         """
         try:
@@ -46,10 +46,10 @@ class Number(float):
 
     @classmethod
     def parse(cls, text: str) -> "Number":
-        """Parse a number.
+        """Parse a float, including YAML's ``.inf`` and ``.nan``.
 
         Raises:
-            ValueError: it is invalid.
+            ValueError: the text is not a number.
 
         """
         try:

@@ -43,7 +43,10 @@ def _parsed(name: str, text: str) -> Template:
 
 
 def expand(name: str, text: str, data: object, where: TemplateContext) -> str:
-    """Expand a template with ``data``.
+    """Expand the Go template ``text`` with ``data`` as its dot.
+
+    ``name`` identifies the template in errors. ``where`` supplies the query function, time and external URL for
+    template functions.
 
     Raises:
         TemplateError: parsing or execution failed.
@@ -60,7 +63,11 @@ def expand(name: str, text: str, data: object, where: TemplateContext) -> str:
 
 
 def expand_alert(alert: str, text: str, data: AlertData, where: TemplateContext) -> str:
-    """Expand an alert's label or annotation. On failure, return the error text instead."""
+    """Expand the template ``text`` of a label or annotation of the alert named ``alert``.
+
+    ``where`` supplies the query function, time and external URL for template functions. On failure, return the error
+    text instead.
+    """
     if "{{" not in text:
         return text
     try:
@@ -70,7 +77,7 @@ def expand_alert(alert: str, text: str, data: AlertData, where: TemplateContext)
 
 
 def check_alert(alert: str, text: str) -> None:
-    """Check that an alert template parses.
+    """Check the syntax of the template ``text`` of a label or annotation of the alert named ``alert``.
 
     Raises:
         TemplateError: with Go's message.

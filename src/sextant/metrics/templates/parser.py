@@ -35,7 +35,7 @@ _OPERANDS: Final = (".", "field", "variable", "word", "string", "char", "number"
 
 
 def parse(name: str, text: str, functions: Collection[str]) -> Template:
-    """Parse a template.
+    """Parse the Go template ``text``, which may call the named ``functions``. ``name`` identifies it in errors.
 
     Raises:
         TemplateError: the syntax is invalid, or a function is undefined.
@@ -165,7 +165,10 @@ class _Parser:
         return Branch(kind, pipeline, body, otherwise)
 
     def _otherwise(self, kind: str) -> tuple[Node, ...]:
-        """Parse what follows ``else``: another condition, or a block up to ``end``."""
+        """Parse what follows ``else`` in an action of type ``kind``, such as ``if``.
+
+        That is a chained condition, as in ``else if``, or a block up to ``end``.
+        """
         following = self._skip().kind
         if following == kind and kind != "range":
             self._take()
@@ -213,7 +216,8 @@ class _Parser:
     def _variables(self, context: str) -> tuple[tuple[str, ...], bool]:
         """Parse a variable declaration or assignment: ``$a :=``, ``$a =`` or ``$i, $v :=``.
 
-        Backtrack if there is none.
+        Return the variable names, and whether it is an assignment. Two names are allowed only if ``context`` is
+        ``range``. If there is neither form, backtrack and return no names.
         """
         start = self._at
         names: list[str] = []

@@ -73,7 +73,10 @@ class Compactor:
         self._begun = 0.0
         self._settled = 0
         self._turned_at = NEVER
-        """The highest timestamp when the head was started. Late samples do not make the head older."""
+        """The highest sample timestamp at the time the head was started, from which the head's age is measured.
+
+        Late samples therefore do not make the head older.
+        """
 
     def configure(self, options: Options) -> None:
         self._options = options
@@ -111,7 +114,10 @@ class Compactor:
         return found
 
     async def take_over(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
-        """Import a Prometheus data directory as blocks, newest first, and move its files aside."""
+        """Import a Prometheus data directory as blocks, newest first, and move its files aside.
+
+        Return the exemplars and the metric metadata found in its WAL.
+        """
         directory = self._directory
         exemplars: list[tuple[Labels, Exemplar]] = []
         metadata: dict[str, Metadata] = {}
@@ -175,7 +181,10 @@ class Compactor:
                 log.sync()
 
     async def delete(self, delete: Callable[[], None]) -> None:
-        """Call ``delete`` once all sealed heads are flushed and no block is being written."""
+        """Run the callback ``delete``, which deletes samples, with exclusive access to the blocks.
+
+        All sealed heads are flushed first, and no block is written meanwhile.
+        """
         async with self._busy:
             await self._write_heads()
             delete()

@@ -59,7 +59,7 @@ class ReadOnlyStorage(Querier):
 
     @property
     def last_time(self) -> int | None:
-        """The time of the newest sample."""
+        """The timestamp of the newest sample in milliseconds, or None if there are no samples."""
         times = [head.last_time for head in self.heads] + [meta.end - 1 for meta in self.metas]
         return max(times, default=None)
 

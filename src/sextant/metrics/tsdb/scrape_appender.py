@@ -78,7 +78,10 @@ class ScrapeAppender:
         self._last_time = batch.time
 
     def _write_singly(self, batch: Batch, places: Sequence[int], vanished: Sequence[Labels]) -> None:
-        """Append samples individually: those with explicit timestamps, or a whole out-of-order scrape."""
+        """Append the scrape's samples at the indexes ``places`` individually, and stale markers for ``vanished``.
+
+        This is used for samples with explicit timestamps, and for a whole out-of-order scrape.
+        """
         ended = self._writer.register(vanished)
         refs = np.concatenate((self._refs[np.array(places, np.intp)], ended))
         times = [batch.times.get(place, batch.time) for place in places] + [batch.time] * len(ended)
@@ -116,7 +119,10 @@ class ScrapeAppender:
         return new
 
     def _resolve(self, series: Sequence[Labels], known: dict[int, int]) -> Refs:
-        """Return the references of ``series``, reusing those of the previous batch in ``known``."""
+        """Return the head references of ``series``, creating new series as needed.
+
+        ``known`` maps the ``id`` of the previous scrape's label sets to their references, which saves looking them up.
+        """
         if self._expected is not None and self._expected[0] is self._writer.head:
             known.update(self._expected[1])
         if not known:

@@ -15,7 +15,7 @@ class StorageStats:
     pages: int
     """Column blocks and sample runs in memory, the counterpart of Prometheus' head chunks."""
     first_time: int
-    """The oldest timestamp in memory. Like the newest, it is 0 if there are no samples."""
+    """The oldest sample timestamp in memory, or 0 if there are no samples."""
     last_time: int
     oldest_time: int
     """The oldest timestamp including blocks, or 0 if there are no samples."""

@@ -199,7 +199,7 @@ class Storage(Querier):
         return min(source.first_time for source in sources) + 2 * self.options.min_block_duration
 
     def cardinality(self, limit: int = 10) -> Cardinality:
-        """Return cardinality statistics for the series in memory."""
+        """Return cardinality statistics for the series in memory, with up to ``limit`` items in each top list."""
         largest = max(self._heads(), key=lambda head: head.index.count)
         return cardinality(largest.index.shapes(), largest.symbols, limit)
 
@@ -228,7 +228,7 @@ class Storage(Querier):
     # administration
 
     def configure(self, options: Options) -> None:
-        """Apply new options. The lock file is not affected."""
+        """Apply new TSDB options while running. A change of ``has_lock_file`` has no effect."""
         self.options = self._writer.options = options
         self._compactor.configure(options)
         self.exemplars.resize(options.max_exemplars)

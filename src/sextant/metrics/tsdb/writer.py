@@ -70,6 +70,8 @@ class Writer:
     def register(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> Refs:
         """Return the head references of distinct series, creating new ones as needed.
 
+        ``keeps_objects`` keeps the label objects in the index, so that queries need not rebuild them.
+
         Raises:
             LimitError: the series limit would be exceeded.
 
@@ -82,7 +84,10 @@ class Writer:
         return self._defined(*index.resolve(series, keeps_objects=keeps_objects))
 
     def move(self, before: Head, refs: Refs, series: Sequence[Labels]) -> Refs:
-        """Return the current head's references for series that have ``refs`` in the previous head."""
+        """Carry series over from the previous head ``before``, and return their references in the current head.
+
+        ``refs`` are their references in ``before``, and ``series`` their labels.
+        """
         return self._defined(*self.head.index.adopt(before.index, refs, series))
 
     def _defined(self, refs: Refs, addition: NewSeries | None) -> Refs:
@@ -119,7 +124,9 @@ class Writer:
     def add_samples(
         self, refs: Refs, times: Sequence[int], values: Sequence[float], histograms: Mapping[int, Histogram]
     ) -> dict[int, Refusal]:
-        """Append individual samples, and return the rejections. These and ``histograms`` are keyed by sample index.
+        """Append individual samples, given as parallel arrays of series references, timestamps and values.
+
+        Return why samples were rejected, by sample index. ``histograms`` is also keyed by sample index.
 
         Raises:
             OSError: nothing was appended.
@@ -215,7 +222,10 @@ class Writer:
     # the rest
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        """Delete existing samples. Samples appended later are kept, even if ``end`` is in the future."""
+        """Delete the head's existing samples of the series ``refs`` from ``start`` to ``end``.
+
+        Samples appended later are kept, even if ``end`` is in the future.
+        """
         ends = np.minimum(self.head.newest(refs)[0], end)
         for last in np.unique(ends[ends >= start]).tolist():
             chosen = refs[ends == last]

@@ -14,7 +14,11 @@ MAX_NODES: Final = 100
 
 
 def explain(expr: Expr, evaluate: Callable[[Expr], Result], clock: Clock) -> JSONObject:
-    """Explain a node and its children. A node that fails has an error instead of statistics."""
+    """Return the ``explain_query`` tree of an expression: each node with the statistics of its result.
+
+    ``evaluate`` runs a node as its own query, and ``clock`` times it. A node that fails has an error instead of
+    statistics.
+    """
     expr, began = unwrap(expr), clock.monotonic()
     node: JSONObject = {"expr": str(expr), "type": value_type(expr).documented}
     try:

@@ -106,7 +106,10 @@ def _cumulative(histogram: Histogram) -> Iterator[tuple[float, float]]:
 
 
 def _text(samples: Iterable[_Sample], *, takes_all: bool) -> Iterator[bytes]:
-    """Yield text format lines, omitting exponential histograms, which the format cannot represent."""
+    """Yield samples in the text exposition format, which cannot represent exponential histograms.
+
+    Those are omitted. ``takes_all`` tells whether the client accepts UTF-8 names.
+    """
     told = (sample for sample in samples if not isinstance(sample[3], Histogram) or is_custom(sample[3]))
     for (name, kind), members in groupby(told, _family_of):
         yield f"# TYPE {_name(name, takes_all=takes_all)} {'untyped' if kind == _UNTYPED else 'histogram'}\n".encode()

@@ -68,10 +68,12 @@ class Form:
         return form
 
     def selector(self, text: str) -> tuple[Matcher, ...]:
-        """Parse a selector of this request; long ones have been parsed in a worker thread.
+        """Parse a series selector of this request into matchers.
+
+        For a long selector, the result of parsing it earlier in a worker thread is reused.
 
         Raises:
-            ParseError: it is invalid.
+            ParseError: the selector is invalid.
 
         """
         found = self._selectors[text] if text in self._selectors else parse_selector(text)
@@ -143,7 +145,10 @@ class Form:
         return int(text)
 
     def matchers(self, *, must_have_any: bool = False, names_parameter: bool = False) -> list[tuple[Matcher, ...]]:
-        """Parse the ``match[]`` selectors.
+        """Parse the ``match[]`` selectors into one set of matchers each.
+
+        ``must_have_any`` requires at least one selector. ``names_parameter`` words errors as an invalid ``match[]``
+        parameter.
 
         Raises:
             ApiError: a selector is invalid, or would match every series.
@@ -172,7 +177,7 @@ def _pairs(text: str) -> list[tuple[str, str]]:
 
 
 def parse_time(text: str) -> int | None:
-    """Parse Unix seconds or an RFC 3339 time into Unix milliseconds."""
+    """Parse Unix seconds or an RFC 3339 time into Unix milliseconds. Return None if the text is neither."""
     seconds = _number(text)
     if seconds is not None and abs(seconds) * 1000 < 1 << 62:
         return round(seconds * 1000)

@@ -4,7 +4,10 @@ from itertools import groupby, takewhile
 
 
 def subsequence(term: str, text: str, threshold: float) -> float | None:
-    """Score a subsequence match: long runs of matching characters raise the score, and gaps lower it."""
+    """Score ``term`` as a subsequence of ``text``. Return None if it is none, or scores below ``threshold``.
+
+    A prefix scores 1. Otherwise, long runs of matching characters raise the score, and gaps lower it.
+    """
     if text.startswith(term):
         return 1.0
     best, start = 0.0, 0
@@ -28,9 +31,9 @@ def _places(term: str, text: str, start: int) -> list[int]:
 
 
 def jaro_winkler(term: str, text: str, threshold: float) -> float | None:
-    """Score a fuzzy match by Jaro-Winkler similarity.
+    """Score how well ``term`` matches ``text`` by Jaro-Winkler similarity, or return None below ``threshold``.
 
-    A substring match is scored by its position instead. Without a ``threshold``, only substrings match.
+    A substring always matches, and is scored by its position instead. If ``threshold`` is 0, only substrings match.
     """
     if (place := text.find(term)) >= 0:
         return 1 - 0.9 * place / max(len(text) - len(term), 1)

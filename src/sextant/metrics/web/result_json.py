@@ -91,9 +91,9 @@ def _vector(result: Result, rows: range, times: list[str]) -> Iterable[str]:
 
 
 def value_texts(values: Floats) -> list[str]:
-    """Format many sample values for the API, like ``value_text``.
+    """Format many sample values as the strings of the query API, without the quotes.
 
-    This uses orjson, which writes the same shortest digits and differs only in its exponents.
+    For speed this uses orjson, which writes the same shortest digits as Go and differs only in its exponents.
     """
     written = orjson.dumps(values, option=orjson.OPT_SERIALIZE_NUMPY).decode()
     texts = f"{written[1:-1]},".replace(".0,", ",").split(",")

@@ -99,7 +99,9 @@ _LABEL: Final = re.compile(r'([^=,]+)="((?:[^"\\]|\\.)*)"')
 
 
 def as_documents(text: str, pattern: str) -> list[dict[str, Any]]:
-    """Convert an exposition of counters and gauges to JSON, keeping the families whose names match.
+    """Convert a text exposition of counters and gauges to one JSON object per metric family.
+
+    Only families whose names match the regular expression ``pattern`` are kept; an empty one keeps all.
 
     Raises:
         ApiError: the pattern is invalid.

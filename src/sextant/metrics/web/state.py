@@ -29,7 +29,7 @@ _FALSE: Final = frozenset({"0", "f", "false"})
 
 
 def moment(seconds: float) -> str:
-    """Format a Unix time as Go's JSON does. 0 gives the zero time."""
+    """Format Unix seconds as an RFC 3339 time in UTC, as Go's JSON encoding does. 0 gives Go's zero time."""
     if not seconds:
         return NEVER
     text = datetime.fromtimestamp(seconds, UTC).isoformat(timespec="microseconds").removesuffix("+00:00")

@@ -63,9 +63,10 @@ class Table:
         return cls(model, np.array(series.times), numbers, positive, negative, resets)
 
     def increases(self, moments: Ints, length: int, *, is_rate: bool) -> tuple[dict[int, Histogram], Bools]:
-        """Compute ``increase`` or ``rate`` for each range window.
+        """Compute ``increase``, or ``rate`` if ``is_rate``, for the windows of ``length`` that end at ``moments``.
 
-        Also return a mask of the windows that were skipped because they contain a counter reset.
+        Return the results by window index, and a mask of the windows that were skipped because they contain a counter
+        reset. Times are in milliseconds.
         """
         first = np.searchsorted(self.times, moments - length, side="right")
         last = np.searchsorted(self.times, moments, side="right") - 1
@@ -81,7 +82,11 @@ class Table:
         return dict(zip(chosen.tolist(), self._histograms(change * factor[:, np.newaxis]), strict=True)), began_anew
 
     def _factor(self, first: Ints, last: Ints, moments: Ints, length: int, growth: Floats) -> Floats:
-        """Return the factor that extrapolates a change to the window boundaries, but not past the counter's zero."""
+        """Return the factor by which ``rate`` extrapolates each window's change to the window boundaries.
+
+        ``first`` and ``last`` are the indexes of each window's first and last sample, and ``growth`` is the increase of
+        the count between them. A counter is not extrapolated below zero.
+        """
         sampled = (self.times[last] - self.times[first]) / 1000
         average = sampled / (last - first)
         to_start = (self.times[first] - (moments - length)) / 1000
@@ -125,7 +130,10 @@ def _is_alike(model: Histogram, other: Histogram) -> bool:
 
 
 def _resets(histograms: list[Histogram], numbers: Floats) -> Bools:
-    """Return, for each sample after the first, whether a counter reset precedes it."""
+    """Return, for each histogram after the first, whether a counter reset precedes it.
+
+    ``numbers`` holds the same histograms as a matrix, with a row each.
+    """
     falls = numbers[1:] < numbers[:-1]
     falls[:, 1] = False  # the sum may fall
     hints = np.fromiter((histogram.reset_hint for histogram in histograms[1:]), np.int64, len(histograms) - 1)

@@ -92,7 +92,10 @@ def _ts_of_last(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, 
 
 
 def _extreme(windows: ColumnWindows, *, is_max: bool) -> tuple[Floats, Bools]:
-    """Return each window's maximum or minimum, using a sparse table of power-of-two runs."""
+    """Return each window's maximum (if ``is_max``) or minimum, and a mask of the valid results.
+
+    It uses a sparse table of power-of-two runs.
+    """
     better = np.fmax if is_max else np.fmin
     levels = np.frexp(np.maximum(windows.counts, 1).astype(np.float64))[1] - 1
     best = windows.block.values
@@ -140,7 +143,10 @@ def _stddev_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Fl
 
 
 def _quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tuple[Floats, Bools]:
-    """Return a quantile of each window; all values are finite."""
+    """Evaluate ``quantile_over_time`` for all windows, and return the results with a mask of the valid ones.
+
+    ``parameters`` holds the quantile. All sample values must be finite.
+    """
     (q,) = parameters
     values = windows.block.values
     first, counts = (np.broadcast_to(part, windows.shape) for part in (windows.first, windows.counts))
@@ -165,7 +171,10 @@ def _quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) 
 
 
 def _ranked(ordered: Floats, rank: Floats, counts: Ints) -> Floats:
-    """Return the value at a rank in each sorted row, interpolating linearly."""
+    """Return the value at the fractional index ``rank`` in each sorted row, interpolating linearly.
+
+    ``counts`` gives the number of valid values in each row.
+    """
     lower = np.floor(rank).astype(np.int64)
     upper, weight = np.minimum(lower + 1, np.maximum(counts - 1, 0)), rank - lower
     rows = np.arange(len(ordered))
@@ -185,7 +194,10 @@ def _resets(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bool
 
 
 def _neighbours(windows: ColumnWindows, is_counted: Bools) -> tuple[Floats, Bools]:
-    """Count, per window, the pairs of consecutive samples that ``is_counted`` marks."""
+    """Count, per window, the pairs of consecutive samples that the mask ``is_counted`` marks.
+
+    Also return a mask of the windows that have a sample.
+    """
     marks = np.zeros(windows.block.values.shape, dtype=np.int64)
     marks[:, 1:] = is_counted
     total = windows.total(marks) - windows.at(marks, windows.first)

@@ -44,7 +44,11 @@ def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
 
 
 def _extrapolated(windows: ColumnWindows, *, is_counter: bool, seconds: float = 1.0) -> tuple[Floats, Bools]:
-    """Return the change in each window, extrapolated to its boundaries if samples are near them."""
+    """Return the change in each window, and a mask of the valid results, for ``rate``, ``increase`` and ``delta``.
+
+    The change is extrapolated to the window boundaries if samples are near them, and divided by ``seconds``.
+    ``is_counter`` corrects it for counter resets.
+    """
     begin = windows.at(windows.block.values, windows.first)
     change = windows.at(windows.block.values, windows.last) - begin
     if is_counter:

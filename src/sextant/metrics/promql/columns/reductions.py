@@ -67,7 +67,10 @@ def _running_variance(values: list[float]) -> float:
 
 
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
-    """Return the sum of each group, as accurate as Kahan summation."""
+    """Return the sum of each aggregation group at each step, as accurate as Kahan summation.
+
+    ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
+    """
     if _is_small(values):
         return _one_by_one(groups, values, present, float_sum)
     if not present.all():
@@ -84,7 +87,10 @@ def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
 
 
 def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
-    """Do one vectorized step of Kahan summation. ``rest`` holds the compensation."""
+    """Add ``increment`` to ``total`` element-wise, as one step of Kahan summation.
+
+    Return the new totals and the new compensation terms. ``rest`` holds the previous compensation terms.
+    """
     new = total + increment
     is_larger = np.abs(total) >= np.abs(increment)
     lost = np.where(is_larger, (total - new) + increment, (increment - new) + total)
@@ -124,7 +130,10 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
 
 
 def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
-    """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
+    """Return the variance of each aggregation group at each step. Equal values give exactly zero.
+
+    ``present`` masks the ``values`` that are samples, and ``counts`` is their number by group and step.
+    """
     if _is_small(values):
         return _one_by_one(groups, values, present, _running_variance)
     with np.errstate(all="ignore"):
@@ -135,7 +144,10 @@ def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> F
 
 
 def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floats:
-    """Return an interpolated quantile of each group. NaN sorts lowest."""
+    """Return the interpolated ``q``-quantile of each aggregation group at each step. NaN sorts lowest.
+
+    ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
+    """
     result = np.empty((groups.count, values.shape[1]))
     for group in range(groups.count):
         rows = _rows(groups, group)

@@ -45,7 +45,10 @@ class ColumnWindows:
         return np.broadcast_to(self.counts >= count, self.shape)
 
     def at(self, source: NDArray[Any], positions: Ints) -> NDArray[Any]:
-        """Return each series' values at these indexes, which are clipped to the valid range."""
+        """Pick from each row (series) of the matrix ``source`` the values at the column indexes ``positions``.
+
+        Indexes are clipped to the valid range. An argument with a single row applies to all series.
+        """
         positions = np.clip(positions, 0, source.shape[1] - 1)
         if positions.shape[0] == 1:
             return source[:, positions[0]]
@@ -66,7 +69,10 @@ class ColumnWindows:
             yield place < self.counts, seconds, self.at(self.block.values, positions)
 
     def total(self, source: NDArray[Any]) -> NDArray[Any]:
-        """Return the sum of ``source`` over each window. It is exact for integers."""
+        """Return the sum over each window of ``source``, a matrix with one number per sample.
+
+        It is exact for integers.
+        """
         sums = np.zeros((source.shape[0], source.shape[1] + 1), dtype=source.dtype)
         np.cumsum(source, axis=1, out=sums[:, 1:])
         difference: NDArray[Any] = self.at(sums, self.first + self.counts) - self.at(sums, self.first)

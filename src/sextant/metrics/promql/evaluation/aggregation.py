@@ -49,7 +49,11 @@ def _given(parameter: Floats | None) -> Floats:
 
 
 def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:
-    """Evaluate an aggregation such as ``sum`` or ``avg``, reducing each group to one series."""
+    """Evaluate an aggregation such as ``sum`` or ``avg``, reducing each group of ``frame`` to one series.
+
+    ``parameter`` is the operator's scalar parameter at each step, such as the quantile. Annotations are added to
+    ``notes``.
+    """
     key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
     if node.op == "quantile":
         _check_quantile(node, _given(parameter), notes)
@@ -157,7 +161,10 @@ def count_values(node: Aggregation, frame: Frame) -> Frame:
 
 
 def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations) -> Frame:
-    """Evaluate ``topk``, ``bottomk`` and ``limitk``. The highest-ranked series come first."""
+    """Evaluate ``topk``, ``bottomk`` or ``limitk``, with ``parameter`` as ``k`` at each step.
+
+    The highest-ranked series come first. Annotations are added to ``notes``.
+    """
     if not (np.isnan(parameter) | (parameter >= 1)).any():
         return empty_frame(frame.values.shape[1])
     _check_count(parameter)
@@ -195,7 +202,11 @@ def _check_count(parameter: Floats) -> None:
 
 
 def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
-    """Select the top series at each step without sorting. Return None if there are NaNs or ``k`` varies."""
+    """Return a mask of the samples among the series ``rows`` that ``topk`` or ``bottomk`` selects, without sorting.
+
+    ``parameter`` is ``k`` at each step. Return None if this fast path does not apply: for ``limitk``, if there are
+    NaNs, or if ``k`` varies or is below 1.
+    """
     count, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
     if op == "limitk" or count < 1 or (parameter != parameter[0]).any():
         return None
@@ -211,7 +222,10 @@ def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
 
 
 def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtype[np.bool_]]) -> Ints:
-    """Return the rank of each present series at each step. NaN ranks last."""
+    """Return the rank of each series at each step for ``op``: ``topk``, ``bottomk`` or ``limitk``.
+
+    ``present`` masks the ``values`` that are samples. NaN ranks last.
+    """
     if op == "limitk":
         ranks: Ints = np.where(present, np.cumsum(present, axis=0) - 1, len(values))
         return ranks

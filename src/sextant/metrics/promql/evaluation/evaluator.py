@@ -335,7 +335,11 @@ class Evaluator:
         return frame if name in KEEPS_NAME else self._without_name(frame)
 
     def _range(self, expr: Expr, function: str) -> tuple[Iterable[Samples], Range]:
-        """Evaluate a range vector argument, and return its samples and the time window of each step."""
+        """Evaluate a range vector argument, and return its samples and the time window of each step.
+
+        ``function`` is the name of the function that takes the argument, or empty. It is checked for support of the
+        ``anchored`` and ``smoothed`` modifiers.
+        """
         lookback, check = self._options.lookback, self._reader.guard.check
         if isinstance(expr, Subquery):
             moments = self._moments(expr.shift)
@@ -383,7 +387,10 @@ class Evaluator:
         return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
 
     def _note_odd_counters(self, frame: Frame, span: Span) -> None:
-        """Add an annotation for metrics that do not look like counters."""
+        """Add a query annotation for each metric in ``frame`` that does not look like a counter by its name or type.
+
+        ``span`` is the position in the query that the annotation refers to.
+        """
         has_float = frame.floats_only().present.any(axis=1)
         for name, kind in {_name_and_type(frame.labels[row]) for row in np.flatnonzero(has_float).tolist()}:
             if not name:

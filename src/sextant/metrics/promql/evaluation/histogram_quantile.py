@@ -59,7 +59,10 @@ class HistogramFunctions:
         self._removes_names_late = removes_names_late
 
     def split(self, frame: Frame) -> SplitHistograms:
-        """Group ``le`` series into classic histograms. If a native one has the same labels, both are ignored."""
+        """Split a vector into native histograms and classic histograms, which are assembled from their ``le`` series.
+
+        If a classic and a native histogram have the same labels, both are ignored.
+        """
         is_histogram = frame.is_histogram
         floats = frame.floats_only()
         by_labels: dict[Labels, dict[float, list[int]]] = {}
@@ -103,7 +106,10 @@ class HistogramFunctions:
                 floats.present[rows] &= ~both
 
     def quantile(self, parts: SplitHistograms, q: Floats, label: tuple[str, str] | None = None) -> Frame:
-        """Return a quantile of every histogram, optionally with an additional label."""
+        """Return the ``q``-quantile of every classic and native histogram, with one ``q`` per step.
+
+        ``label`` is an optional name-value pair that is added to each result series.
+        """
         frames = [self._classic_quantile(classic, q) for classic in parts.classic]
         if parts.native is not None:
             frames.append(self._native_quantile(parts.native, q))
@@ -208,7 +214,11 @@ def check_quantile(q: Floats, span: Span, notes: Annotations) -> None:
 
 
 def bucket_quantiles(q: Floats, bounds: Floats, counts: Floats, present: Bools) -> tuple[Floats, Bools]:
-    """Return each histogram's quantile at each step, and where counts had to be forced to be monotonic."""
+    """Return the ``q``-quantile of each classic histogram at each step.
+
+    ``bounds`` are the ``le`` bounds. ``counts`` and the sample mask ``present`` are indexed by histogram, bucket and
+    step. Also return a mask of where counts had to be forced to be monotonic.
+    """
     size = len(bounds)
     levels = np.empty_like(counts)
     raised = np.zeros_like(present)
@@ -237,7 +247,10 @@ def bucket_quantiles(q: Floats, bounds: Floats, counts: Floats, present: Bools) 
 
 
 def _between_bounds(bounds: Floats, levels: Floats, present: Bools, place: Ints, rank: Floats) -> Floats:
-    """Interpolate the value of the observation at ``rank`` within the bucket at index ``place``."""
+    """Interpolate a classic histogram quantile: the value of the observation at ``rank`` in the bucket ``place``.
+
+    ``bounds`` are the ``le`` bounds, and ``levels`` the cumulative bucket counts after they were made monotonic.
+    """
     size = len(bounds)
     places = np.where(present, np.arange(size)[np.newaxis, :, np.newaxis], -1)
     last_before = np.full_like(places, -1)
@@ -254,7 +267,11 @@ def _between_bounds(bounds: Floats, levels: Floats, present: Bools, place: Ints,
 
 
 def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:
-    """Return the fraction of each classic histogram's observations between two limits, at each step."""
+    """Return the fraction of each classic histogram's observations between ``lower`` and ``upper``, at each step.
+
+    ``bounds`` are the ``le`` bounds. ``counts`` and the sample mask ``present`` are indexed by histogram, bucket and
+    step.
+    """
     total = counts[:, -1]
     ranks = [np.minimum(_ranks(value, bounds, counts, present), total) for value in (lower, upper)]
     result = np.where(lower >= upper, 0.0, (ranks[1] - ranks[0]) / total)

@@ -47,7 +47,10 @@ class InfoSelector:
 
 
 def enriched(frame: Frame, selector: InfoSelector, select: Callable[[tuple[Matcher, ...]], Lookup]) -> Frame:
-    """Add the labels of matching info metrics to the series. Info metrics themselves are unchanged.
+    """Evaluate ``info``: add the labels of matching info metrics to the series of ``frame``.
+
+    ``select`` evaluates an instant selector, and is used to fetch the info series. Series that are info metrics
+    themselves are unchanged.
 
     Raises:
         QueryError: info series conflict at the same step.
@@ -77,7 +80,10 @@ def _identity(labels: Labels) -> _Identity:
 
 
 def _identity_matchers(wanted: set[_Identity]) -> list[tuple[Matcher, ...]]:
-    """Return matchers for each combination of present and absent identifying labels."""
+    """Return the matcher sets that select the info series for the identifying label values in ``wanted``.
+
+    There is one set for each combination of present and absent identifying labels.
+    """
     by_pattern: defaultdict[tuple[bool, ...], list[_Identity]] = defaultdict(list)
     for identity in sorted(wanted):
         by_pattern[tuple(map(bool, identity))].append(identity)
@@ -107,7 +113,11 @@ class _Newest:
             self._series[_identity(labels)].append((labels, lookup.frame.present[row], lookup.times[row]))
 
     def split(self, identity: _Identity, columns: list[int]) -> Iterable[tuple[tuple[Labels, ...], list[int]]]:
-        """Group the steps by the info series that apply at them."""
+        """Group the step indexes ``columns`` by the info series that apply at them.
+
+        ``identity`` holds the values of the identifying labels to look up. Return pairs of the info series' label sets
+        and their steps.
+        """
         found: defaultdict[tuple[Labels, ...], list[int]] = defaultdict(list)
         series = self._series.get(identity, []) if any(identity) else []
         for column in columns:

@@ -16,7 +16,7 @@ _CHUNK: Final = re.compile(r"[0-9]+|[^0-9]+")
 
 
 def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: str) -> Frame:
-    """Evaluate ``label_replace``.
+    """Evaluate ``label_replace``: set the label ``target`` to ``replacement`` if label ``source`` matches ``pattern``.
 
     Raises:
         QueryError: the regular expression or label name is invalid, or the result has duplicate label sets.
@@ -43,7 +43,7 @@ def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: 
 
 
 def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Frame:
-    """Evaluate ``label_join``.
+    """Evaluate ``label_join``: set the label ``target`` to the values of ``sources``, joined by ``separator``.
 
     Raises:
         QueryError: a label name is invalid, or the result has duplicate label sets.

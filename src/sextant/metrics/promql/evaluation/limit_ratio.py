@@ -21,7 +21,10 @@ _P5: Final = 0x27D4EB2F165667C5
 
 
 def limit_ratio(node: Aggregation, frame: Frame, ratio: Floats, notes: Annotations) -> Frame:
-    """Return the series whose label hash falls in the first ``ratio`` of the range, or the last if negative."""
+    """Evaluate ``limit_ratio``: keep a deterministic share of the series, chosen by the hash of their labels.
+
+    A positive ``ratio`` keeps that share from the start of the hash range, and a negative one from its end.
+    """
     if not (ratio != 0).any():
         return empty_frame(frame.values.shape[1])
     if np.isnan(ratio).any():

@@ -106,7 +106,10 @@ def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
 
 
 def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
-    """Apply an operator where both sides have a sample. Only the last annotation of each step is kept."""
+    """Apply a binary operator to two matrices of float or histogram samples, wherever both have a sample.
+
+    Only the last annotation of each step is kept.
+    """
     both = left.present & right.present
     outcome = of_floats(op, left.values, right.values)
     if left.histograms is None and right.histograms is None:
@@ -155,7 +158,10 @@ class Operand:
 def of_samples(
     op: str, left: float | Histogram, right: float | Histogram
 ) -> tuple[float | Histogram | None, Note | None]:
-    """Apply an operator to two samples, at least one of them a histogram. None means no result."""
+    """Apply a binary operator to two samples, at least one of them a histogram.
+
+    Return the result and a query annotation, each None if there is none.
+    """
     if isinstance(left, Histogram) and isinstance(right, Histogram):
         return _of_histograms(op, left, right)
     if isinstance(right, Histogram) and op == "*":

@@ -218,9 +218,10 @@ def common_shift(expr: Expr) -> TimeShift | None:
 
 
 def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[bool, int], TimeShift]) -> bool:
-    """Add the selectors' ``@`` and ``offset`` modifiers to ``found``, keyed by their effective time.
+    """Add the effective ``@`` and ``offset`` modifiers of an expression's selectors to ``found``.
 
-    Return False if part of the expression has no selector.
+    ``outer`` holds the modifiers of the enclosing subqueries. ``found`` is keyed by effective time, so that equivalent
+    modifiers share an entry. Return False if part of the expression has no selector.
     """
     if isinstance(expr, VectorSelector):
         at, offset = expr.shift.at, expr.shift.offset

@@ -60,10 +60,10 @@ class Range:
 
 
 def check_extension(name: str, extension: str) -> None:
-    """Check that a function supports the ``anchored`` or ``smoothed`` modifier.
+    """Check that the function ``name`` supports the range modifier ``extension``: ``anchored`` or ``smoothed``.
 
     Raises:
-        QueryError: it does not.
+        QueryError: the function does not support the modifier.
 
     """
     allowed = {"anchored": ANCHORED, "smoothed": SMOOTHED}.get(extension)
@@ -72,7 +72,10 @@ def check_extension(name: str, extension: str) -> None:
 
 
 def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Frame:
-    """Evaluate the range function on each window that has samples."""
+    """Evaluate the range function ``name``, such as ``rate``, on each window that has samples.
+
+    Annotations are added to ``notes``.
+    """
     slow = list(samples.mixed)
     frames: list[Frame] = []
     for block in samples.blocks:

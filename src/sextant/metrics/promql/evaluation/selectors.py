@@ -29,7 +29,10 @@ class Lookup:
 
 
 def last_samples(samples: Samples, moments: Ints, lookback: int) -> Lookup:
-    """Return for each timestamp the latest sample within ``lookback``, unless it is a stale marker."""
+    """Evaluate an instant selector: return each series' latest sample at each of the timestamps ``moments``.
+
+    A sample counts only if it is within ``lookback`` milliseconds and is not a stale marker.
+    """
     lookups = [_block_lookup(block, moments, lookback) for block in samples.blocks]
     lookup = joined_lookups([*lookups, _mixed_lookup(samples.mixed, moments, lookback)])
     used = lookup.frame.is_used
@@ -89,7 +92,11 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
 
 
 def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:
-    """Return for each timestamp the value interpolated linearly between the surrounding samples."""
+    """Evaluate a ``smoothed`` instant selector: interpolate each series linearly at the timestamps ``moments``.
+
+    The surrounding samples must be within ``lookback``. Annotations are added to ``notes``, at the query position
+    ``span``.
+    """
     rows = [*samples.mixed, *(series for block in samples.blocks for series in series_of(block))]
     shape = (len(rows), len(moments))
     values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
@@ -158,7 +165,10 @@ def series_of(block: Block) -> list[MixedSeries]:
 
 
 def window_of(series: MixedSeries, after: int, until: int, span: Span, notes: Annotations) -> Window:
-    """Return the window of a series' samples in the interval (``after``, ``until``]."""
+    """Return the range window of a series' samples in the interval (``after``, ``until``].
+
+    The window adds its annotations to ``notes``, at the query position ``span``.
+    """
     floats, histograms = FloatPoints(), HistogramPoints()
     for index in range(bisect_right(series.times, after), bisect_right(series.times, until)):
         value = series.values[index]

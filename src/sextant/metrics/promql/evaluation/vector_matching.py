@@ -112,7 +112,10 @@ class VectorOperation:
         return merged(stacked(frames, count).without_empty_rows())
 
     def _with_both(self, many: Frame, one: Frame) -> tuple[Frame, Frame]:
-        """Skip steps at which either side is empty, as they can produce neither matches nor errors."""
+        """Mask out, in both operands, the steps at which either has no sample, unless a fill value is set.
+
+        Such steps can produce neither matches nor errors.
+        """
         if self._fill_many is not None or self._fill_one is not None:
             return many, one
         is_used = many.present.any(axis=0) & one.present.any(axis=0)
@@ -142,7 +145,10 @@ class VectorOperation:
         )
 
     def _merged_one(self, one: Frame, ids: Ints) -> tuple[Frame, Ints]:
-        """Merge "one"-side series that do not overlap in time and give the result the same labels."""
+        """Merge the series of a vector match's "one" side that do not overlap in time and give the same result labels.
+
+        ``ids`` is the match group of each series. Return the merged series and their match groups.
+        """
         if len(np.unique(ids)) == len(ids):
             return one, ids
         included, key = keeping(self._matching.include), match_key(self._matching)
@@ -183,7 +189,11 @@ class VectorOperation:
         return Frame(labels, outcome.kept.astype(np.float64), defined, None, drops)
 
     def _check_many(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
-        """Reject matches that would produce duplicate result series."""
+        """Raise ``QueryError`` if a vector match would produce duplicate result series at some step.
+
+        For each matched pair, ``ids`` is its match group, ``present`` the mask of its steps, and ``labels`` its result
+        labels.
+        """
         if self._matching.card is Cardinality.ONE_TO_ONE:
             if _has_double(ids, present):
                 raise QueryError(_MANY_MATCHES)
@@ -194,7 +204,11 @@ class VectorOperation:
             raise QueryError(_SAME_RESULT)
 
     def _filled(self, frame: Frame, ids: Ints, is_alone: Bools, *, is_one_missing: bool) -> Frame:
-        """Return the results for unmatched series, using the fill value for the missing side."""
+        """Return the results for the unmatched series of one operand, using the fill value for the missing operand.
+
+        ``is_alone`` masks the unmatched samples, and ``ids`` is each series' match group. ``is_one_missing`` tells
+        whether the missing operand is the "one" side.
+        """
         present = frame.present & is_alone
         side = Operand(frame.values, present, frame.histograms)
         fill = self._fill_one if is_one_missing else self._fill_many
@@ -232,7 +246,10 @@ def _operand(frame: Frame, rows: Ints) -> Operand:
 
 
 def _has_double(ids: Ints, present: Bools) -> bool:
-    """Whether two rows with the same ID have a sample at the same step."""
+    """Whether two series of the same match group have a sample at the same step.
+
+    ``ids`` is the group of each series, and ``present`` the mask of samples by series and step.
+    """
     if len(np.unique(ids)) == len(ids):
         return False
     counts = np.zeros((int(ids.max()) + 1, present.shape[1]), dtype=np.int64)
@@ -253,7 +270,10 @@ def _tell(found: Mapping[int, Note], notes: Annotations, node: Binary) -> None:
 def operate_with_scalar(
     node: Binary, frame: Frame, scalar: Floats, notes: Annotations, *, is_left: bool, removes_names_late: bool
 ) -> Frame:
-    """Evaluate a binary operation between a vector and a scalar. The scalar is the left operand if ``is_left``."""
+    """Evaluate a binary operation between a vector and a scalar. The scalar is the left operand if ``is_left``.
+
+    ``removes_names_late`` is the ``promql-delayed-name-removal`` feature. Annotations are added to ``notes``.
+    """
     side = Operand(frame.values, frame.present, frame.histograms)
     number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
     outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))

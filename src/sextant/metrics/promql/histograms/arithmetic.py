@@ -313,10 +313,10 @@ def _compensated_buckets(
 
 
 def mean(histograms: list[Histogram]) -> HistogramSum:
-    """Return the mean, switching to an incremental mean if the sum would overflow.
+    """Return the mean of native histograms, switching to an incremental mean if their sum would overflow.
 
     Raises:
-        IncompatibleHistogramsError: not all have the same kind of buckets.
+        IncompatibleHistogramsError: exponential and custom buckets would be mixed.
 
     """
     running = HistogramSum(histograms[0])

@@ -22,7 +22,10 @@ class Bucket:
     count: float
 
     def part_below(self, value: float, *, is_linear: bool) -> float:
-        """Estimate the fraction of observations below ``value``, which is inside the bucket's finite bounds."""
+        """Estimate the fraction of the bucket's observations below ``value``, which is inside its finite bounds.
+
+        The interpolation is linear if ``is_linear``, and exponential otherwise.
+        """
         if is_linear:
             return (value - self.lower) / (self.upper - self.lower)
         low, high, at = (math.log2(abs(bound)) for bound in (self.lower, self.upper, value))
@@ -100,7 +103,10 @@ def all_buckets(histogram: Histogram) -> list[Bucket]:
 
 
 def describe(histogram: Histogram) -> str:
-    """Return the histogram as Prometheus prints it, for example as the value of a label."""
+    """Format a native histogram in Prometheus' text form: its count, sum and buckets in braces.
+
+    This is used, for example, where a histogram becomes the value of a label.
+    """
     return "{" + ", ".join(_parts(histogram)) + "}"
 
 

@@ -80,7 +80,10 @@ def _power_of_two(exponent: float) -> float:
 
 
 def one_sided_zero(histogram: Histogram, bucket: Bucket) -> Bucket:
-    """Halve the zero bucket if the histogram has only positive or only negative buckets. Others are unchanged."""
+    """Cut the zero bucket off at 0 if the histogram has only positive or only negative buckets.
+
+    Any other ``bucket`` is returned unchanged.
+    """
     if not (bucket.lower <= 0 <= bucket.upper):
         return bucket
     if histogram.positive and not histogram.negative:
@@ -123,7 +126,11 @@ def _with_natural_bounds(histogram: Histogram, bucket: Bucket) -> Bucket:
 def rank_of(
     value: float, buckets: list[Bucket], below: Callable[[Bucket, float, float], float], beyond: float
 ) -> float:
-    """Estimate how many observations are below ``value``. Return ``beyond`` if it is above all buckets."""
+    """Estimate how many observations in the ascending ``buckets`` are below ``value``.
+
+    ``below(bucket, count_before_it, value)`` gives the result for a value inside a bucket. Return ``beyond`` if
+    ``value`` is above all buckets.
+    """
     before = 0.0
     for bucket in buckets:
         if bucket.lower >= value:

@@ -9,7 +9,10 @@ from sextant.prometheus.model.histogram import Histogram
 
 
 def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogram:
-    """Trim the histogram to the observations below (or above) ``limit``, and re-estimate its count and sum."""
+    """Trim a native histogram at ``limit``, and re-estimate its count and sum.
+
+    The observations below ``limit`` are kept if ``keeps_lower``, and otherwise those above it.
+    """
     is_linear = is_custom(histogram)
     kept: dict[str, dict[int, float]] = {"positive": {}, "negative": {}}
     count = total = 0.0
@@ -38,7 +41,11 @@ def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogr
 
 
 def _part(bucket: Bucket, limit: float, *, keeps_lower: bool, is_linear: bool) -> tuple[float, float]:
-    """Return how many of a bucket's observations survive trimming, and their estimated midpoint."""
+    """Return how many of a bucket's observations survive trimming at ``limit``, and their estimated midpoint.
+
+    ``keeps_lower`` keeps those below the limit instead of above. ``is_linear`` selects linear instead of exponential
+    interpolation.
+    """
     if (bucket.upper <= limit) if keeps_lower else (bucket.lower >= limit):
         return bucket.count, _middle(bucket.lower, bucket.upper, is_linear=is_linear)
     if not ((bucket.lower < limit) if keeps_lower else (bucket.upper > limit)):
@@ -52,7 +59,11 @@ def _part(bucket: Bucket, limit: float, *, keeps_lower: bool, is_linear: bool) -
 
 
 def _open_part(bucket: Bucket, limit: float, *, keeps_lower: bool) -> tuple[float, float]:
-    """Trim a bucket with an infinite bound: it is treated as starting at zero, kept whole, or dropped whole."""
+    """Trim a bucket with an infinite bound at ``limit``, and return the surviving count and its estimated midpoint.
+
+    The bucket is treated as starting at zero, kept whole, or dropped whole. ``keeps_lower`` keeps the observations
+    below the limit instead of above.
+    """
     if bucket.upper == math.inf and bucket.lower != -math.inf:
         return (0.0, 0.0) if keeps_lower else (bucket.count, limit)
     if keeps_lower:

@@ -41,7 +41,10 @@ class DurationParser:
             self._reader.fail(token.span, f"error parsing number: {reason}")
 
     def positive(self, context: str, *, or_end: bool = False) -> DurationOperand:
-        """Parse the duration expression of a range or a subquery step."""
+        """Parse the duration expression of a range or a subquery step. A literal must be greater than 0.
+
+        ``context`` names the construct in error messages. With ``or_end``, they also list ``]`` as an expected token.
+        """
         self._parts = 0
         expected = _EXPECTED.replace("or range()", 'range(), or "]"') if or_end else _EXPECTED
         with self._reader.inside(context, expected):

@@ -328,7 +328,7 @@ def _is_digit(char: str) -> bool:
 
 
 def _rune(char: str) -> str:
-    """Return a character as Go quotes it in messages."""
+    """Quote a character as a Go rune literal, such as ``'a'``, for error messages."""
     if not char:
         return "'�'"
     return "'\\''" if char == "'" else f"'{quote(char)[1:-1]}'".replace('\\"', '"')

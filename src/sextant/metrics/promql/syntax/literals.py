@@ -32,7 +32,7 @@ class Scanner:
         return char.isascii() and (char.isalnum() or char == "_")
 
     def number(self) -> bool:
-        """Consume a number, without fully validating it."""
+        """Consume a number without fully validating it, and return whether it is well-formed so far."""
         start, digits = self.at, _DIGITS
         if self._accept("0") and self._accept("xX"):
             self._accept("_")
@@ -60,7 +60,7 @@ class Scanner:
         return self.at > start and not self._is_in_word()
 
     def units(self) -> bool:
-        """Consume the rest of a duration after its first number."""
+        """Consume the rest of a duration after its first number, such as ``h30m``. Return whether it is well-formed."""
         if not self._accept("smhdwy"):
             return False
         self._accept("s")

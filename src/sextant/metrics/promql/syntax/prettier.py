@@ -9,7 +9,7 @@ _INDENT: Final = "  "
 
 
 def format_query(expr: Expr) -> str:
-    """Return the expression in the canonical layout."""
+    """Pretty-print a PromQL expression like ``promtool promql format``, splitting long ones over indented lines."""
     return _lay_out(expr, 0)
 
 

@@ -16,7 +16,7 @@ _WORDS: Final = {
 
 
 def go_fault(pattern: str, error: PatternError) -> str:
-    """Return a pattern's error in Go's wording."""
+    """Reword ``error``, raised by compiling the regular expression ``pattern``, as Go's ``regexp`` package would."""
     reason = str(error).removeprefix(f"error parsing regexp {pattern!r}: ")
     if reason.startswith("trailing \\"):
         return "error parsing regexp: trailing backslash at end of expression: ``"

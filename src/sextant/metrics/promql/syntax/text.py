@@ -40,7 +40,10 @@ def unquote(literal: str) -> str:
 
 
 def unescape(body: str, at: int, mark: str) -> tuple[bytes, int]:
-    """Decode the escape sequence that follows a backslash, at index ``at``. Return its bytes and the index after it."""
+    """Decode the escape sequence that follows a backslash, at index ``at`` of a string literal's ``body``.
+
+    ``mark`` is the literal's quote character. Return the decoded bytes and the index after the sequence.
+    """
     if at >= len(body):
         raise ValueError("escape sequence not terminated")
     letter = body[at]

@@ -37,7 +37,10 @@ class Checker:
             self.fault = ParseError(self._query, span, reason)
 
     def binary(self, op: str, left: Expr, right: Expr, matching: VectorMatching, *, is_bool: bool) -> Binary:
-        """Type-check and build a binary operation. ``matching`` is kept only between vectors."""
+        """Type-check and build a binary operation. ``is_bool`` is the ``bool`` modifier.
+
+        ``matching`` is kept only if both operands are vectors.
+        """
         span = (left.span[0], right.span[1])
         types = value_type(left), value_type(right)
         self._check_modifiers(op, types, matching, self._operator_span(left, right), is_bool=is_bool)

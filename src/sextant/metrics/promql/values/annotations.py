@@ -57,7 +57,10 @@ class Annotations:
         self._infos[f"PromQL info: {text}"] = span
 
     def overlap(self, metric: str, span: Span) -> None:
-        """Warn that a sample's start timestamp overlaps the previous sample of this metric."""
+        """Warn that the start timestamp of a sample of ``metric`` overlaps the previous sample.
+
+        ``span`` is the position in the query that the warning refers to.
+        """
         text = f"sample has start time that overlaps with previous sample timestamp for metric {quote(metric)}"
         self.warn(text, span)
         key = f"PromQL warning: {text}"

@@ -106,7 +106,7 @@ def empty_frame(count: int) -> Frame:
 
 
 def stacked(frames: Sequence[Frame], count: int) -> Frame:
-    """Concatenate the rows of several frames."""
+    """Concatenate the series of several instant vectors that each have ``count`` steps."""
     used = [frame for frame in frames if frame.labels]
     if not used:
         return empty_frame(count)

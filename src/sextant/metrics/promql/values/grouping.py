@@ -31,7 +31,10 @@ def dropping(names: Iterable[str]) -> Key:
 def grouped(
     all_labels: Sequence[Labels], key: Key, known: dict[Labels, int] | None = None
 ) -> tuple[Ints, list[Labels]]:
-    """Group series by ``key``. Return each series' group index, and the groups' labels in order of first appearance."""
+    """Group series by ``key``. Return each series' group index, and the groups' labels in order of first appearance.
+
+    ``known`` maps group labels to indexes and is updated in place, so that several calls can share one numbering.
+    """
     groups: dict[Labels, int] = {} if known is None else known
     ids = np.fromiter((groups.setdefault(key(labels), len(groups)) for labels in all_labels), np.int64, len(all_labels))
     return ids, list(groups)

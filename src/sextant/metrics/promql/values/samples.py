@@ -94,7 +94,10 @@ class Samples:
 
 
 def read(groups: Iterable[SeriesGroup], *, keeps_stale: bool, uses_start_times: bool = False) -> Samples:
-    """Load the series that a storage returned into sample matrices, dropping stale markers unless ``keeps_stale``."""
+    """Load the series that a storage returned into sample matrices, dropping stale markers unless ``keeps_stale``.
+
+    With ``uses_start_times``, the samples' start timestamps are kept.
+    """
     blocks: list[Block] = []
     loose = _Loose()
     mixed: list[MixedSeries] = []
@@ -178,7 +181,10 @@ def _padded(series: Sequence[tuple[Labels, Ints, Floats, bool]]) -> Block:
 
 
 def from_frame(frame: Frame, times: Ints) -> Samples:
-    """Convert a subquery result to samples. Reset hints are cleared, as the steps may have skipped samples."""
+    """Convert a subquery result, evaluated at ``times``, to the input samples of a range function.
+
+    Counter reset hints of histograms are cleared, as the steps may have skipped samples.
+    """
     blocks: list[Block] = []
     loose = _Loose()
     mixed: list[MixedSeries] = []

@@ -115,7 +115,11 @@ class Reader:
     def batches(
         self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
     ) -> Iterator[Samples]:
-        """Select series from the storage, and yield their samples from ``first`` to ``last`` inclusive, in batches."""
+        """Select series from the storage, and yield their samples from ``first`` to ``last`` inclusive, in batches.
+
+        The number of series times ``steps`` is checked against the query's sample limit. Stale markers are dropped
+        unless ``keeps_stale``. ``span`` is the selector's position in the query.
+        """
         waiting: list[SeriesGroup] = []
         size = rows = 0
         groups = self.source.select(matchers, first, last)

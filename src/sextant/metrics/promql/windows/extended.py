@@ -52,7 +52,10 @@ def _extended(window: Window, *, is_counter: bool, is_rate: bool) -> Sample | No
 
 
 def used_points(window: Window, points: Points) -> tuple[int, int] | None:
-    """Return the indexes of the first and last samples at or next to the boundaries, or None if there is no result."""
+    """Return the indexes of the first and last of ``points`` that an anchored or smoothed window uses.
+
+    They are at or next to the window boundaries. Return None if no sample lies after the window's start.
+    """
     last = len(points.times) - 1
     first = max(0, min(bisect_right(points.times, window.start), last) - 1)
     if window.extension == "smoothed":
@@ -81,7 +84,10 @@ def _float_change(window: Window, *, is_counter: bool) -> float | None:
 
 
 def _lost(window: Window, left: Edge, right: Edge, inner: range) -> float:
-    """Return the counter reset correction between the window boundaries."""
+    """Return the counter reset correction of an anchored or smoothed window.
+
+    ``left`` and ``right`` are the values at its boundaries, and ``inner`` the indexes of the samples between them.
+    """
     points = window.floats
     steps = [(points.values[index], points.times[index], points.start(index)) for index in inner]
     lost = 0.0
@@ -159,7 +165,11 @@ def float_between(points: Floats, index: int, at: int) -> float:
 
 
 def histogram_between(window: Window, index: int, at: int, *, is_counter: bool) -> Histogram | None:
-    """Interpolate between histograms ``index - 1`` and ``index``. Warn and return None if they are incompatible."""
+    """Interpolate the value at time ``at`` between the window's histograms ``index - 1`` and ``index``.
+
+    ``is_counter`` takes a counter reset between them into account. Warn and return None if their buckets are
+    incompatible.
+    """
     points = window.histograms
     (time, earlier), (later_time, later) = ((points.times[i], points.values[i]) for i in (index - 1, index))
     if at in (time, later_time):
@@ -210,7 +220,11 @@ def _is_valid(window: Window, histograms: list[Histogram], *, is_counter: bool) 
 
 
 def _lost_histograms(window: Window, used: tuple[int, int], left: Histogram, right: Histogram) -> list[Histogram]:
-    """Return the counter reset corrections, except for a reset already applied to the left boundary."""
+    """Return the counter reset corrections of an anchored or smoothed window of native histograms.
+
+    ``used`` has the indexes of its first and last sample, and ``left`` and ``right`` are the values at its boundaries.
+    A reset already applied to ``left`` is omitted.
+    """
     points = window.histograms
     first, last = used[0] + 1, used[1] - 1
     previous = left

@@ -108,7 +108,10 @@ def _summed(histograms: list[Histogram]) -> HistogramSum:
 def _totalled(
     floats: Callable[[Sequence[float]], float], histograms: Callable[[list[Histogram]], HistogramSum]
 ) -> Callable[[Window], Sample | None]:
-    """Build a range function that accepts floats or histograms, and warns if a window mixes them."""
+    """Build a range function that applies ``floats`` to a window of floats and ``histograms`` to one of histograms.
+
+    A window that mixes both gives a warning and no result.
+    """
 
     def apply(window: Window) -> Sample | None:
         if window.is_mixed:
@@ -133,7 +136,10 @@ def _of_floats(function: Callable[[Window], float]) -> Callable[[Window], Sample
 
 
 def _extreme(window: Window, *, is_max: bool, is_last: bool = False) -> int:
-    """Return the index of a window's maximum or minimum float. NaN is chosen only if there is no other value."""
+    """Return the index of a window's maximum (if ``is_max``) or minimum float.
+
+    Among equal values the first wins, or the last if ``is_last``. NaN is chosen only if there is no other value.
+    """
     values = window.floats.values
     best = 0
     for index, value in enumerate(values):

@@ -55,7 +55,11 @@ def _extrapolated(window: Window, *, is_counter: bool, is_rate: bool) -> Sample 
 def _to_start(
     window: Window, result: Sample | None, to_start: float, sampled: float, count: int, *, is_counter: bool
 ) -> float:
-    """Return how far to extrapolate before the first sample. A counter is not extrapolated below zero."""
+    """Return how far ``rate`` and its relatives extrapolate before a window's first sample.
+
+    ``to_start`` is the time from the window's start to that sample. ``result`` is the change over the time ``sampled``,
+    which spans ``count`` sample intervals. A counter is not extrapolated below zero.
+    """
     if to_start >= sampled / count * 1.1:
         to_start = sampled / count / 2
     if not is_counter or result is None:
@@ -68,7 +72,7 @@ def _to_start(
 
 
 def _from_zero(window: Window, result: Sample | None) -> Sample | None:
-    """Add the increase from the counter's start, at zero, to its first sample."""
+    """Add the window's first sample to the increase ``result``, for a counter that started at zero in the window."""
     if window.floats.values:
         return window.floats.values[0] + (result if isinstance(result, float) else 0.0)
     first = window.histograms.values[0]
@@ -78,7 +82,10 @@ def _from_zero(window: Window, result: Sample | None) -> Sample | None:
 
 
 def _change(window: Window, *, is_counter: bool) -> Sample | None:
-    """Return the last sample minus the first, corrected for resets. A single sample gives 0 or None."""
+    """Return a window's last sample minus its first, corrected for counter resets if ``is_counter``.
+
+    A single float gives 0, and a single histogram None.
+    """
     if window.histograms.values:
         return _histogram_change(window, is_counter=is_counter) if len(window.histograms.values) > 1 else None
     points = window.floats
@@ -132,7 +139,10 @@ def _is_reset_at(points: Histograms, index: int) -> bool:
 
 
 def _with_lost(window: Window, result: Histogram | None, first: Histogram) -> Histogram | None:
-    """Add the counter reset corrections to a histogram's change."""
+    """Add the counter reset corrections to ``result``, a window's last histogram minus the histogram ``first``.
+
+    Return None if the histograms' buckets are incompatible.
+    """
     points = window.histograms
     has_overlap = False
     previous = first
@@ -157,7 +167,7 @@ def idelta(window: Window) -> Sample | None:
 
 
 def _last_change(window: Window, *, is_rate: bool) -> Sample | None:
-    """Return the difference between the last two samples, per second if ``is_rate``."""
+    """Evaluate ``irate`` (if ``is_rate``) or ``idelta`` from a window's last two samples. None means no result."""
     points = [
         (time, kind.start(index), kind.values[index])
         for kind in (window.floats, window.histograms)

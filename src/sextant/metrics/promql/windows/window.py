@@ -74,7 +74,7 @@ class Window:
         self.notes.info(text, self.span)
 
     def added(self, left: Histogram, right: Histogram) -> Histogram | None:
-        """Return the sum, or None with a warning if the buckets are of different kinds."""
+        """Add two native histograms. Warn and return None if one has exponential and the other custom buckets."""
         try:
             return self._noted(added(left, right), "addition")
         except IncompatibleHistogramsError:
@@ -82,7 +82,7 @@ class Window:
             return None
 
     def subtracted(self, left: Histogram, right: Histogram) -> Histogram | None:
-        """Return the difference, or None with a warning if the buckets are of different kinds."""
+        """Subtract two native histograms. Warn and return None if one has exponential and the other custom buckets."""
         try:
             return self._noted(subtracted(left, right), "subtraction")
         except IncompatibleHistogramsError:
@@ -108,10 +108,13 @@ def is_start_time_reset(previous_start: int, previous: int, start: int, time: in
 
 
 def began_after(moment: int, start: int, time: int) -> bool:
-    """Whether a counter's start timestamp lies between ``moment`` and its sample."""
+    """Whether a counter started after ``moment``, judged by a sample at ``time`` with the start timestamp ``start``."""
     return start > moment and time > moment and is_start_time_reset(moment, moment, start, time)
 
 
 def overlaps(previous_start: int, previous: int, start: int) -> bool:
-    """Whether a new start timestamp lies before the previous sample."""
+    """Whether a sample's start timestamp ``start`` lies before ``previous``, the timestamp of the previous sample.
+
+    A start that is unknown (0) or equal to ``previous_start``, that of the previous sample, is no overlap.
+    """
     return start not in (0, previous_start) and start < previous

@@ -28,9 +28,9 @@ _IDS: Final = ("traceId", "spanId", "trace_id", "span_id")
 
 
 class OtlpReceiver:
-    """Ingests OTLP metrics. Invalid data is skipped and reported, and the rest is stored.
+    """The OTLP/HTTP metrics handler. Invalid data is skipped and reported, and the rest is stored.
 
-    ``settings`` returns the current configuration.
+    ``settings`` returns the current ``otlp`` section of the configuration.
     """
 
     def __init__(self, storage: Appendable, clock: Clock, settings: Callable[[], Otlp]) -> None:

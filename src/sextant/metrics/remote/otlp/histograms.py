@@ -12,10 +12,10 @@ from sextant.prometheus.otlptranslator.points import (
 
 
 def exponential(point: Any) -> Histogram | float:
-    """Convert an exponential histogram data point.
+    """Convert an OTLP exponential histogram data point to a native histogram, or a stale marker if it has no value.
 
     Raises:
-        ValueError: its scale is too low.
+        ValueError: the data point's scale is too low.
 
     """
     if point.flags & NO_VALUE:
@@ -44,10 +44,12 @@ def _merged(buckets: Any, shift: int) -> dict[int, float]:
 
 
 def custom(point: Any) -> Histogram | float:
-    """Convert an explicit-bounds histogram data point to custom buckets.
+    """Convert an OTLP explicit-bounds histogram data point to a native histogram with custom buckets.
+
+    A data point without a value becomes a stale marker.
 
     Raises:
-        ValueError: its counts do not match its bounds.
+        ValueError: the data point's counts do not match its bounds.
 
     """
     if point.flags & NO_VALUE:

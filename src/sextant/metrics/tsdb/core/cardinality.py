@@ -30,7 +30,10 @@ class Cardinality:
 
 
 def cardinality(shapes: Iterable[ShapeView], symbols: SymbolTable, limit: int) -> Cardinality:
-    """Count the series of a head or a block; each list has up to ``limit`` items."""
+    """Compute the cardinality statistics of a head or a block. Each top list has up to ``limit`` items.
+
+    ``shapes`` are its index tables, one per set of label names.
+    """
     series = 0
     by_pair: dict[str, Counter[int]] = {}
     for shape in shapes:

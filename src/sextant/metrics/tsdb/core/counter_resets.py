@@ -53,7 +53,7 @@ class LastHistograms:
         self._last[ref] = histogram
 
     def forget(self, refs: Refs) -> None:
-        """Forget series that have ended or switched to floats."""
+        """Drop the remembered latest histograms of the series ``refs``, which have ended or switched to floats."""
         for ref in refs.tolist() if self._last else ():
             self._last.pop(ref, None)
 

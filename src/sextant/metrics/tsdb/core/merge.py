@@ -79,9 +79,9 @@ class MergedSeriesSet:
         return labels
 
     def read(self, start: int, end: int, wanted: NDArray[np.intp] | None = None) -> Iterator[MergedGroup]:
-        """Read the samples in a time range, for all series or only those in ``wanted``.
+        """Read the samples in a time range, for all merged series or only those whose IDs are in ``wanted``.
 
-        For equal timestamps, the newer source wins.
+        For equal timestamps, the sample of the newer head or block wins.
         """
         parts: list[_Part] = []
         for source, refs, numbers in zip(self.sources, self.refs, self._numbers, strict=True) if self.count else ():
@@ -115,7 +115,10 @@ def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, e
 def in_order(
     found: MergedSeriesSet, start: int, end: int, part_series: int = 4096
 ) -> Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]:
-    """Yield each series with its samples in a time range, sorted by labels."""
+    """Yield each series of ``found`` with its samples in a time range, sorted by labels.
+
+    ``part_series`` series are read at a time. Series without samples in the range are omitted.
+    """
     everyone = np.arange(found.count)
     labels = found.labels(everyone) if found.count else []
     order = sorted(everyone.tolist(), key=labels.__getitem__)
@@ -163,7 +166,11 @@ class _Part:
 
 
 def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], NDArray[np.intp]]]:
-    """Group the merged series whose samples come from the same set of parts, so that they can be read together."""
+    """Group the merged series that have samples in the same ``parts``, so that they can be read together.
+
+    A part is a set of series with shared timestamps in one head or block, and ``count`` is the number of merged series.
+    Yield each group's parts and series IDs.
+    """
     numbers = np.concatenate([part.numbers for part in parts])
     places = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
     signs = np.zeros(count, np.uint64)
@@ -206,7 +213,10 @@ def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> No
 
 
 def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
-    """Merge overlapping parts. For equal timestamps, the later part wins."""
+    """Merge the samples of the series with the IDs ``numbers`` from ``parts`` that overlap in time.
+
+    For equal timestamps, the part that is later in the list wins.
+    """
     times = np.unique(np.concatenate([part.piece.times for part in parts]))
     values = np.full((len(numbers), len(times)), ABSENT)
     histograms: dict[int, dict[int, Histogram]] = {}

@@ -93,7 +93,10 @@ def _among(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_wanted
 
 
 def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
-    """Return the sorted references of the series that satisfy all label matchers."""
+    """Return the sorted references of the series that satisfy all label matchers.
+
+    ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
+    """
     found = [refs for shape in shapes if len(refs := _select_in(shape, verdicts, matchers))]
     if not found:
         return np.zeros(0, np.int32)
@@ -101,7 +104,10 @@ def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequen
 
 
 def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> set[str]:
-    """Return the label names of the series that satisfy all label matchers."""
+    """Return the label names of the series that satisfy all label matchers.
+
+    ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
+    """
     found: set[str] = set()
     for shape in shapes:
         if len(_places_in(shape, verdicts, matchers)):
@@ -112,7 +118,10 @@ def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: S
 def label_values(
     shapes: Iterable[ShapeView], verdicts: MatcherCache, name: str, matchers: Sequence[Matcher]
 ) -> NDArray[np.uint32]:
-    """Return the symbol IDs of the values of label ``name`` in the matching series."""
+    """Return the symbol IDs of the values of label ``name`` in the series that satisfy all label matchers.
+
+    ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
+    """
     found = [np.zeros(0, np.uint32)]
     for shape in shapes:
         if name in shape.names:

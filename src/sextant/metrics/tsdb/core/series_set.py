@@ -56,7 +56,11 @@ class Source(Protocol):
     def labels(self, refs: Refs) -> list[Labels]: ...
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
-        """Yield the series grouped by label names: name symbols, indexes into ``refs``, and value symbols."""
+        """Yield the labels of the series ``refs`` as symbol IDs, grouped by label names.
+
+        Each group has the IDs of the names, the indexes of its series in ``refs``, and the IDs of the values with a row
+        per series.
+        """
         ...
 
     def pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:

@@ -25,7 +25,11 @@ def mix(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
 
 
 def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) -> NDArray[np.uint64]:
-    """Return a 64-bit fingerprint for each row of symbols, which depends only on the labels."""
+    """Return a 64-bit fingerprint for each series, which depends only on the text of its labels.
+
+    ``names`` are the symbol IDs of the label names, and ``rows`` those of each series' values. ``hashes`` has the hash
+    of each symbol, by ID.
+    """
     total = np.zeros(len(rows), np.uint64)
     for place, name in enumerate(names):
         total += mix(hashes[rows[:, place]] ^ mix(hashes[name : name + 1] + np.uint64(place)))

@@ -207,7 +207,10 @@ class Block:
                 yield masked(piece, refs, self.deletions)
 
     def _times(self, number: int, panel: tuple[int, ...]) -> Times:
-        """Return the timestamps of a column block, or an empty array if they are corrupt."""
+        """Return the timestamps shared by the series of a column block, or an empty array if they are corrupt.
+
+        ``number`` is the column block's index, and ``panel`` its directory entry.
+        """
         times = self._known_times.get(number)
         if times is None:
             page = self._page(panel[_OFFSET], panel[_SIZE])
@@ -278,7 +281,7 @@ class Block:
     # deletion
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
-        """Add a tombstone and persist it."""
+        """Add and persist a tombstone that deletes the samples of the series ``refs`` from ``start`` to ``end``."""
         deletions = [*self.deletions, Tombstone(refs, start, end)]
         write_tombstones(self.directory / TOMBSTONES, deletions)
         self.deletions = deletions

@@ -64,9 +64,10 @@ class Blocks:
         return max((block.last_time for block in self.all), default=None)
 
     def write_head(self, head: Head, now: int, duration: int = 0) -> None:
-        """Flush a sealed head, as one block per time range.
+        """Flush a sealed head to disk, as one block per time range.
 
-        The ranges have the shortest block duration that is at least ``duration``.
+        The ranges have the shortest block duration that is at least ``duration``. ``now`` is the creation time in the
+        blocks' ULIDs.
         """
         if head.is_empty:
             return
@@ -86,7 +87,11 @@ class Blocks:
         self.all = (*written, *self.all)
 
     def compact(self, now: int, newest: int) -> bool:
-        """Compact the blocks of one completed time range. Return whether there was anything to compact."""
+        """Compact the blocks of one time range. Return whether there was anything to compact.
+
+        Only ranges that end by ``newest``, the latest sample timestamp, are considered. ``now`` is the creation time in
+        the new block's ULID.
+        """
         for span in reversed(self._options.block_ranges()):
             groups: dict[int, list[Block]] = {}
             for block in self.all:
@@ -100,7 +105,10 @@ class Blocks:
         return False
 
     def replace(self, group: Sequence[Block], start: int, end: int, now: int) -> None:
-        """Replace the blocks in ``group`` (newest first) by one block, applying their tombstones."""
+        """Compact the blocks in ``group`` (newest first) into one block for [``start``, ``end``), applying tombstones.
+
+        ``now`` is the creation time in the new block's ULID.
+        """
         directory = self.directory / new_ulid(now)
         sources = {source for block in group for source in (*block.meta.compaction.sources,)}
         level = max(block.meta.compaction.level for block in group) + 1
@@ -117,13 +125,20 @@ class Blocks:
             raise StoppedError("the storage stops")
 
     def clean(self, now: int) -> None:
-        """Rewrite the blocks that have tombstones."""
+        """Rewrite the blocks that have tombstones, without the deleted samples.
+
+        ``now`` is the time for the new ULIDs.
+        """
         for block in self.all:
             if block.deletions:
                 self.replace([block], block.first_time, block.last_time + 1, now)
 
     def retire(self, newest: int, other_bytes: int) -> None:
-        """Apply retention: delete blocks past the retention time, then the oldest ones over the retention size."""
+        """Apply retention: delete blocks past the retention time, then the oldest ones over the retention size.
+
+        Age is measured from the timestamp ``newest``. ``other_bytes``, the size of the WAL, counts towards the
+        retention size.
+        """
         options = self._options
         gone = []
         if options.retention_time > 0:
@@ -162,7 +177,11 @@ class Blocks:
 
 
 def _is_worth_joining(group: Sequence[Block]) -> bool:
-    """Whether compaction is worth its cost. A large block is not rewritten for every late sample."""
+    """Whether compacting the blocks in ``group`` into one is worth its cost.
+
+    It is if they are many, or if the others add at least a quarter to the size of the largest. This keeps a large block
+    from being rewritten for every late sample.
+    """
     if len(group) < 2:
         return False
     largest = max(block.size for block in group)

@@ -165,7 +165,11 @@ def _write_files(
 
 
 def _series(found: MergedSeriesSet, samples: _Samples) -> tuple[dict[str, bytes], dict[str, Any]]:
-    """Return the sections of the series index, with the series numbered in column order."""
+    """Build the series index of a block from the merged series ``found`` and the samples file written for them.
+
+    Return the index file's sections by name, and its metadata. Series are numbered in the order of their samples in the
+    file.
+    """
     columns = np.concatenate(samples.columns)
     numbers, first = np.unique(columns, return_index=True)
     numbers = numbers[np.argsort(first)]

@@ -39,10 +39,10 @@ def pack(numbers: NDArray[Any], level: int) -> bytes:
 
 
 def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDArray[Any]:
-    """Decompress ``count`` numbers.
+    """Decompress an array of ``count`` numbers of type ``dtype``.
 
     Raises:
-        ValueError: ``data`` holds a different number.
+        ValueError: ``data`` does not hold exactly ``count`` numbers.
 
     """
     numbers = np.empty(count, dtype)
@@ -54,7 +54,7 @@ def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDA
 
 
 def encode_values(values: Values, level: int) -> bytes:
-    """Encode a matrix with one row per series as a page."""
+    """Encode a sample matrix with one row per series as a page, at the compression level ``level``."""
     flat = np.ascontiguousarray(values).reshape(-1)
     bits = flat.view(np.uint64)
     is_absent, is_stale = bits == np.uint64(ABSENT_BITS), bits == np.uint64(STALE_BITS)
@@ -98,7 +98,7 @@ def _decode_places(data: memoryview, count: int) -> NDArray[np.bool_]:
 
 
 def decode_values(data: memoryview, series: int, times: int) -> Values:
-    """Decode a page written by ``encode_values``.
+    """Decode a page into a sample matrix with ``series`` rows and ``times`` columns.
 
     Raises:
         ValueError: the page is malformed.

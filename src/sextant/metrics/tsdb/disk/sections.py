@@ -26,7 +26,10 @@ TAIL: Final = struct.Struct("<QII")
 def write_sections(
     path: Path, magic: bytes, version: int, sections: Mapping[str, bytes], facts: Mapping[str, Any]
 ) -> None:
-    """Write a file of named, checksummed sections, and sync it to disk."""
+    """Write a file of named, checksummed sections, and sync it to disk.
+
+    ``magic`` and ``version`` go into its header. ``facts`` is arbitrary metadata, stored as MessagePack.
+    """
     directory = {}
     with create_file(path) as file:
         file.write(HEAD.pack(magic, version, 0))

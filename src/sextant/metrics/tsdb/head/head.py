@@ -88,7 +88,10 @@ class Head:
         self._cover(time, time)
 
     def add_loose(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add individual samples, in any time order, to the head's sample buffer."""
+        """Add individual samples, in any time order, to the head's sample buffer.
+
+        ``refs``, ``times`` and ``values`` are parallel arrays, and ``histograms`` is keyed by index into them.
+        """
         self._reserve()
         np.maximum.at(self._loose_times, refs, times)
         is_newest = times == self._loose_times[refs]

@@ -74,9 +74,10 @@ class HeadIndex:
         return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
 
     def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
-        """Find or create the series that have the references ``refs`` in another index.
+        """Find or create the series that have the references ``refs`` in the index ``other``.
 
-        The result is that of ``resolve``, but this is much faster.
+        ``series`` holds their labels. Return their references in this index, and a record of those added, or None if
+        none is new. This is much faster than looking them up by their labels.
         """
         known_texts = len(self.symbols)
         tables = []
@@ -95,9 +96,11 @@ class HeadIndex:
         objects: Sequence[Labels | None],
         known_texts: int,
     ) -> tuple[Refs, NewSeries | None]:
-        """Find or create series, and return their references and a record of those added.
+        """Find or create series, and return their references and a record of those added, or None if none is new.
 
-        Each of ``tables`` has label names, indexes into ``objects``, and label value symbols.
+        Each of ``tables`` has label names, indexes into ``objects``, and label value symbols. ``objects`` has the label
+        object to keep for each series. ``known_texts`` is the size of the symbol table before these series' symbols
+        were added.
         """
         found: Refs = np.full(len(objects), UNKNOWN, np.int32)
         for names, places, rows in tables:
@@ -135,7 +138,7 @@ class HeadIndex:
                 self._add_rows(tuple(map(self.symbols.text, name_ids)), rows[is_known], refs[is_known])
 
     def skip_to(self, count: int) -> None:
-        """Reserve the references below ``count`` for series whose labels were lost."""
+        """Reserve the series references below ``count``, for series whose labels were lost to WAL corruption."""
         self._reserve(count)
         self._labels.extend([None] * (count - self.count))
         self.count = max(self.count, count)
@@ -193,7 +196,11 @@ class HeadIndex:
         return tuple(zip(shape.names, map(text, values), strict=True))
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
-        """Yield the series grouped by label names: name symbols, indexes into ``refs``, and value symbols."""
+        """Yield the labels of the series ``refs`` as symbol IDs, grouped by label names.
+
+        Each group has the IDs of the names, the indexes of its series in ``refs``, and the IDs of the values with a row
+        per series.
+        """
         numbers = self._shape_of[refs]
         for number in np.unique(numbers).tolist():
             places = np.flatnonzero(numbers == number)

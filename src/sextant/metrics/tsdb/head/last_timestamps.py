@@ -28,7 +28,7 @@ class LastSampleLookup:
         """For each head or block, its series' label fingerprints in sorted order, with their references."""
 
     def forget(self) -> None:
-        """Drop the cached lookup tables."""
+        """Drop the cached tables that map label fingerprints to the series of older heads and blocks."""
         self._tables.clear()
 
     def last_samples(self, head: Source, refs: Refs, since: int) -> dict[int, Last]:

@@ -32,7 +32,7 @@ class Run:
 
 
 def ranges(firsts: NDArray[np.intp], counts: NDArray[np.intp]) -> NDArray[np.intp]:
-    """Return the concatenation of ``range(first, first + count)`` for each pair."""
+    """Return the concatenation of ``range(first, first + count)`` for each pair from ``firsts`` and ``counts``."""
     ends = np.cumsum(counts)
     total = int(ends[-1]) if len(ends) else 0
     numbers: NDArray[np.intp] = np.arange(total) + np.repeat(firsts - (ends - counts), counts)
@@ -107,7 +107,10 @@ class SampleBuffer:
         self._histograms: dict[tuple[int, int], Histogram] = {}
 
     def add(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Add samples. ``histograms`` is keyed by sample index."""
+        """Add samples, given as parallel arrays of series references, timestamps and values.
+
+        ``histograms`` is keyed by index into these arrays.
+        """
         for place, histogram in histograms.items():
             self._histograms[int(refs[place]), int(times[place])] = histogram
         self.count += len(refs)

@@ -79,7 +79,10 @@ def _head(
 
 
 def _whole(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
-    """Verify the chunks' checksums, and return the intact ones."""
+    """Verify the checksums of Prometheus chunks, and return the intact ones.
+
+    Corruption is passed to ``report``, attributed to ``path``.
+    """
     if not chunks:
         return []
     sizes = np.array([len(data) for _, _, data in chunks], np.int64)

@@ -19,7 +19,10 @@ _MOST_BUCKETS: Final = 1 << 16
 
 
 def decode_histograms(data: memoryview, *, has_start_times: bool, is_float: bool) -> list[Sample]:
-    """Decode a histogram chunk.
+    """Decode a Prometheus native histogram chunk into timestamps with histograms or stale markers.
+
+    ``is_float`` selects the float instead of the integer encoding, and ``has_start_times`` the variant with start
+    timestamps.
 
     Raises:
         ValueError: the chunk is malformed.

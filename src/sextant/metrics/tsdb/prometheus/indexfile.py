@@ -74,7 +74,10 @@ def _series(data: memoryview, version: int) -> Iterator[IndexedSeries]:
 
 
 def _symbols(data: memoryview, at: int, version: int) -> dict[int, str]:
-    """Return the symbols by reference: by sequence number, or by file offset in version 1."""
+    """Read the symbol table at offset ``at`` of a Prometheus index, and return the strings by symbol reference.
+
+    A reference is a sequence number, or a file offset if the index ``version`` is 1.
+    """
     decoder = Decoder(data, at + 4)
     symbols = {}
     for number in range(decoder.number(4)):

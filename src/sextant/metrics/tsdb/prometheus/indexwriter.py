@@ -19,7 +19,10 @@ Series = tuple[Labels, Sequence[ChunkMeta]]
 
 
 def write_index(path: Path, series: Sequence[Series]) -> None:
-    """Write the index of ``series``, which must be sorted by labels, as must their chunks."""
+    """Write the index file of a Prometheus block. ``series`` holds the labels and chunk locations of each series.
+
+    The series must be sorted by labels, and the chunks of each by time.
+    """
     texts = sorted({text for labels, _ in series for pair in labels for text in pair}, key=str.encode)
     numbers = {text: number for number, text in enumerate(texts)}
     with create_file(path) as file:
@@ -54,7 +57,10 @@ def _write_section(file: BinaryIO, count: int, body: bytes) -> None:
 
 
 def _write_series(file: BinaryIO, series: Sequence[Series], numbers: dict[str, int]) -> NDArray[np.uint32]:
-    """Write the series and return their references: their offsets divided by the alignment."""
+    """Write the series section of a Prometheus index. ``numbers`` maps strings to their symbol references.
+
+    Return the series references: their file offsets divided by the alignment.
+    """
     bodies = [_series_body(labels, chunks, numbers) for labels, chunks in series]
     sizes = np.array([len(body) for body in bodies], np.int64)
     joined = np.frombuffer(b"".join(bodies), np.uint8)

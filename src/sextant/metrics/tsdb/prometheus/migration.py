@@ -56,7 +56,10 @@ def read_heads(block: Path, report: Callable[[Corruption], None]) -> Iterator[He
 
 
 def put_aside(directory: Path, *names: str) -> None:
-    """Move imported Prometheus files into the ``prometheus.old`` subdirectory, and sync the directories."""
+    """Move the named, already imported Prometheus files of a data directory into its ``prometheus.old`` subdirectory.
+
+    Both directories are synced.
+    """
     make_dir(directory / ASIDE)
     for name in names:
         if (directory / name).exists():

@@ -13,7 +13,7 @@ PADDING: Final = 16
 
 
 def padded(data: bytes | memoryview) -> NDArray[np.uint8]:
-    """Return a copy with padding, so that reads may run past the end."""
+    """Return a copy of bit stream data with zero bytes appended, so that 64-bit reads may run past its end."""
     return np.frombuffer(b"".join((data, bytes(PADDING))), np.uint8)
 
 
@@ -45,18 +45,21 @@ class ParallelBitReader:
         return words
 
     def take(self, who: Places, count: NDArray[np.int64] | int) -> Numbers:
-        """Consume and return the next ``count`` bits of each stream, at most 64."""
+        """Consume and return the next ``count`` bits, at most 64, of each stream whose index is in ``who``."""
         words = self.peek(who)
         self.at[who] += count
         return shifted(words, 64 - np.asarray(count, np.int64))
 
     def signed(self, who: Places, count: int) -> Places:
-        """Read a signed number in Prometheus' ``varbit`` convention, where the largest magnitude is positive."""
+        """Read a signed number of ``count`` bits from each stream whose index is in ``who``.
+
+        This follows Prometheus' ``varbit`` convention, where the largest magnitude is positive.
+        """
         number = self.take(who, count).astype(np.int64)
         return number if count == 64 else np.where(number > 1 << (count - 1), number - (1 << count), number)
 
     def uvarint(self, who: Places) -> Numbers:
-        """Read an unsigned varint from each stream. The streams must be byte-aligned."""
+        """Read an unsigned varint from each stream whose index is in ``who``. The streams must be byte-aligned."""
         result = np.zeros(len(who), np.uint64)
         left = np.arange(len(who))
         for shift in range(0, 70, 7):

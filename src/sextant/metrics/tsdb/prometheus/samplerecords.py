@@ -32,7 +32,10 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
 
 
 def _starts(data: NDArray[np.uint8], firsts: list[int], ends: list[int]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the offset of each sample, which consists of two varints and 8 bytes."""
+    """Locate the samples, each two varints and 8 bytes, in the WAL records from ``firsts`` to ``ends``.
+
+    Return each sample's offset in ``data``, and the number of samples in each record.
+    """
     places = np.where(data < 0x80, np.arange(len(data)), len(data) - 1)
     behind = np.minimum.accumulate(places[::-1])[::-1] + 1
     following = (behind[np.minimum(behind, len(data) - 1)] + 8).tolist()

@@ -117,7 +117,10 @@ class WalReplayer:
         self._labels.update(found)
 
     def _add(self, numbers: NDArray[np.int64], times: Times, values: Values, histograms: dict[int, Histogram]) -> None:
-        """Add samples to the head, identified by the WAL's series references."""
+        """Add samples to the head. ``numbers`` are the WAL's series references, parallel to ``times`` and ``values``.
+
+        ``histograms`` is keyed by sample index.
+        """
         if not len(numbers):
             return
         unique, places = np.unique(numbers, return_inverse=True)

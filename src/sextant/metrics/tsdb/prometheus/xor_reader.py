@@ -44,7 +44,10 @@ class _Decoder:
         self.bits[step, who] = self.base[who]
 
     def change(self, step: int, who: Places, is_new: NDArray[np.bool_]) -> None:
-        """Read a value's XOR bits, with either a new or the previous window of significant bits."""
+        """Decode the XORed value of sample number ``step`` in each chunk whose index is in ``who``.
+
+        ``is_new`` masks the chunks that define a new window of significant bits; the others reuse their previous one.
+        """
         new = who[is_new]
         self._leading[new] = self.streams.take(new, 5).astype(np.int64)
         significant = self.streams.take(new, 6).astype(np.int64)
@@ -62,7 +65,10 @@ class _Decoder:
 
 
 def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
-    """Decode XOR chunks. ``starts`` gives the offset of each chunk's first timestamp.
+    """Decode Prometheus XOR chunks into timestamps and values.
+
+    For each chunk, ``starts`` gives the offset of its first timestamp in ``data``, and ``counts`` its number of
+    samples.
 
     Raises:
         ValueError: a chunk is malformed.
@@ -82,9 +88,10 @@ def decode_xor(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple
 
 
 def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tuple[Times, Values]:
-    """Decode XOR2 chunks. ``starts`` gives the offset of each chunk's start timestamp header.
+    """Decode Prometheus XOR2 chunks into timestamps and values, skipping start timestamps.
 
-    Start timestamps are skipped.
+    For each chunk, ``starts`` gives the offset of its start timestamp header in ``data``, and ``counts`` its number of
+    samples.
     """
     reader = _Decoder(data, starts + 1, counts)
     streams = reader.streams
@@ -104,7 +111,10 @@ def decode_xor2(data: NDArray[np.uint8], starts: Places, counts: Places) -> tupl
 
 
 def _joint(reader: _Decoder, step: int, who: Places) -> None:
-    """Read a sample whose control prefix covers both timestamp and value."""
+    """Decode sample number ``step`` of each XOR2 chunk whose index is in ``who``.
+
+    The sample has one control prefix for both its timestamp and its value.
+    """
     streams = reader.streams
     ones = _ones(streams.peek(who), 5)
     streams.at[who] += np.minimum(ones + 1, 5)
@@ -139,7 +149,10 @@ def _ones(head: Numbers, limit: int) -> Places:
 
 
 def _coded(streams: ParallelBitReader, who: Places, sizes: dict[int, int]) -> Places:
-    """Read varbit numbers, whose width is given by a unary prefix. An empty prefix means 0."""
+    """Read a varbit number, whose width is given by a unary prefix, from each stream whose index is in ``who``.
+
+    ``sizes`` maps the number of leading one bits to the width. Without leading ones, the number is 0.
+    """
     limit = max(sizes)
     ones = _ones(streams.peek(who), limit)
     streams.at[who] += np.minimum(ones + 1, limit)

@@ -12,7 +12,10 @@ _TIME_BITS: Final = (14, 17, 20, 64)
 
 
 def encode_xor(times: Times, values: Values, counts: Places) -> tuple[bytes, Places]:
-    """Encode chunks of ``counts`` samples each, without their sample count headers. Also return their end offsets."""
+    """Encode consecutive runs of ``counts`` samples as Prometheus XOR chunks, without sample count headers.
+
+    Return the concatenated chunks, and the offset at which each ends.
+    """
     ends = np.cumsum(counts)
     first = ends - counts
     fields = ParallelBitWriter(len(counts))
@@ -55,7 +58,11 @@ def _put_difference(fields: ParallelBitWriter, who: Places, change: Places) -> N
 def _put_value(
     fields: ParallelBitWriter, who: Places, difference: Numbers, leading: Places, significant: Places
 ) -> None:
-    """Write XORed values. ``leading`` and ``significant`` hold each chunk's previous bit window."""
+    """Write the next value of each XOR chunk whose index is in ``who``.
+
+    ``difference`` is the value XORed with the previous one. ``leading`` and ``significant`` hold each chunk's previous
+    bit window, and are updated in place.
+    """
     is_same = difference == 0
     fields.put(who[is_same], np.zeros(int(is_same.sum()), np.uint64), 1)
     who, difference = who[~is_same], difference[~is_same]

@@ -86,6 +86,9 @@ def rescued_salt(data: memoryview) -> int | None:
 
 
 def frames(data: memoryview, salt: int) -> Iterator[Frame]:
-    """Yield all intact frames, skipping corrupt regions."""
+    """Yield all intact frames of a WAL file's ``data``, skipping corrupt regions.
+
+    ``salt`` is the file's random marker that starts each frame.
+    """
     raw, mark = cast("bytes", data.obj), salt.to_bytes(4, "little")  # or a memory map, which is searched alike
     return intact_records(raw, HEADER.size, mark, lambda at: frame_at(data, at, salt), lambda frame: frame.end)

@@ -42,10 +42,10 @@ def pack_numbers(numbers: NDArray[Any]) -> bytes:
 
 
 def unpack_numbers(data: bytes, count: int, dtype: type[np.generic]) -> NDArray[Any]:
-    """Decode ``count`` numbers written by ``pack_numbers``.
+    """Decode an LZ4-compressed, byte-shuffled array of ``count`` numbers of type ``dtype``.
 
     Raises:
-        ValueError: ``data`` holds a different number.
+        ValueError: ``data`` does not hold exactly ``count`` numbers.
 
     """
     size = np.dtype(dtype).itemsize
@@ -84,9 +84,9 @@ def panel_record(panel: int, refs: Refs, *, is_new: bool) -> bytes:
 def row_record(
     panel: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
 ) -> bytes:
-    """Encode one scrape of a target as a WAL record.
+    """Encode one scrape of a target as a WAL record: row ``number`` of the sample matrix with the ID ``panel``.
 
-    Its values are XORed with ``key``, an earlier scrape that was written in full. If ``key`` is None, they are written
+    The values are XORed with ``key``, an earlier scrape that was written in full. If ``key`` is None, they are written
     in full.
     """
     bits = values.view(np.uint64)
