@@ -132,7 +132,10 @@ class Discovery:
         return mapper
 
     async def _read_legacy(self, root: str, document: JSONObject, mapper: RESTMapper) -> None:
-        """Read legacy (unaggregated) discovery, with one request per group version."""
+        """Add the resources from legacy (unaggregated) discovery to ``mapper``, with one request per group version.
+
+        ``root`` is ``/api`` or ``/apis``, and ``document`` is the server's response for that path.
+        """
         if root == "/api":
             versions = [("", version) for version in document.get("versions", ())]
         else:

@@ -56,7 +56,10 @@ def egress_policy(
 def stored_egress_policy(
     read: ConfigMapReader, objects: Sequence[JSONMapping], warn: Callable[[str], None]
 ) -> EgressPolicy:
-    """Return the egress policy stored in ConfigMaps, with the exemptions of ``objects`` (their metadata)."""
+    """Return the egress policy (allowed outbound addresses) stored in ConfigMaps, which ``read`` fetches.
+
+    It includes the exemptions of the objects whose metadata is in ``objects``. ``warn`` is called when one is used.
+    """
     return EgressPolicy(partial(_read_allow_list, read), partial(_read_exemptions, read, objects), warn)
 
 

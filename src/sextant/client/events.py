@@ -70,9 +70,10 @@ class EventCorrelator:
         return True
 
     def message(self, group: str, message: str, now: float) -> str:
-        """Aggregate similar events.
+        """Aggregate similar events: return the message to record for an event.
 
-        Returns ``message``, or a combined message once ``group`` has too many distinct ones.
+        ``group`` is the key shared by similar events. The result is ``message``, or a combined message once the group
+        has too many distinct ones.
         """
         similar = _remembered(self._similar, group, _Similar)
         if now - similar.last > SIMILAR_SECONDS:
@@ -178,7 +179,10 @@ class EventRecorder:
             self._sent.popitem(last=False)
 
     async def _repeat(self, event: JSONObject, known: _Sent) -> bool:
-        """Increment the count of an existing Event. Returns False if it no longer exists."""
+        """Record a repeat of ``event`` by incrementing the count of the Event ``known``, which was written earlier.
+
+        Returns False if that Event no longer exists.
+        """
         patch = {"count": known.count + 1, "lastTimestamp": event["lastTimestamp"], "message": event["message"]}
         try:
             await self._client.patch(CORE_EVENTS, known.name, patch, event["metadata"]["namespace"])

@@ -137,10 +137,12 @@ class Kubeconfig:
         }
 
     def client_config(self, context: str = "", *, cluster: str = "", user: str = "") -> ClientConfig:
-        """Resolve a context, by default the current one, to a client configuration.
+        """Resolve a kubeconfig context, by default the current one, to a client configuration.
+
+        ``cluster`` and ``user`` override the names in the context.
 
         Raises:
-            KubeconfigError: something named is missing or unusable.
+            KubeconfigError: the context, cluster or user is missing or unusable.
 
         """
         chosen = context or self.current_context
@@ -308,7 +310,10 @@ def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientCon
 
 
 def _bytes(entry: JSONObject, key: str) -> bytes | None:
-    """Return ``<key>-data`` decoded, else the content of the file ``key``."""
+    """Read a certificate or key from a kubeconfig cluster or user ``entry``; None if it has none.
+
+    The base64 field ``<key>-data`` takes precedence over the file that the field ``<key>`` names.
+    """
     inline = entry.get(f"{key}-data")
     if inline:
         try:

@@ -163,9 +163,10 @@ class LeaderElector:
             self._logger.info("lease not given back: %s", one_sentence(exc))
 
     async def _renew(self) -> None:
-        """Renew until the deadline passes, which counts from the start of the last successful attempt.
+        """Keep renewing the Lease; stop when it is lost or the renew deadline passes without a success.
 
-        A process that was paused past the deadline gives up at once, without asking the server.
+        The deadline counts from the start of the last successful attempt. A process that was paused past it gives up at
+        once, without asking the server.
         """
         settings = self._settings
         while self._observer.holder in {"", settings.identity}:

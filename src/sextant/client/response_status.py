@@ -37,7 +37,10 @@ def error_from_response(code: int, headers: Headers, body: bytes) -> StatusError
 
 
 def error_from_status(status: dict[str, Any], code: int = 0) -> StatusError:
-    """Return the error for a Status document, from a response or a watch's ERROR event."""
+    """Convert a Status document, from a response or a watch's ERROR event, to a StatusError.
+
+    ``code`` is the HTTP status to use if the document has none; the default is 500.
+    """
     return StatusError(status if status.get("code") else {**status, "code": code or 500})
 
 

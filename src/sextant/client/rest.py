@@ -246,7 +246,7 @@ class RestClient:
     async def post_subresource(
         self, resource: ResourceType, name: str, subresource: str, body: JSONObject, namespace: str = ""
     ) -> JSONObject:
-        """POST to a subresource that is not the object itself: ``binding``, ``eviction``, ``token``."""
+        """POST ``body`` to a subresource such as ``binding``, ``eviction`` or ``token``; return the response."""
         return await self.call("POST", resource.path(namespace, name, subresource), (), body)
 
     async def call(
@@ -307,7 +307,12 @@ class RestClient:
         raise error_from_response(response.status, response.headers, response.body)
 
     async def stream(self, method: str, path: str, query: Query = (), *, accept: str = JSON) -> ClientStream:
-        """Like ``request``, but stream the response, as for watches and logs."""
+        """Send a request to any path and return the response as a stream, as for watches and logs.
+
+        Raises:
+            StatusError: the server returned an error.
+
+        """
         stream = await self.transport.stream(
             method, _target(path, query), headers=self._headers(accept, ""), timeout_seconds=self.timeout_seconds
         )

@@ -19,11 +19,11 @@ class ReviewClient:
         self._answers: dict[bytes, tuple[float, JSONObject]] = {}
 
     async def token(self, spec: JSONObject) -> JSONObject:
-        """Return the status of a TokenReview."""
+        """Send a TokenReview with this ``spec``, or use a cached result, and return its status."""
         return await self._ask("/apis/authentication.k8s.io/v1/tokenreviews", spec)
 
     async def access(self, spec: JSONObject) -> JSONObject:
-        """Return the status of a SubjectAccessReview."""
+        """Send a SubjectAccessReview with this ``spec``, or use a cached result, and return its status."""
         return await self._ask("/apis/authorization.k8s.io/v1/subjectaccessreviews", spec)
 
     async def _ask(self, path: str, spec: JSONObject) -> JSONObject:

@@ -34,7 +34,7 @@ class QueueState(Generic[K]):
         self._order = itertools.count()
 
     def __len__(self) -> int:
-        """How many keys are ready to be given out."""
+        """Return the number of queued keys that a worker could take now."""
         return sum(1 for key in self._dirty if key not in self._processing)
 
     @property

@@ -64,7 +64,11 @@ class TokenSecretController:
         return None
 
     async def _account(self, secret: JSONObject, uid: str | None) -> JSONObject | None:
-        """Return the Secret's service account, asking the server if the cache lacks it or has another uid."""
+        """Return the ServiceAccount that a token Secret belongs to, or None if it does not exist.
+
+        ``uid`` is the account UID that the Secret expects, if any. The API server is asked if the cache lacks the
+        account or has one with another UID.
+        """
         found = self._accounts.get(account_of(secret))
         if found is not None and uid in {None, found["metadata"]["uid"]}:
             return found

@@ -110,9 +110,9 @@ def is_due(request: JSONObject) -> bool:
 def sign(
     authority: Authority, wanted: x509.CertificateSigningRequest, usages: set[str], seconds: int | None, now: float
 ) -> bytes:
-    """Sign a CSR and return the certificate in PEM, with the requested subject and alternative names.
+    """Sign the CSR ``wanted`` and return the certificate in PEM, with the requested subject and alternative names.
 
-    It never expires later than the CA.
+    ``usages`` are its key usages and ``seconds`` the requested lifetime. It never expires later than the CA.
     """
     if not wanted.is_signature_valid:
         raise TerminalError("the request is not signed with its own key")

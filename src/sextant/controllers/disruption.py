@@ -124,7 +124,7 @@ class DisruptionController:
         return Result(after=max(min(waits), 1.0)) if waits else None
 
     async def _demand(self, budget: JSONObject, pods: Pods) -> tuple[int, int]:
-        """Return the expected number of pods and the desired number of healthy ones."""
+        """Return a PodDisruptionBudget's ``expectedPods`` and ``desiredHealthy``, given the pods that it selects."""
         spec = budget["spec"]
         at_least = spec.get("minAvailable")
         if isinstance(at_least, int):
@@ -143,7 +143,10 @@ class DisruptionController:
 
 
 def counted(budget: JSONObject, pods: Pods, expected: int, wanted: int, now: float) -> JSONObject:
-    """Compute the PodDisruptionBudget's status from its pods and the expected and desired healthy counts."""
+    """Compute a PodDisruptionBudget's status from the pods that it selects.
+
+    ``expected`` is the status's ``expectedPods``, and ``wanted`` its ``desiredHealthy``.
+    """
     old = budget.get("status") or {}
     disrupted = {
         name: at

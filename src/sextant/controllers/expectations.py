@@ -54,7 +54,10 @@ class Expectations:
         self._expected.pop(key, None)
 
     def _renewed(self, key: str) -> _Expected:
-        """Return the key's record with a fresh timestamp. One sync may expect both creations and deletions."""
+        """Return the expectations record of ``key``, starting a new one if the previous one is satisfied.
+
+        An unsatisfied record is reused, because one sync may expect both creations and deletions.
+        """
         if self.satisfied(key):
             self._expected[key] = _Expected(self._clock.monotonic())
         return self._expected[key]

@@ -58,7 +58,10 @@ def hash_of(revision: JSONObject) -> str:
 
 
 def to_clean_up(revisions: Revisions, used: set[str], limit: int) -> Revisions:
-    """Return the unused revisions beyond the limit, oldest first. ``used`` are hashes or names that are in use."""
+    """Return the ControllerRevisions to delete: the unused ones beyond the history ``limit``, oldest first.
+
+    ``used`` holds the hashes or names of the revisions that are still in use.
+    """
     idle = [
         revision for revision in in_order(revisions) if not {hash_of(revision), revision["metadata"]["name"]} & used
     ]

@@ -94,7 +94,10 @@ class ControllerRefManager:
         self._owned = owned
 
     async def claim(self, owner: JSONObject, selector: Selector, found: Iterable[JSONObject]) -> Objects:
-        """Adopt and release the candidates; return the objects that are owned afterwards."""
+        """Adopt the orphans among ``found`` that match ``selector``, and release owned objects that no longer match.
+
+        Returns the objects that ``owner`` controls afterwards.
+        """
         claims = plan_claims(owner, selector, found)
         if claims.adopt:
             # The cached owner may be gone already, and another of its name be there: only the server knows.

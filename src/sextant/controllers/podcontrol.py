@@ -73,12 +73,16 @@ class PodControl:
         return candidates(self._pods, owner, selector_of(owner))
 
     async def claim_among(self, owner: JSONObject, found: Iterable[JSONObject]) -> OwnedPods:
-        """Adopt and release among ``found``, which must have been read from the cache since the last ``await``."""
+        """Adopt and release the pods ``found`` by the owner's selector, and return the owner's pods.
+
+        ``found`` must have been read from the cache since the last ``await``, so that it is consistent with the
+        controller's expectations.
+        """
         is_current = self._expectations.satisfied(_uid(owner))
         return OwnedPods(await self._ref_manager.claim(owner, selector_of(owner), found), is_current)
 
     async def create(self, owner: JSONObject, places: Sequence[T], make: Callable[[T], JSONObject]) -> None:
-        """Create one pod for each item of ``places``, built by ``make``, in slow-start batches.
+        """Create one pod, ``make(item)``, for each item of ``places``, in slow-start batches of 1, 2, 4 and so on.
 
         The first failure stops further batches and is raised.
         """

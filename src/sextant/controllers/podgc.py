@@ -80,7 +80,11 @@ class PodGarbageCollector:
         return any(taint["key"] == OUT_OF_SERVICE for taint in (node.get("spec") or {}).get("taints") or ())
 
     async def _delete(self, pod: JSONObject, why: str = "", *, fail: bool = True) -> None:
-        """Force-delete a pod. One that has not terminated is first marked Failed, so that its owner counts it."""
+        """Force-delete a pod.
+
+        With ``fail``, a pod that has not terminated is first marked Failed, so that its owner counts it. ``why`` is the
+        cause to record in its status.
+        """
         metadata = pod["metadata"]
         try:
             if fail and not pods.is_finished(pod):

@@ -87,11 +87,11 @@ _PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 def rank_for_deletion(pods: Iterable[JSONObject], per_node: Mapping[str, int], now: float) -> Pods:
-    """Sort pods by deletion preference, most preferred first.
+    """Sort pods for a scale-down, with the first to delete first.
 
-    The order is: unassigned, pending, unready, low deletion cost, on the node with most related pods, ready for the
-    shortest time, most restarts, newest. Ages are compared on a log2 scale, so that scale-down does not always hit the
-    newest node.
+    ``per_node`` counts the workload's pods on each node. The order is: unassigned, pending, unready, low deletion cost,
+    on the node with most related pods, ready for the shortest time, most restarts, newest. Ages are compared on a log2
+    scale, so that scale-down does not always hit the newest node.
     """
     return sorted(pods, key=lambda pod: _deletion_rank(pod, per_node, now))
 

@@ -55,7 +55,10 @@ class ResourceQuotaController:
         await self.runner.run()
 
     def _mark_stale(self, kind: Kind, obj: JSONObject) -> Iterable[str]:
-        """Mark an object for recounting; sync the quotas of its namespace soon."""
+        """Mark a changed object for recounting, and schedule a delayed sync of its namespace's ResourceQuotas.
+
+        Used as a watch's key mapper, it returns no keys, so that nothing is enqueued immediately.
+        """
         keys = [key_of(quota) for quota in self._quotas.by_index("namespace", obj["metadata"]["namespace"])]
         for key in keys:
             if usage := self._usage.get(key):
@@ -63,7 +66,10 @@ class ResourceQuotaController:
         return self._sync_soon(keys)
 
     def _sync_soon(self, keys: Iterable[str]) -> Iterable[str]:
-        """Enqueue with a delay, so that a burst of changes costs one sync. Returns no keys to enqueue at once."""
+        """Enqueue ResourceQuota keys with a delay, so that a burst of changes costs one sync.
+
+        Used in a watch's key mapper, it returns no keys, so that nothing is enqueued immediately.
+        """
         for key in keys:
             self.runner.enqueue(key, _SETTLE_SECONDS)
         return ()
@@ -107,7 +113,10 @@ class ResourceQuotaController:
         return usage
 
     async def _counted(self, kind: Kind, namespace: str) -> ResourceList:
-        """Fetch only the object count of a resource from the server."""
+        """Ask the API server how many objects of ``kind``, a (group, plural) pair, a namespace has.
+
+        Returns the count as quota usage, which is empty if the resource is unknown.
+        """
         group, plural = kind
         name = f"{plural}.{group}" if group else plural
         try:

@@ -87,7 +87,10 @@ class ReplicaSetController:
 
 
 def next_status(replica_set: JSONObject, owned: Objects, failure: Exception | None, now: float) -> JSONObject:
-    """Compute the ReplicaSet's status from its pods."""
+    """Compute a ReplicaSet's status from its pods (``owned``).
+
+    ``failure`` is the error from creating or deleting pods, if any, for the ReplicaFailure condition.
+    """
     spec = replica_set["spec"]
     template_labels = (spec["template"].get("metadata") or {}).get("labels") or {}
     min_ready = spec.get("minReadySeconds") or 0

@@ -49,7 +49,7 @@ class Decision:
 
 
 def availability(node_count: int, reasons: dict[str, int]) -> str:
-    """Return upstream's "0/N nodes are available" message."""
+    """Format kube-scheduler's "0/N nodes are available" message. ``reasons`` counts the rejected nodes by reason."""
     parts = sorted(f"{count} {reason}" for reason, count in reasons.items() if count)
     if not parts:
         return f"0/{node_count} nodes are available."
@@ -82,9 +82,10 @@ def schedule(
     tie_break: TieBreak,
     nominated: Nominated = NOBODY,
 ) -> Decision:
-    """Choose the pod's nominated node if it fits, otherwise the node with the highest total score.
+    """Run one scheduling cycle: choose the pod's nominated node if it fits, else the node with the highest score.
 
-    ``tie_break(n)`` picks one of ``n`` nodes with equal scores.
+    ``filters`` and ``scores`` are the Filter and Score plug-ins. ``tie_break(n)`` picks one of ``n`` nodes with equal
+    scores. ``nominated`` holds the pods for which preemption has reserved room, by node.
     """
     filtering, scoring = as_plugins(filters), as_plugins(scores)
     begin(pod, columns, (*filtering, *scoring))
@@ -134,7 +135,11 @@ def run_filters(
 def respect_nominated(
     pod: PodInfo, columns: Columns, filters: Sequence[Plugin], nominated: Nominated, found: FilterResult
 ) -> None:
-    """Filter again with the nominated pods added to their nodes, and reject nodes where the pod no longer fits."""
+    """Reject the nodes on which the pod fits only by taking room that preemption reserved for other pods.
+
+    The filters run again with the ``nominated`` pods added to their nodes, and the result ``found`` is updated in
+    place.
+    """
     for node in nominated:
         slot = columns.slot_of.get(node)
         if slot is None or not found.feasible[slot] or not (competitors := competing_nominations(pod, node, nominated)):
@@ -153,14 +158,14 @@ def competing_nominations(pod: PodInfo, node: str, nominated: Nominated) -> list
 
 
 def pod_dependent(pod: PodInfo, columns: Columns, filters: Sequence[Plugin]) -> list[Plugin]:
-    """Return the filters whose result depends on other pods."""
+    """Return the Filter plug-ins whose result for ``pod`` depends on the other pods in the cluster."""
     return [plugin for plugin in filters if plugin.filter_scope(pod, columns) in (Scope.LOCAL, Scope.CLUSTER)]
 
 
 def first_rejection(pod: PodInfo, columns: Columns, filters: Sequence[Plugin], slot: int) -> tuple[str, list[str]]:
-    """Run the filters that depend on other pods for one node.
+    """Check one node, by its ``slot`` index, against the Filter plug-ins whose result depends on other pods.
 
-    Returns the name and reasons of the first that rejects it.
+    Returns the name and reasons of the first plug-in that rejects the node. Both are empty if none does.
     """
     begin(pod, columns, filters)
     for plugin in pod_dependent(pod, columns, filters):

@@ -60,7 +60,7 @@ def values_at(document: JSONMapping, paths: Iterable[str]) -> JSONObject:
 
 
 def trimmed_pod(pod: JSONObject, paths: Iterable[str] = ()) -> JSONObject:
-    """Return the pod reduced to the fields that the scheduler caches. Idempotent."""
+    """Return the pod reduced to the fields that the scheduler needs, plus those at the dotted ``paths``. Idempotent."""
     spec, status = pod["spec"], pod.get("status") or {}
     kept_spec, kept_status = _only(spec, _POD_SPEC), _only(status, _POD_STATUS)
     kept_spec["volumes"] = [volume for volume in spec.get("volumes") or () if _NODE_LOCAL_VOLUMES.isdisjoint(volume)]

@@ -120,7 +120,10 @@ class Plugin:
         return ()
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
-        """Score: return an integer from 0 to 100 for every slot. Values outside ``feasible`` are ignored."""
+        """The Score extension point: return an array with an integer from 0 to 100 for every node slot.
+
+        ``feasible`` is the mask of nodes that passed the filters; the scores of other nodes are ignored.
+        """
         return np.zeros(columns.capacity)
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
@@ -150,13 +153,16 @@ class Plugin:
         return passing
 
     def score_at(self, pod: PodInfo, columns: Columns, at: Slots) -> Numbers:
-        """Return the scores of only the slots ``at``. Called only for ``Scope.LOCAL``."""
+        """Score only the nodes at the slot indexes ``at``.
+
+        Called only if a node's score depends on nothing but that node and its pods (``Scope.LOCAL``).
+        """
         return self.score(pod, columns, columns.live)[at]
 
     def passes_on(self, pod: PodInfo, columns: Columns, slot: int) -> bool:
-        """Whether a single node passes the filter. This scalar form of ``passes`` is several times faster."""
+        """Whether the node at the index ``slot`` passes this filter. For one node it is much faster than ``passes``."""
         return bool(self.passes(pod, columns, slice(slot, slot + 1))[0])
 
     def score_on(self, pod: PodInfo, columns: Columns, slot: int) -> float:
-        """Return the score of a single node. This is the scalar form of ``score_at``."""
+        """Return this plug-in's score for the single node at the index ``slot``."""
         return float(self.score_at(pod, columns, slice(slot, slot + 1))[0])

@@ -45,9 +45,10 @@ def placed_members(group: str, columns: Columns) -> list[PodInfo]:
 
 
 def domain_candidates(pods: Sequence[PodInfo], key: str, columns: Columns) -> Iterator[Sequence[PodInfo]]:
-    """Yield a copy of the gang's pods for each candidate topology domain, constrained to that domain.
+    """Yield a copy of a gang's pods for each value of the node label ``key``, constrained to that topology domain.
 
-    If members of the group are already placed, only their domain is a candidate.
+    If members of the gang are already placed, only their domain is a candidate. Without a ``key``, the pods are yielded
+    once, unchanged.
     """
     if not key:
         yield pods
@@ -69,7 +70,10 @@ def domain_candidates(pods: Sequence[PodInfo], key: str, columns: Columns) -> It
 def make_room(
     pods: Iterable[PodInfo], needed: int, columns: Columns, room_for: Callable[[PodInfo], Victims | None]
 ) -> list[tuple[PodInfo, Victims]]:
-    """Find nodes and preemption victims for ``needed`` of the pods. Returns nothing if that many do not fit."""
+    """Plan preemption for a gang: return ``needed`` of its pods, each with a node and the victims there.
+
+    ``room_for(pod)`` finds the node and victims for one pod. The result is empty if that many pods do not fit.
+    """
     found: list[tuple[PodInfo, Victims]] = []
     with ExitStack() as trial:
         for pod in pods:

@@ -113,7 +113,10 @@ class PreemptionSearch:
         )
 
     def run(self, decision: Decision, offset: TieBreak, args: DefaultPreemptionArgs) -> PreemptionResult:
-        """Run the search. ``decision`` is the failed cycle; ``offset(n)`` picks the first of ``n`` nodes to try."""
+        """Search the nodes for preemption victims. ``decision`` is the result of the pod's failed scheduling cycle.
+
+        ``offset(n)`` picks which of ``n`` nodes to try first, and ``args`` are the DefaultPreemption arguments.
+        """
         pod, columns = self._pod, self._columns
         found = FilterResult(columns.live)
         found.reject(
@@ -172,7 +175,11 @@ class PreemptionSearch:
     def _by_filters(
         self, slot: int, lower: Sequence[PodInfo], competitors: Sequence[PodInfo]
     ) -> tuple[list[PodInfo], list[str]]:
-        """Remove all lower-priority pods, then reprieve those that fit; return the victims or the failure reasons."""
+        """Select preemption victims on the node ``slot`` by running the filters; return (victims, failure reasons).
+
+        All lower-priority pods (``lower``) are removed, then those that still fit are reprieved. ``competitors`` are
+        the pods nominated for the node, which count as present.
+        """
         columns, node = self._columns, self._columns.node(slot).name
         victims = []
         with columns.trying([(rival, node) for rival in competitors], lower):
@@ -188,9 +195,10 @@ class PreemptionSearch:
     def _by_resources(
         self, slot: int, lower: Sequence[PodInfo], competitors: Sequence[PodInfo], needs: Mapping[str, int]
     ) -> tuple[list[PodInfo], list[str]]:
-        """Select preemption victims on one node by resource arithmetic alone.
+        """Select preemption victims on the node ``slot`` by resource arithmetic; return (victims, failure reasons).
 
-        This is a fast form of ``_by_filters`` for when only resources can prevent a fit.
+        This fast path is for when only the resources ``needs`` can prevent a fit. ``lower`` are the node's
+        lower-priority pods, and ``competitors`` the pods nominated for it, which count as present.
         """
         columns = self._columns
         spare = [

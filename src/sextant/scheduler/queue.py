@@ -55,7 +55,8 @@ class QueuedPod:
     def is_helped_by(self, event: str, events: EventsByPlugin = HELPFUL_EVENTS, hint: Hint | None = None) -> bool:
         """Whether a cluster event may make this pod schedulable, according to the plug-ins that rejected it.
 
-        A plug-in that is not in ``events`` is assumed to be interested in every event.
+        ``events`` maps each plug-in to the events that it registered for; one that is not listed is interested in all.
+        ``hint`` is an optional queueing hint that must also agree.
         """
         if not self.rejected_by or event in ALWAYS:
             return True
@@ -181,7 +182,11 @@ class SchedulingQueue:
         _discard(self._groups, queued.pod.group, queued.pod.uid)
 
     def failed(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> None:
-        """Requeue an unschedulable pod: to backoff if a relevant event arrived meanwhile, else to wait for one."""
+        """Requeue a pod that the plug-ins ``rejected_by`` found unschedulable.
+
+        It goes to the backoff queue if a relevant cluster event arrived during the attempt, and otherwise waits for
+        one.
+        """
         if not self._returns(queued, rejected_by, now):
             return
         if any(queued.is_helped_by(event, self._events) for event in queued.missed):
@@ -240,7 +245,10 @@ class SchedulingQueue:
         return next(iter(self._unschedulable.values()), None)
 
     def _returns(self, queued: QueuedPod, rejected_by: frozenset[str], now: float) -> bool:
-        """End a pod's in-flight state. Returns False if it was removed meanwhile."""
+        """Record a pod's failed scheduling attempt, with the plug-ins that rejected it, before it is requeued.
+
+        Returns False if the pod was removed from the queue during the attempt.
+        """
         if self._known.get(queued.pod.uid) is not queued:
             return False
         self._leave(queued)

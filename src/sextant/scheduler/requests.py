@@ -46,7 +46,10 @@ def pod_requests(spec: JSONMapping, *, nonzero: bool, status: JSONMapping | None
 
 
 def _held(spec: JSONMapping, status: JSONMapping, defaults: Amounts, infeasible: bool) -> Amounts:
-    """Return the greater of the containers' allocated and actual resources."""
+    """Return the resources that a pod's containers hold according to its ``status``, as during an in-place resize.
+
+    For each resource it is the greater of the allocated and the actual amount.
+    """
     statuses = {
         entry["name"]: entry for entry in (*status["containerStatuses"], *status.get("initContainerStatuses", ()))
     }

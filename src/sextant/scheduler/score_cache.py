@@ -39,7 +39,12 @@ class ScoreCache:
         self._kept: OrderedDict[Hashable, _Ranking] = OrderedDict()
 
     def decide(self, pod: PodInfo, tie_break: TieBreak, nominated: Nominated = NOBODY) -> Decision:
-        """Select a node. The full cycle runs only for an unschedulable pod, to collect the reasons."""
+        """Select a node for the pod from cached filter and score results.
+
+        ``tie_break(n)`` picks one of ``n`` nodes with equal scores, and ``nominated`` holds the pods for which
+        preemption has reserved room. The full scheduling cycle runs only for an unschedulable pod, to collect the
+        reasons.
+        """
         return self._from_kept(pod, tie_break, nominated) or schedule(
             pod, self._columns, self._filters, self._scores, tie_break, nominated
         )

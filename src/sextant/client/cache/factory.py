@@ -38,7 +38,10 @@ class InformerFactory:
         *,
         transform: Transform = drop_managed_fields,
     ) -> SharedInformer:
-        """Return the shared informer of a resource. Only the first caller's ``transform`` is used."""
+        """Return the shared informer for a resource, namespace and selection, creating it on first use.
+
+        ``transform`` modifies each object before it is cached. Only the first caller's is used.
+        """
         key = (resource, namespace, selection or Selection())
         if key not in self._informers:
             self._informers[key] = SharedInformer(

@@ -79,7 +79,7 @@ class RealFIFO:
                 self._push(Delta(DeltaType.SYNC, obj))
 
     def pop(self, process: Callable[[Delta], None]) -> None:
-        """Process the oldest item.
+        """Remove the oldest delta from the queue and pass it to ``process``.
 
         Raises:
             IndexError: the queue is empty.

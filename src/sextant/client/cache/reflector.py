@@ -207,7 +207,7 @@ class Reflector:
         self._is_version_lost = False
 
     async def _watch_once(self, watch: Watch | None) -> bool:
-        """Consume one watch until it ends. Returns True if a relist is needed before the next watch."""
+        """Consume the open ``watch``, or a new one if it is None, until it ends. Returns True if a relist is needed."""
         started = self._clock.monotonic()
         version = self.resource_version
         try:
@@ -291,7 +291,10 @@ class Reflector:
             await self._clock.sleep(left)
 
     def _lost_version(self, error: StatusError) -> bool:
-        """Record whether the server rejected our resourceVersion, so that the next list requests the latest state."""
+        """Whether ``error`` says that the reflector's resourceVersion is expired or too large.
+
+        If so, this is recorded, so that the next list requests the latest state.
+        """
         if is_expired(error) or is_too_large_resource_version(error):
             self._is_version_lost = True
             return True

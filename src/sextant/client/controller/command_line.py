@@ -10,7 +10,10 @@ _COMMANDS = ("run", "crds", "manifests")
 
 
 def parse(name: str, arguments: Sequence[str]) -> argparse.Namespace:
-    """Parse the arguments; without a command, it is ``run``. Exits for ``--help`` and for a usage error."""
+    """Parse the command line of the operator ``name``. The default command is ``run``.
+
+    The process exits for ``--help`` and for a usage error.
+    """
     parser = argparse.ArgumentParser(description=f"The Kubernetes operator {name}.", allow_abbrev=False)
     commands = parser.add_subparsers(dest="command")
     run = commands.add_parser("run", help="reconcile until interrupted (the default)", allow_abbrev=False)

@@ -140,7 +140,12 @@ def crd(
     scale: tuple[str, str] | None = None,
     categories: Sequence[str] = (),
 ) -> Callable[[type[R]], type[R]]:
-    """Declare a class as a custom resource. ``definition_of(cls).manifest()`` returns its CRD."""
+    """Class decorator that declares a custom resource. ``definition_of(cls).manifest()`` returns its CRD.
+
+    ``plural`` defaults to the lower-case class name plus "s", and ``short`` lists short names. ``printer`` maps column
+    headings to JSON paths. ``rules`` are CEL validation rules built with ``cel``. ``scale`` holds the paths of the spec
+    and status replica fields, for the scale subresource.
+    """
 
     def define(cls: type[R]) -> type[R]:
         spec, status = _parameters(cls)
@@ -194,13 +199,19 @@ def _parameters(cls: type[Any]) -> tuple[Any, Any]:
 
 
 def printer_columns(paths: Mapping[str, str], properties: JSONObject) -> list[JSONObject]:
-    """Build a CRD's ``additionalPrinterColumns`` from headings and JSON paths, and append the Age column."""
+    """Build a CRD's ``additionalPrinterColumns``, ending with the Age column.
+
+    ``paths`` maps headings to JSON paths. The column types come from the schema ``properties``.
+    """
     age = {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
     return [*(_column(name, path, properties) for name, path in paths.items()), age]
 
 
 def _column(name: str, path: str, properties: JSONObject) -> JSONObject:
-    """Return a printer column; its type is that of the field the path leads to."""
+    """Build a CRD printer column with the heading ``name`` for the JSON ``path``.
+
+    Its type is that of the field at the path in the schema ``properties``.
+    """
     schema: JSONObject = {"properties": properties}
     for part in path.strip(".").split("."):
         schema = (schema.get("properties") or {}).get(part) or {}

@@ -197,7 +197,10 @@ class Operator:
             await client.close()
 
     async def run(self, client: RestClient, *, lease: LeaseSettings | None = None, installs: bool = True) -> None:
-        """Install the CRDs and reconcile until cancelled. With a ``lease``, reconcile only while leader."""
+        """Run the operator until cancelled. With ``installs``, its CRDs are installed first.
+
+        With a ``lease``, it reconciles only while it is the elected leader.
+        """
         if installs:
             await self.install(client)
         if lease is None:

@@ -101,7 +101,10 @@ class Context(Generic[C]):
         return [await self._apply_one(obj) for obj in objects]
 
     async def get(self, resource: ResourceType, name: str, namespace: str | None = None) -> JSONObject | None:
-        """Get an object. Owned and watched kinds are read from the cache, after it has caught up with ``apply``."""
+        """Get an object, or None if it does not exist. The namespace defaults to the reconciled object's.
+
+        Owned and watched kinds are read from the cache, after it has caught up with the operator's own ``apply``.
+        """
         space = self._namespace_for(resource) if namespace is None else namespace
         informer = self._in.informers.find(resource)
         key = f"{space}/{name}" if space else name
@@ -130,7 +133,10 @@ class Context(Generic[C]):
         self._in.recorder.event(self._raw, kind, reason, message)
 
     async def prune(self, owned: list[SharedInformer]) -> None:
-        """Delete the objects that this object controls but that were not applied in this reconciliation."""
+        """Delete the objects that the reconciled object controls but that were not applied in this reconciliation.
+
+        ``owned`` are the informers of the kinds to search.
+        """
         uid = self._raw["metadata"]["uid"]
         for informer in owned:
             for obj in informer.store.list():

@@ -83,9 +83,10 @@ class Runner:
         self._logger = logging.getLogger(f"sextant.controller.{name}")
 
     def watch(self, informer: SharedInformer, mapper: Mapper = own_key, *, when: Predicate = always) -> Registration:
-        """Enqueue the keys that ``mapper`` returns for each added, updated or deleted object.
+        """Enqueue the keys that ``mapper`` returns for each object that ``informer`` adds, updates or deletes.
 
-        An update maps both the old and the new state, so an object that changes owner enqueues both owners.
+        Only events for which ``when(old, new)`` is true count. An update maps both the old and the new state, so an
+        object that changes owner enqueues both owners.
         """
 
         def on_add(obj: JSONObject, is_initial: bool) -> None:
@@ -119,9 +120,10 @@ class Runner:
             self.queue.add(key, priority)
 
     def pace(self, key: str, objects: int) -> None:
-        """Throttle a key by the number of objects its reconcile reads, so that changes to a large key are batched.
+        """Delay the next reconcile of ``key`` in proportion to ``objects``, the number of objects that it reads.
 
-        The delay grows with the count, which bounds a key's work per second regardless of its size and rate of change.
+        Changes to a key with many objects are thus batched, which bounds its work per second regardless of its size and
+        rate of change.
         """
         if objects >= _PACED_FROM_OBJECTS:
             self._resting_until[key] = self._clock.monotonic() + objects / _PACED_OBJECTS_PER_SECOND

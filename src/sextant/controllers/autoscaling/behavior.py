@@ -23,7 +23,11 @@ class ScaleHistory:
         self._changes = [*_within(self._changes, LONGEST_PERIOD_SECONDS, now), (now, by)]
 
     def stabilized(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
-        """Record a recommendation; return the stabilized replica count and the ``AbleToScale`` reason."""
+        """Apply the stabilization windows to the recommended replica count ``wanted``, and record that recommendation.
+
+        Returns the stabilized count and the reason for the ``AbleToScale`` condition. ``spec`` is the autoscaler's
+        spec, and ``current`` the target's replica count.
+        """
         up = _rules(spec, "scaleUp").get("stabilizationWindowSeconds", 0)
         down = _rules(spec, "scaleDown").get("stabilizationWindowSeconds", DOWNSCALE_WINDOW_SECONDS)
         lowest = min([wanted, *(count for _, count in _within(self._recommendations, up, now))])
@@ -35,7 +39,11 @@ class ScaleHistory:
         return stable, "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
 
     def limited(self, spec: JSONMapping, current: int, wanted: int, now: float) -> tuple[int, str]:
-        """Return the replica count allowed by the bounds and rate policies, and the ``ScalingLimited`` reason."""
+        """Limit the replica count ``wanted`` by ``minReplicas``, ``maxReplicas`` and the scaling rate policies.
+
+        Returns the allowed count and the reason for the ``ScalingLimited`` condition. ``current`` is the target's
+        replica count.
+        """
         minimum, maximum = spec.get("minReplicas", 1), spec["maxReplicas"]
         floor, ceiling = 0, max(2 * current, 4)
         if spec.get("behavior"):
@@ -48,7 +56,7 @@ class ScaleHistory:
         return wanted, "DesiredWithinRange"
 
     def _step(self, rules: JSONMapping, current: int, sign: int, now: float) -> int:
-        """Return how many replicas the scale-up or scale-down rate policies still allow to add or remove."""
+        """Return how many replicas the rate policies in ``rules`` still allow to add (``sign`` 1) or remove (-1)."""
         if rules["selectPolicy"] == "Disabled":
             return 0
         steps: list[int] = []

@@ -135,7 +135,10 @@ class HorizontalAutoscaler:
         reconciliation.status["desiredReplicas"] = desired
 
     async def _resize(self, path: str, replicas: int) -> None:
-        """Set the target's replicas. The scale is read again, since it may have changed while metrics were fetched."""
+        """Set the replica count through the scale subresource at the URL ``path``.
+
+        The scale is read again first, since it may have changed while metrics were fetched.
+        """
         try:
             scale = await self._client.call("GET", path)
             await self._client.call("PUT", path, body={**scale, "spec": {"replicas": replicas}})
@@ -147,7 +150,11 @@ class HorizontalAutoscaler:
     async def _desired(
         self, reconciliation: _Reconciliation, scale: JSONObject, current: int, history: ScaleHistory
     ) -> tuple[int, str]:
-        """Return the desired replica count and the reason. A target scaled to zero by someone else is left alone."""
+        """Return an autoscaler's desired replica count, and the reason for scaling to it.
+
+        ``scale`` is the target's scale subresource and ``current`` its replica count. A target that someone else scaled
+        to zero is left at zero.
+        """
         minimum, maximum = reconciliation.spec.get("minReplicas", 1), reconciliation.spec["maxReplicas"]
         reconciliation.status.pop("currentMetrics", None)
         if not current and not conditions.is_true(reconciliation.status["conditions"], "ScaledToZero"):

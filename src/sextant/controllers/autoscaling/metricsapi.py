@@ -125,7 +125,10 @@ class UsageCollector:
 def _of_pods(
     pods: Iterable[JSONObject], usage: Mapping[str, Mapping[ContainerKey, Usage | None]]
 ) -> Iterator[PodMetrics]:
-    """Yield pod metrics, only from each pod's own node and only if every reported container has a CPU rate."""
+    """Yield the PodMetrics of ``pods`` from ``usage``, the container usage reported by each node.
+
+    Only the report of a pod's own node is used. A pod is skipped unless all its reported containers have a CPU rate.
+    """
     for pod in pods:
         spec, meta = pod["spec"], pod["metadata"]
         there = usage.get(spec.get("nodeName"), {})

@@ -76,7 +76,10 @@ class ReplicaCalculator:
         return math.ceil(ratio * sum(phase(pod) == "Running" and is_ready(pod) for pod in self._selected())), current
 
     def by_share(self, value: int, target: int) -> tuple[int, JSONObject]:
-        """Compute replicas for an AverageValue target: ``target`` is the desired ``value`` per replica."""
+        """Compute the replica count for an AverageValue target; also return the metric's ``current`` status.
+
+        ``value`` is the metric's total, and ``target`` the desired value per replica.
+        """
         count = self.observed_replicas
         is_near = count and self.tolerance.covers(value / (target * count))
         return count if is_near else math.ceil(value / target), {"averageValue": _text(math.ceil(value / (count or 1)))}
@@ -88,10 +91,11 @@ class ReplicaCalculator:
         busy: dict[str, int],
         unready: Sequence[str],
     ) -> int:
-        """Recompute the replica count conservatively when some pods have no metrics or are unready.
+        """Recompute the replica count conservatively when some pods have no metrics or are ``unready``.
 
-        On scale-up they count as zero usage. On scale-down, pods without metrics are assumed to have the values in
-        ``busy``.
+        ``ratio_of`` computes the ratio of usage to target from per-pod ``values``. ``busy`` maps the pods without
+        metrics to the values assumed for them on scale-down. On scale-up, they and the unready pods count as zero
+        usage.
         """
         ratio = ratio_of(values)
         assumed = busy if ratio <= 1 else dict.fromkeys((*busy, *unready), 0)
@@ -106,7 +110,10 @@ class ReplicaCalculator:
         return self.pods
 
     def _grouped(self, readings: Mapping[str, Reading], resource: str) -> tuple[dict[str, int], list[str], list[str]]:
-        """Split the pods into usable metric values, pods without metrics and pods that are still starting."""
+        """Classify the scale target's pods by their metric ``readings``.
+
+        Returns the usable values by pod name, the names of pods without metrics, and the names of pods still starting.
+        """
         values, missing, unready = {}, [], []
         for pod in self._selected():
             name = pod["metadata"]["name"]

@@ -35,7 +35,12 @@ class MetricSources:
         self._client, self._discovery, self._namespace, self._selector = client, discovery, namespace, selector
 
     async def propose(self, metric: JSONObject, workload: ReplicaCalculator) -> Proposal:
-        """Return the replica count that one metric proposes. Raises ``MetricError`` if it has none."""
+        """Fetch one entry of an autoscaler's ``spec.metrics`` and return the replica count that it proposes.
+
+        Raises:
+            MetricError: no replica count can be computed from the metric.
+
+        """
         kind = metric["type"]
         member = kind[:1].lower() + kind[1:]
         source = metric.get(member) or {}

@@ -51,9 +51,10 @@ def read_counters(text: str, now: float) -> dict[ContainerKey, Counters]:
 
 
 def usage_between(before: Counters | None, after: Counters) -> Usage | None:
-    """Compute CPU and memory usage from two scrapes.
+    """Compute a container's CPU rate and memory usage from two scrapes of its counters.
 
-    A container that started after ``before`` is measured from its start time.
+    A container that started after ``before`` is measured from its start time. Returns None if no rate can be computed:
+    there is no earlier sample, the CPU counter went back, or the samples are too close together.
     """
     if after.started and (before is None or after.started > before.started):
         before = Counters(after.started, 0.0)

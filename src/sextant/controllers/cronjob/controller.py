@@ -61,7 +61,10 @@ class CronJobController:
         return Result(after=wait)
 
     async def _start_due(self, cron_job: JSONObject, owned: Jobs, status: JSONObject) -> tuple[float, Jobs]:
-        """Start the due job, if any and if allowed. Returns the seconds until the next run, and the current jobs."""
+        """Start the CronJob's Job if one is due and allowed to run.
+
+        Returns the seconds until the next scheduled run, and the updated list of the CronJob's Jobs (``owned``).
+        """
         spec = cron_job["spec"]
         try:
             schedule = parse(spec["schedule"], spec.get("timeZone"))

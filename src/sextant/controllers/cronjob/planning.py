@@ -68,7 +68,10 @@ def _last_before(schedule: Schedule, moment: datetime) -> datetime | None:
 
 
 def make_job(cron_job: JSONObject, due: datetime) -> JSONObject:
-    """Build the Job for a scheduled time. Its name is derived from the minute, so it is created only once."""
+    """Build a CronJob's Job for the scheduled time ``due``.
+
+    The name contains the scheduled minute, so a retry cannot create the Job twice.
+    """
     metadata, template = cron_job["metadata"], cron_job["spec"]["jobTemplate"]
     minute = int(due.timestamp()) // 60
     return {

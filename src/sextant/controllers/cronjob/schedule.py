@@ -113,7 +113,10 @@ def parse(text: str, zone: str | None = None) -> Schedule | Interval:
 
 
 def _is_star(text: str) -> bool:
-    """Whether a day field is unrestricted, so that the other day field decides. ``*/2`` is restricted."""
+    """Whether a cron day-of-month or day-of-week field is unrestricted (``*`` or ``?``, but not ``*/2``).
+
+    If so, the other day field alone decides on which days the schedule fires.
+    """
     return any(part.removesuffix("/1") in {"*", "?"} for part in text.split(","))
 
 

@@ -70,7 +70,7 @@ class DaemonSetController:
         return Result(after=pods.seconds_to_available(owned, min_ready, now))
 
     def _tally(self, key: str, daemon_set: JSONObject, digest: str) -> IncrementalSum[str, str]:
-        """Return the DaemonSet's incrementally maintained per-node status counts.
+        """Return the DaemonSet's cached per-node status counts. ``digest`` is its current revision hash.
 
         For a new or changed DaemonSet, all nodes and the nodes of its pods are marked for recounting.
         """
@@ -81,7 +81,10 @@ class DaemonSetController:
         return self._tallies[key]
 
     def _recount(self, tally: IncrementalSum[str, str], daemon_set: JSONObject, digest: str, now: float) -> Pods:
-        """Recompute the status counts of the nodes marked stale, and return the DaemonSet's pods on them."""
+        """Recompute the DaemonSet's status counts for the nodes that ``tally`` marks as stale.
+
+        Returns the DaemonSet's pods on those nodes. ``digest`` is the hash of its current revision.
+        """
         selector = selector_of(daemon_set)
         owned: Pods = []
         for name in list(tally.stale):
@@ -92,7 +95,10 @@ class DaemonSetController:
         return owned
 
     async def _settle(self, daemon_set: JSONObject, names: set[str], digest: str, now: float) -> set[str]:
-        """Create and delete the DaemonSet's pods on the named nodes. Returns the nodes that need another sync."""
+        """Create and delete the DaemonSet's pods on the nodes ``names``; return the nodes that need another sync.
+
+        ``digest`` is the hash of the DaemonSet's current revision.
+        """
         nodes = [node for name in sorted(names) if (node := self._nodes.get(name))]
         found = [pod for name in names for pod in self._candidates_on(name, daemon_set)]
         owned, is_current = await self._control.claim_among(daemon_set, found)

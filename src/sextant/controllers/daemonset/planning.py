@@ -33,9 +33,10 @@ def by_target(owned: Pods) -> dict[str, Pods]:
 
 
 def plan(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> DaemonPlan:
-    """Plan one DaemonSet sync.
+    """Decide which pods one DaemonSet sync creates and deletes.
 
-    Each eligible node first gets its pod; then outdated pods are replaced as far as availability allows.
+    ``owned`` are the DaemonSet's pods, and ``digest`` is the hash of its current revision. Each eligible node first
+    gets its pod; then outdated pods are replaced as far as availability allows.
     """
     result = DaemonPlan()
     placed = by_target(owned)
@@ -68,9 +69,10 @@ def _rolling_update(daemon_set: JSONObject) -> JSONObject | None:
 
 
 def _surplus(there: Pods, surging_to: str | None) -> Pods:
-    """Return a node's excess pods: all but one, or during a surge all but one old and one new.
+    """Return the excess pods among ``there``, a DaemonSet's pods on one node.
 
-    A terminated pod is always excess; deleting it triggers its replacement.
+    One pod is kept. During a surge update to the revision hash ``surging_to``, one old and one new pod are kept. A
+    terminated pod is always excess; deleting it triggers its replacement.
     """
     alive = [pod for pod in there if not pods.is_terminating(pod)]
     kept: set[bool] = set()
@@ -133,7 +135,10 @@ class _Update:
 
 
 def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, digest: str, now: float) -> JSONObject:
-    """Compute the status from all nodes at once, without incremental counts."""
+    """Compute a DaemonSet's status from scratch, from all nodes and its pods (``owned``).
+
+    ``digest`` is the hash of its current revision.
+    """
     placed, total = by_target(owned), Counter[str]()
     for node in nodes:
         total += count_node(daemon_set, node, placed.get(node["metadata"]["name"], []), digest, now)
@@ -143,7 +148,9 @@ def next_status(daemon_set: JSONObject, nodes: list[JSONObject], owned: Pods, di
 def count_node(daemon_set: JSONObject, node: JSONObject | None, there: Pods, digest: str, now: float) -> Counter[str]:
     """Return one node's contribution to the DaemonSet's status counters.
 
-    The counter also holds the node's pods per revision, and whether a rolling update has work to do there.
+    ``there`` are the DaemonSet's pods on the node, and ``digest`` is its current revision hash. ``node`` is None if it
+    no longer exists. The result also counts the pods per revision, and whether a rolling update has work to do on the
+    node.
     """
     counts = Counter(_REVISION + labels(pod).get(HASH_LABEL, "") for pod in there)
     if node is None:

@@ -91,7 +91,7 @@ class DeploymentController:
             rollout.deployment = await self._client.update_status(DEPLOYMENTS, {**rollout.deployment, "status": status})
 
     async def _resize(self, rollout: _Rollout) -> Result | None:
-        """Handle a scaling event without starting a rollout."""
+        """Scale a Deployment's existing ReplicaSets to match ``spec.replicas``, without starting a rollout."""
         await self._sync_revision(rollout, create=False)
         deployment, old = rollout.deployment, rollout.old
         only = scaling.active_or_latest(rollout.new, old)
@@ -145,7 +145,10 @@ class DeploymentController:
         )
 
     async def _sync_revision(self, rollout: _Rollout, *, create: bool) -> None:
-        """Synchronize the revisions of the Deployment and its newest ReplicaSet. ``create`` creates that if missing."""
+        """Update the revision numbers of the Deployment and of the ReplicaSet for its current pod template.
+
+        If that ReplicaSet does not exist, it is created only if ``create`` is true.
+        """
         revision = revisions.next_revision(rollout.old)
         if rollout.new is None:
             if not create:

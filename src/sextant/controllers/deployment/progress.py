@@ -28,7 +28,10 @@ def has_deadline(deployment: JSONObject) -> bool:
 
 
 def counts(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None) -> JSONObject:
-    """Compute the replica counts of the Deployment's status, without conditions."""
+    """Compute the replica counts of a Deployment's status, without conditions.
+
+    ``sets`` are all its ReplicaSets; ``new`` is the one for the current pod template, if any.
+    """
     old = deployment.get("status") or {}
     available, total = total_status(sets, "availableReplicas"), sum(replicas_of(replica_set) for replica_set in sets)
     numbers = {
@@ -44,9 +47,9 @@ def counts(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None) ->
 
 
 def next_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None, now: float) -> JSONObject:
-    """Compute the Deployment's status with the conditions derived from replica counts.
+    """Compute a Deployment's status: replica counts, and all conditions except Progressing, which is kept.
 
-    The Progressing condition is left unchanged.
+    ``sets`` are all its ReplicaSets; ``new`` is the one for the current pod template, if any.
     """
     status = counts(deployment, sets, new)
     found = list((deployment.get("status") or {}).get("conditions") or ())
@@ -63,7 +66,10 @@ def next_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | Non
 
 
 def with_condition(found: list[JSONObject], new: JSONObject) -> list[JSONObject]:
-    """Set a condition, unless one with the same status and reason exists; that keeps its timestamps."""
+    """Return the conditions ``found`` with ``new`` set.
+
+    A condition of the same type, status and reason is left as it is, so that it keeps its timestamps.
+    """
     old = conditions.find(found, new["type"])
     if old is not None and (old["status"], old["reason"]) == (new["status"], new["reason"]):
         return found
@@ -71,7 +77,10 @@ def with_condition(found: list[JSONObject], new: JSONObject) -> list[JSONObject]
 
 
 def rollout_status(deployment: JSONObject, sets: ReplicaSets, new: JSONObject | None, now: float) -> JSONObject:
-    """Return the full status during a rollout, including the Progressing condition."""
+    """Compute a Deployment's full status during a rollout, including the Progressing condition.
+
+    ``sets`` are all its ReplicaSets; ``new`` is the one for the current pod template, if any.
+    """
     status = next_status(deployment, sets, new, now)
     found = status["conditions"]
     if not has_deadline(deployment):
@@ -124,7 +133,10 @@ def is_complete(deployment: JSONObject, status: JSONObject) -> bool:
 
 
 def has_progressed(deployment: JSONObject, status: JSONObject) -> bool:
-    """Whether there are more updated, fewer old, or more ready or available replicas than in the last status."""
+    """Whether the newly computed ``status`` shows rollout progress over the Deployment's stored status.
+
+    Progress means more updated, ready or available replicas, or fewer old ones.
+    """
     old = deployment.get("status") or {}
 
     def number(source: JSONObject, field: str) -> int:
@@ -142,7 +154,10 @@ def has_progressed(deployment: JSONObject, status: JSONObject) -> bool:
 
 
 def has_timed_out(deployment: JSONObject, status: JSONObject, found: list[JSONObject], now: float) -> bool:
-    """Whether the rollout has made no progress for longer than ``progressDeadlineSeconds``."""
+    """Whether the rollout has made no progress for longer than ``progressDeadlineSeconds``.
+
+    ``status`` is the newly computed status, and ``found`` are the Deployment's conditions.
+    """
     current = conditions.find(found, PROGRESSING)
     if current is None or current["reason"] == NEW_AVAILABLE or is_complete(deployment, status):
         return False

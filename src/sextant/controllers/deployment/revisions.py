@@ -71,7 +71,10 @@ def next_revision(old_sets: ReplicaSets) -> int:
 
 
 def make_replica_set(deployment: JSONObject, replicas: int, revision: int, maximum: int) -> JSONObject:
-    """Build the ReplicaSet for the Deployment's current pod template."""
+    """Build the ReplicaSet for the Deployment's current pod template, with this size and revision number.
+
+    ``maximum`` is the value of its max-replicas annotation: the Deployment's replicas plus ``maxSurge``.
+    """
     spec, metadata = deployment["spec"], deployment["metadata"]
     template = deepcopy(spec["template"])
     name = template_hash(template, (deployment.get("status") or {}).get("collisionCount") or 0)

@@ -67,7 +67,10 @@ def max_unavailable(deployment: JSONObject) -> int:
 
 
 def new_size(deployment: JSONObject, sets: ReplicaSets, new: JSONObject) -> int:
-    """Return the replica count for the new ReplicaSet, scaled up as far as ``maxSurge`` allows."""
+    """Return the next replica count of a Deployment's ``new`` ReplicaSet, as high as ``maxSurge`` allows.
+
+    ``sets`` are all ReplicaSets of the Deployment.
+    """
     desired = replicas_of(deployment)
     if not is_rolling(deployment) or replicas_of(new) > desired:
         return desired
@@ -78,9 +81,10 @@ def new_size(deployment: JSONObject, sets: ReplicaSets, new: JSONObject) -> int:
 
 
 def old_sizes(deployment: JSONObject, sets: ReplicaSets, old: ReplicaSets, new: JSONObject) -> Sizes:
-    """Return the scaled-down replica counts of the old ReplicaSets, by name.
+    """Return the next replica counts of a rolling update's ``old`` ReplicaSets, by name.
 
-    Unhealthy replicas are removed first, then healthy ones as far as ``maxUnavailable`` allows.
+    ``sets`` are all ReplicaSets of the Deployment, including ``new``. Unhealthy replicas are removed first, then
+    healthy ones as far as ``maxUnavailable`` allows.
     """
     if total_replicas(old) == 0:
         return {}
@@ -175,7 +179,11 @@ def proportional_sizes(deployment: JSONObject, sets: ReplicaSets) -> Sizes:
 
 
 def _share(deployment: JSONObject, one: JSONObject, allowed: int, total: int, change: int, added: int) -> int:
-    """Return this ReplicaSet's proportional share of ``change``, capped at what remains of it."""
+    """Return how many replicas proportional scaling adds to the ReplicaSet ``one``; negative to remove.
+
+    The Deployment's ReplicaSets go from ``total`` to ``allowed`` replicas. The result is capped at the overall
+    ``change`` minus what other ReplicaSets have already taken (``added``).
+    """
     size = replicas_of(one)
     if replicas_of(deployment) == 0:
         return -size

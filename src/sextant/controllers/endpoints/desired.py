@@ -44,7 +44,10 @@ def publishes_unready(service: JSONObject) -> bool:
 def group_by_ports(
     service: JSONObject, found: Iterable[JSONObject], family: str, zone_of: Callable[[str], str]
 ) -> dict[bytes, EndpointGroup]:
-    """Build a Service's endpoints for one IP family, grouped by their set of ports."""
+    """Build a Service's endpoints for one IP family from its pods (``found``), grouped by their set of ports.
+
+    ``zone_of`` looks up the zone of a node.
+    """
     groups: dict[bytes, EndpointGroup] = {}
     for pod in sorted(found, key=lambda pod: pod["metadata"]["name"]):
         address = pod_address(pod, family)

@@ -75,7 +75,7 @@ class EndpointSliceMirroringController:
         return None
 
     async def _settle(self, key: str, present: JSONObject, wanted: JSONObject | None) -> None:
-        """Reconcile an EndpointSlice: delete it if it is no longer needed, else write its changes."""
+        """Update the mirrored EndpointSlice ``present`` to match ``wanted``, or delete it if ``wanted`` is None."""
         metadata = present["metadata"]
         if wanted is None:
             try:

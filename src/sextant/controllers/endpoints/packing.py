@@ -39,10 +39,11 @@ def plan_slices(
     wanted_labels: dict[str, str],
     make: Callable[[Objects], JSONObject],
 ) -> SlicePlan:
-    """Plan the EndpointSlice writes for one IP family. ``make`` builds an empty slice with the given ports.
+    """Plan the EndpointSlice writes that turn a Service's ``existing`` slices into the desired endpoint ``groups``.
 
-    Existing endpoints stay in their slices. New ones go first into slices that must be written anyway, then into those
-    with room, then into new slices. A Service without endpoints keeps one empty placeholder slice.
+    It handles one IP family. ``make`` builds an empty slice with the given ports. Existing endpoints stay in their
+    slices. New ones go first into slices that must be written anyway, then into those with room, then into new slices.
+    A Service without endpoints keeps one empty placeholder slice.
     """
     plan = SlicePlan()
     if not groups:
@@ -100,7 +101,10 @@ def _settle(plan: SlicePlan, drafts: list[_Draft], wanted_labels: dict[str, str]
 
 
 def _draft(one: JSONObject, missing: dict[str, JSONObject], wanted_labels: dict[str, str]) -> _Draft:
-    """Keep and update a slice's endpoints that are still desired, and remove them from ``missing``."""
+    """Start the planned update of the EndpointSlice ``one``, keeping only its endpoints that are still desired.
+
+    ``missing`` holds the desired endpoints that are in no slice yet, by pod UID. Those kept are removed from it.
+    """
     kept: Objects = []
     is_changed = labels(one) != wanted_labels
     for old in one.get("endpoints") or ():

@@ -27,7 +27,11 @@ class CollectionDecision:
 def judge(
     references: list[JSONObject], states: dict[str, OwnerState], finalizers: list[str], *, has_dependents: bool
 ) -> CollectionDecision:
-    """Decide what to do with an object, given its owner ``references`` and the owners' states by UID."""
+    """Decide whether to delete an object, or only to drop some of its owner ``references``.
+
+    ``states`` are the owners' states by UID. The object's ``finalizers`` and ``has_dependents`` determine the
+    propagation policy of a deletion.
+    """
     if not references:
         return CollectionDecision()
     by_state: dict[OwnerState, list[str]] = {state: [] for state in OwnerState}

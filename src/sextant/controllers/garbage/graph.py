@@ -66,7 +66,7 @@ class Graph:
         ]
 
     def upsert(self, obj: JSONObject) -> PendingWork:
-        """Add or update an object in the graph."""
+        """Add or update an object in the ownership graph; return the UIDs to check for deletion or orphaning."""
         work = PendingWork()
         metadata = obj["metadata"]
         uid = metadata["uid"]

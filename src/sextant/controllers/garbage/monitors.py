@@ -53,7 +53,10 @@ class Monitors:
         return len(self._running)
 
     async def sync(self, wanted: set[ResourceType], *, may_stop: bool) -> None:
-        """Start monitors for new resources and stop those of removed ones."""
+        """Start a monitor for each ``wanted`` resource that has none.
+
+        With ``may_stop``, also stop all other monitors.
+        """
         for resource in self._running.keys() - wanted if may_stop else ():
             await self._stop(resource)
         for resource in sorted(wanted - self._running.keys(), key=str):

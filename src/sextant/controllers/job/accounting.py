@@ -60,10 +60,10 @@ def is_failed(job: JSONObject, pod: JSONObject) -> bool:
 
 
 def update_counters(job: JSONObject, owned: Pods, ignored: set[str]) -> PodCounters:
-    """Return the Job's updated counters.
+    """Return the Job's succeeded and failed counters, updated from its pods (``owned``).
 
-    Uncounted pods whose finalizer is gone are added to the counters, and terminated pods that still have it are
-    recorded as uncounted. Failures in ``ignored`` are not recorded.
+    Uncounted pods whose tracking finalizer is gone are added to the counters, and terminated pods that still have it
+    are recorded as uncounted. ``ignored`` are the UIDs of failed pods that must not be counted.
     """
     status = job.get("status") or {}
     uncounted = status.get("uncountedTerminatedPods") or {}

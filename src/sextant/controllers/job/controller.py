@@ -116,7 +116,10 @@ class JobController:
         return _SyncContext(job, owned, active, counters, done, failures, policy.ignored, ending, now)
 
     async def _manage(self, sync: _SyncContext) -> float:
-        """Create or delete pods. Returns how long to wait before failed pods may be replaced."""
+        """Create or delete a Job's pods to reach the desired number of active ones.
+
+        Returns the seconds of backoff left before failed pods may be replaced, or 0.
+        """
         if sync.ending is not None:
             if sync.ending.is_success:  # those that are no longer needed have not failed
                 await asyncio.gather(*(self._free(pod) for pod in sync.active))
@@ -172,7 +175,11 @@ class JobController:
             self._recorder.warning(job, ending.reason, ending.message)
 
     async def _free_counted(self, job: JSONObject, sync: _SyncContext) -> None:
-        """Remove the tracking finalizer from pods recorded in the written status, and from ignored pods."""
+        """Remove the Job tracking finalizer from pods that no longer need it.
+
+        These are the pods that the stored status lists in ``uncountedTerminatedPods``, and those whose failure is
+        ignored.
+        """
         uncounted = (job.get("status") or {}).get("uncountedTerminatedPods") or {}
         noted = {*(uncounted.get("succeeded") or ()), *(uncounted.get("failed") or ()), *sync.ignored}
         noted -= sync.failures.held_uids

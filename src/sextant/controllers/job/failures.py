@@ -130,7 +130,10 @@ def finished_at(pod: JSONObject) -> float:
 
 
 def _match(rule: JSONObject, pod: JSONObject, place: str) -> str:
-    """Return a description of how a rule matches the pod, or "" if it does not."""
+    """Return a message that says how a pod failure policy rule matches the pod, or "" if it does not match.
+
+    ``place`` is the pod's ``namespace/name``, for the message.
+    """
     status = pod.get("status") or {}
     if codes := rule.get("onExitCodes"):
         for container, code in _exit_codes(status):

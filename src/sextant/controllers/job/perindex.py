@@ -41,7 +41,10 @@ def is_per_index(job: JSONObject) -> bool:
 
 
 def index_failures(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailures:
-    """Compute the per-index failures. The result is empty for a Job without backoffLimitPerIndex."""
+    """Compute an Indexed Job's per-index failures from its pods (``owned``) and succeeded indexes (``done``).
+
+    The result is empty for a Job without backoffLimitPerIndex.
+    """
     if not is_per_index(job):
         return IndexFailures()
     completions = job["spec"].get("completions") or 0
@@ -64,7 +67,10 @@ def index_failures(job: JSONObject, owned: Pods, done: set[int]) -> IndexFailure
 
 
 def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> FinishedCondition | None:
-    """Return the Job's failure condition if failed indexes end it, otherwise None."""
+    """Return the Failed condition of an Indexed Job whose failed indexes end it, otherwise None.
+
+    They do so if they exceed ``maxFailedIndexes``, or if all other indexes have succeeded (are in ``done``).
+    """
     spec, count = job["spec"], len(failures.failed)
     maximum = spec.get("maxFailedIndexes")
     if maximum is not None and count > maximum:
@@ -76,7 +82,10 @@ def ending_of(job: JSONObject, failures: IndexFailures, done: set[int]) -> Finis
 
 
 def ready_again(wanted: list[int], failures: IndexFailures, now: float) -> tuple[list[int], float]:
-    """Return the wanted indexes whose backoff has expired, or, if there is none, the shortest remaining wait."""
+    """Return those of the ``wanted`` Job indexes whose retry backoff has expired, and a delay in seconds.
+
+    The delay is 0 if any index is ready, otherwise the shortest remaining backoff.
+    """
     waits = {index: _seconds_left(failures.held.get(index), now) for index in wanted}
     ready = [index for index in wanted if not waits[index]]
     return ready, 0.0 if ready else min(waits.values(), default=0.0)

@@ -38,7 +38,10 @@ def completed_indexes(job: JSONObject, newly_succeeded: Pods) -> set[int]:
 
 
 def is_complete(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> bool:
-    """Whether the Job has enough successful pods or completed indexes to be complete."""
+    """Whether the Job has enough successful pods or completed indexes to be complete.
+
+    ``active`` are its active pods, and ``done`` its succeeded completion indexes.
+    """
     completions = job["spec"].get("completions")
     if is_indexed(job):
         return len(done) >= (completions or 0)
@@ -49,7 +52,10 @@ def is_complete(job: JSONObject, active: Pods, counters: PodCounters, done: set[
 
 
 def wanted_active(job: JSONObject, active: Pods, counters: PodCounters, done: set[int]) -> int:
-    """Return the desired number of active pods, given the Job's parallelism and remaining completions."""
+    """Return the desired number of active pods, given the Job's parallelism and remaining completions.
+
+    ``active`` are its active pods, and ``done`` its succeeded completion indexes.
+    """
     spec = job["spec"]
     parallelism: int = spec.get("parallelism", 1)
     completions = spec.get("completions")
@@ -62,16 +68,19 @@ def wanted_active(job: JSONObject, active: Pods, counters: PodCounters, done: se
 
 
 def replaceable(job: JSONObject, terminating: int, shortage: int) -> int:
-    """Return how many pods may be created, holding back for terminating pods if podReplacementPolicy requires it."""
+    """Return how many of a Job's missing pods (``shortage``) may be created now.
+
+    The number of ``terminating`` pods is subtracted if the Job replaces only fully terminated pods.
+    """
     if replaces_only_ended(job):
         return max(0, shortage - terminating)
     return shortage
 
 
 def surplus(job: JSONObject, active: Pods, wanted: int, now: float, done: set[int]) -> Pods:
-    """Return the Job's excess active pods.
+    """Return the ``active`` pods of a Job to delete, so that at most ``wanted`` remain.
 
-    Pods with a duplicate or finished completion index come first, then the rest in the usual deletion order.
+    Pods whose completion index is a duplicate or in ``done`` come first, then the rest in the usual deletion order.
     """
     doomed: Pods = []
     rest = active
@@ -90,9 +99,9 @@ def surplus(job: JSONObject, active: Pods, wanted: int, now: float, done: set[in
 
 
 def free_indexes(job: JSONObject, owned: Pods, settled: set[int], count: int) -> list[int]:
-    """Return the lowest ``count`` completion indexes that need a new pod.
+    """Return the lowest ``count`` completion indexes of a Job that need a new pod.
 
-    Indexes in ``settled``, and those that still have a pod, are skipped.
+    Indexes that are finished (``settled``), or that still have a pod among ``owned``, are skipped.
     """
     waits_for_ended = replaces_only_ended(job)
     present = {
@@ -105,7 +114,10 @@ def free_indexes(job: JSONObject, owned: Pods, settled: set[int], count: int) ->
 
 
 def make_pod(job: JSONObject, index: int | None, counts: dict[str, str] | None = None) -> JSONObject:
-    """Make the job's next pod, for ``index`` if the job is indexed. ``counts`` are its failure annotations."""
+    """Build a pod for a Job. ``index`` is its completion index, or None if the Job is not Indexed.
+
+    ``counts`` are the annotations that record how often that index has failed.
+    """
     metadata = job["metadata"]
     suffix = "-" if index is None else f"-{index}-"
     # The server cuts long names from behind, where the index stands.
@@ -135,7 +147,10 @@ def _give_index(pod: JSONObject, job_name: str, index: int) -> None:
 def next_status(
     job: JSONObject, owned: Pods, counters: PodCounters, done: set[int], now: float, failed: set[int] | None = None
 ) -> JSONObject:
-    """Compute the Job's status with updated pod counts. The conditions are left unchanged."""
+    """Compute a Job's status from its pods (``owned``) and counters. The conditions are left unchanged.
+
+    ``done`` and ``failed`` are the succeeded and failed completion indexes.
+    """
     old = job.get("status") or {}
     active = [pod for pod in owned if pods.is_active(pod)]
     terminating = sum(pods.is_terminating(pod) and not pods.is_finished(pod) for pod in owned)
@@ -172,9 +187,9 @@ def with_suspension(job: JSONObject, status: JSONObject, now: float) -> JSONObje
 
 
 def with_ending(status: JSONObject, ending: FinishedCondition, *, is_over: bool, now: float) -> JSONObject:
-    """Add the SuccessCriteriaMet or FailureTarget condition to a Job's status.
+    """Return a Job's status with the SuccessCriteriaMet or FailureTarget condition for the outcome ``ending``.
 
-    Once all pods are gone, also add Complete or Failed.
+    With ``is_over``, which means that all pods are gone, the Complete or Failed condition is added too.
     """
     found = status.get("conditions")
     first, last = ("SuccessCriteriaMet", "Complete") if ending.is_success else ("FailureTarget", "Failed")
@@ -191,12 +206,15 @@ def with_ending(status: JSONObject, ending: FinishedCondition, *, is_over: bool,
 
 
 def has_succeeded(job: JSONObject) -> bool:
-    """Whether an earlier sync already declared success. Later failures do not change it."""
+    """Whether the Job's status has the SuccessCriteriaMet condition. Later pod failures do not change it."""
     return conditions.is_true((job.get("status") or {}).get("conditions"), "SuccessCriteriaMet")
 
 
 def noted_ending(job: JSONObject) -> FinishedCondition | None:
-    """Return the outcome that an earlier sync already declared, if any. Later events do not change it."""
+    """Return the Job's outcome as recorded in its SuccessCriteriaMet or FailureTarget condition, or None.
+
+    Once recorded, the outcome is final.
+    """
     found = (job.get("status") or {}).get("conditions")
     for kind in ("SuccessCriteriaMet", "FailureTarget"):
         condition = conditions.find(found, kind)

@@ -6,7 +6,10 @@ from sextant.foundation.jsonio import JSONObject
 
 
 def ending_of(job: JSONObject, done: set[int]) -> FinishedCondition | None:
-    """Return the Job's success condition if a rule of its ``successPolicy`` matches, otherwise None."""
+    """Return the Job's success condition if a rule of its ``successPolicy`` matches, otherwise None.
+
+    ``done`` are the completion indexes that have succeeded.
+    """
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for position, rule in enumerate(rules if done else ()):
         if _matches(rule, done, job["spec"].get("completions") or 0):

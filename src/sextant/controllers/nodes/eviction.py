@@ -97,9 +97,10 @@ def no_execute_taints(node: JSONObject) -> list[JSONObject]:
 
 
 def eviction_time(pod: JSONObject, taints: list[JSONObject], since: Callable[[JSONObject], float]) -> float:
-    """Return the Unix time at which to evict the pod: 0 for immediately, ``FOREVER`` for never.
+    """Return the Unix time at which NoExecute ``taints`` evict the pod: 0 for immediately, ``FOREVER`` for never.
 
-    If several tolerations match a taint, the shortest applies. With several taints, the earliest time applies.
+    ``since`` gives the time from which each taint's ``tolerationSeconds`` count. If several tolerations match a taint,
+    the shortest applies. With several taints, the earliest time applies.
     """
     due = FOREVER
     for taint in taints:

@@ -84,7 +84,10 @@ class GatewayApprover:
         await self.runner.run()
 
     def _requests_of(self, node: JSONObject) -> list[str]:
-        """Return a node's pending CSRs, which may reach the cache before its pod CIDR does."""
+        """Return the names of a node's pending CSRs, to recheck them when the node changes.
+
+        A CSR may reach the cache before the node's pod CIDR does, and cannot be approved until then.
+        """
         return [meta.name(request) for request in self._requests.store.by_index(_NODE_INDEX, meta.name(node))]
 
     async def sync(self, key: str) -> Result | None:

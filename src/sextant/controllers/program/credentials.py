@@ -13,9 +13,10 @@ _TOKEN_SECONDS, _RENEW_AFTER_SECONDS = 3600, 2400
 
 
 class ServiceAccountTransport:
-    """Sends requests over ``anonymous`` with a token of a service account in kube-system.
+    """A transport that authenticates requests with the token of a service account in kube-system.
 
-    ``issuer`` creates the account if necessary and requests its tokens. A rejected token is replaced.
+    ``anonymous`` is the underlying transport, without credentials. ``issuer`` is the client that creates the account if
+    necessary and requests its tokens. A rejected token is replaced.
     """
 
     def __init__(self, anonymous: Transport, issuer: RestClient, account: str) -> None:

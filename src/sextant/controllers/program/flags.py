@@ -66,7 +66,10 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def kube_controller_manager(arguments: Sequence[str], serve: Serve) -> int:
-    """Run the controller manager with kube-controller-manager's flags, and return the exit code."""
+    """Run the controller manager with kube-controller-manager's flags, and return the exit code.
+
+    ``serve`` runs the configured component until it exits.
+    """
     parser = _parser()
     try:
         flags = parser.parse_args(arguments)

@@ -21,9 +21,9 @@ def keeps_all(stateful_set: JSONObject) -> bool:
 
 
 def owners(stateful_set: JSONObject, pod: JSONObject | None, *, is_wanted: bool) -> References:
-    """Return the owner references that the retention policy requires on a PVC.
+    """Return the owner references that a StatefulSet's PVC retention policy requires on one of its PVCs.
 
-    ``pod`` is None if the PVC's pod does not exist yet.
+    ``pod`` is the PVC's pod, or None if it does not exist yet. ``is_wanted`` is false if that pod is being scaled down.
     """
     policy = _policy(stateful_set)
     if not is_wanted and pod is not None and policy.get("whenScaled") == "Delete":
@@ -32,7 +32,11 @@ def owners(stateful_set: JSONObject, pod: JSONObject | None, *, is_wanted: bool)
 
 
 def corrected(claim: JSONObject, stateful_set: JSONObject, pod: JSONObject, *, is_wanted: bool) -> References | None:
-    """Return the claim's corrected owner references; None if they are correct or another controller manages it."""
+    """Return the owner references that a StatefulSet's PVC must be updated to, according to the retention policy.
+
+    Returns None if they are already correct or another controller manages the PVC. ``is_wanted`` is false if the PVC's
+    ``pod`` is being scaled down.
+    """
     present = owner_references(claim)
     if is_stale(claim, stateful_set, STATEFULSETS) or is_stale(claim, pod, PODS):
         return None

@@ -101,7 +101,7 @@ class StatefulSetController:
         return next((revision for revision in known if revision["metadata"]["name"] == name), update)
 
     async def _assign_claims(self, at: StatefulSetState) -> None:
-        """Update the owner references of all pods' claims according to the retention policy."""
+        """Update the owner references of the StatefulSet's PVCs according to its PVC retention policy."""
         for number, pod in at.by_ordinal().items():
             for claim in self._claims_of(at, number):
                 is_wanted = number in at.wanted
@@ -111,7 +111,7 @@ class StatefulSetController:
                     await self._client.update(PERSISTENTVOLUMECLAIMS, {**claim, "metadata": metadata})
 
     def _has_stale_claim(self, at: StatefulSetState, number: int) -> bool:
-        """Whether a PVC of this ordinal is still owned by a previous pod, and so is about to be garbage collected."""
+        """Whether a PVC of the ordinal ``number`` still belongs to a previous pod and will be garbage collected."""
         pod = {"metadata": {"name": f"{at.stateful_set['metadata']['name']}-{number}"}}
         if claims.keeps_all(at.stateful_set):
             return False
@@ -132,7 +132,10 @@ class StatefulSetController:
             await self._delete(key, at, pod)
 
     async def _restore_claims(self, at: StatefulSetState) -> None:
-        """Recreate a claim that was still being deleted when its pod was recreated."""
+        """Recreate the missing PVCs of a StatefulSet's pending pods.
+
+        A PVC goes missing if it was still being deleted when its pod was recreated.
+        """
         for number, pod in at.by_ordinal().items():
             if number in at.wanted and pods.phase(pod) == "Pending" and not pods.is_terminating(pod):
                 await self._create_claims(

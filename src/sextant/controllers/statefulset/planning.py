@@ -73,7 +73,10 @@ class StatefulSetState:
         return pods.is_available(pod, self.spec.get("minReadySeconds") or 0, self.now)
 
     def revision_for(self, number: int) -> JSONObject:
-        """Return the revision for an ordinal: the current one below the partition, otherwise the update revision."""
+        """Return the ControllerRevision from which to create the StatefulSet's pod with the ordinal ``number``.
+
+        Below a rolling update's partition it is the current revision, otherwise the update revision.
+        """
         return self.current if self.is_rolling and number < self.first_updated else self.update
 
 
@@ -120,9 +123,10 @@ def next_step(at: StatefulSetState) -> StatefulSetPlan:
 
 
 def _scale_down_ordered(at: StatefulSetState, condemned: Pods) -> Pods:
-    """Return the excess pod with the highest ordinal, for an OrderedReady scale-down.
+    """Return the next pod to delete in an OrderedReady scale-down, as a list of at most one.
 
-    Nothing is returned while an excess pod is terminating, or if both that pod and a lower excess pod are unavailable.
+    ``condemned`` are the excess pods, highest ordinal first, and the first is chosen. The list is empty while one of
+    them is terminating, or if both the first and another one are unavailable.
     """
     last, *before = condemned
     if any(map(pods.is_terminating, condemned)):
@@ -131,7 +135,10 @@ def _scale_down_ordered(at: StatefulSetState, condemned: Pods) -> Pods:
 
 
 def _next_update(at: StatefulSetState, found: dict[int, JSONObject]) -> Pods:
-    """Return the outdated pods to delete now: those already unavailable, and others within maxUnavailable."""
+    """Return the outdated pods that a StatefulSet's rolling update deletes now. ``found`` has its pods by ordinal.
+
+    These are the ones that are already unavailable, and others as far as maxUnavailable allows.
+    """
     down = {number for number, pod in found.items() if pods.is_terminating(pod) or not at.is_available(pod)}
     allowed = max(1, resolve(at.rolling_update.get("maxUnavailable", 1), len(at.wanted), round_up=False))
     outdated = [
@@ -144,7 +151,7 @@ def _next_update(at: StatefulSetState, found: dict[int, JSONObject]) -> Pods:
 
 
 def make_pod(at: StatefulSetState, number: int) -> JSONObject:
-    """Build the StatefulSet's pod for an ordinal, from the revision that applies to that ordinal."""
+    """Build the StatefulSet's pod with the ordinal ``number``, from the revision that applies to that ordinal."""
     revision = at.revision_for(number)
     metadata = at.stateful_set["metadata"]
     name = f"{metadata['name']}-{number}"
@@ -165,7 +172,7 @@ def make_pod(at: StatefulSetState, number: int) -> JSONObject:
 
 
 def make_claims(at: StatefulSetState, number: int) -> list[JSONObject]:
-    """Build the PVCs for an ordinal from the volumeClaimTemplates.
+    """Build the PVCs of the StatefulSet's pod with the ordinal ``number``, from the volumeClaimTemplates.
 
     They outlive the pod, and by default also the StatefulSet.
     """

@@ -41,13 +41,13 @@ class AttachDetachController:
         await self.runner.run()
 
     async def sync(self, _key: str) -> Result | None:
-        """Attach and detach every volume."""
+        """Reconcile the VolumeAttachments of all PersistentVolumes. The key is ignored."""
         for volume in self._volumes.list():
             await self._sync_volume(meta.name(volume))
         return None
 
     async def _sync_volume(self, key: str) -> Result | None:
-        """Attach and detach the volume named ``key``."""
+        """Reconcile the VolumeAttachments of the PersistentVolume named ``key`` with the pods that use it."""
         volume = self._volumes.get(key)
         if volume is None or "csi" not in volume["spec"]:
             return None

@@ -204,7 +204,10 @@ class VolumeBinder:
             await self._set_phase(volume, "Released")
 
     async def _is_gone(self, reference: JSONObject) -> bool:
-        """Whether a claim is deleted. A cache miss is confirmed with the server, since the claim may be new."""
+        """Whether the PVC that a volume's ``claimRef`` names has been deleted.
+
+        A cache miss is confirmed with the API server, since the PVC may be too new for the cache.
+        """
         claim = self._claims.get(f"{reference['namespace']}/{reference['name']}")
         if claim is None or claim["metadata"]["uid"] != reference["uid"]:
             claim = await self._live(PERSISTENTVOLUMECLAIMS, reference["name"], reference["namespace"])

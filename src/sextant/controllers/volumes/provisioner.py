@@ -78,7 +78,10 @@ def problem_of(claim: JSONObject, node: JSONObject | None) -> str:
 
 
 def volume_for(claim: JSONObject, kind: JSONObject, node: JSONObject) -> JSONObject:
-    """Build a volume of class ``kind`` that is pre-bound to the claim and has affinity to the node."""
+    """Build a local PersistentVolume that is pre-bound to the claim and has affinity to the node.
+
+    ``kind`` is the claim's StorageClass.
+    """
     metadata, wanted, node_name = claim["metadata"], claim["spec"], node["metadata"]["name"]
     name = f"pvc-{metadata['uid']}"
     here = {"key": HOSTNAME, "operator": "In", "values": [labels(node).get(HOSTNAME, node_name)]}

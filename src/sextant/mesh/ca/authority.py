@@ -93,7 +93,11 @@ class Authority:
         return KeyPair("".join(self._chain(key.public_key(), names, now, seconds)), _private(key))
 
     def sign(self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float) -> list[str]:
-        """Sign a CSR for ``identity``, ignoring the names in the CSR. Return the chain, which ends in the roots.
+        """Sign the CSR ``request`` for the SPIFFE ID ``identity``, valid for ``seconds``.
+
+        The CSR's own names are ignored.
+
+        Returns the certificate chain, which ends in the roots.
 
         Raises:
             AuthorityError: the CSR's signature is invalid, the key is weak, the lifetime too long, or the CA has

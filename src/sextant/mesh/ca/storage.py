@@ -25,7 +25,8 @@ async def load_authority(
 ) -> Authority:
     """Load the mesh CA: a user-provided (plugged-in) CA if there is one, else the one stored earlier.
 
-    Otherwise the newly generated CA ``fresh`` is used, and stored if possible.
+    Otherwise the newly generated CA ``fresh`` is used, and stored if possible: in ``directory`` if given, or else in a
+    Secret in ``namespace``.
     """
     secret = await find(client, SECRETS, PLUGGED_IN, namespace) if client else None
     if secret is None and fresh.is_plugged_in:

@@ -61,7 +61,9 @@ class Explanation:
 
 
 def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]:
-    """Resolve a name to a workload, and its address if it has one.
+    """Resolve the source of a request, a pod, app or gateway as ``NAME[.NAMESPACE]``, to its workload.
+
+    Also returns its IP address, if it has one. ``namespace`` is the default namespace.
 
     Raises:
         ExplainError: pods exist, but none matches.
@@ -83,7 +85,9 @@ def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]
 
 
 def explain(world: World, served: Callable[[Workload], Snapshot], question: RequestToExplain) -> Explanation:
-    """Trace a request through the client's and the server's proxy. A bearer token is assumed to be valid.
+    """Trace the request ``question`` through the client's and the server's proxy, and return each step.
+
+    ``served`` returns a workload's xDS snapshot. A bearer token is assumed to be valid.
 
     Raises:
         ExplainError: the URL or the source is not usable.

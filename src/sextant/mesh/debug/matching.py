@@ -83,7 +83,7 @@ def _is_within(subnet: JSONMapping, address: str) -> bool:
 
 
 def mismatch(match: JSONMapping, probe: SimulatedRequest) -> str:
-    """Return the part of a request that fails a route's match, or "" if it matches."""
+    """Check the simulated request ``probe`` against an Envoy RouteMatch; return the part that fails, or "" if none."""
     case = {"ignore_case": not match.get("case_sensitive", True)}
     if "path_separated_prefix" in match:
         is_path = _is_text({"prefix": match["path_separated_prefix"] + "/", **case}, probe.path + "/")
@@ -127,7 +127,10 @@ def virtual_host(table: JSONMapping, probe: SimulatedRequest) -> JSONMapping | N
 
 
 def filter_chain(listener: JSONMapping, probe: SimulatedRequest) -> JSONMapping | None:
-    """Select a listener's filter chain as Envoy does: one criterion at a time, without backtracking."""
+    """Return the listener's filter chain that Envoy would select for the simulated request ``probe``, or None.
+
+    Like Envoy, it narrows the chains by one criterion at a time, without backtracking.
+    """
     chains: list[JSONMapping] = listener.get("filter_chains", [])
     for key in ("destination_port", "prefix_ranges", "server_names", "transport_protocol", "application_protocols"):
         ranks = [_fit(key, chain.get("filter_chain_match", {}).get(key), probe) for chain in chains]
@@ -136,7 +139,10 @@ def filter_chain(listener: JSONMapping, probe: SimulatedRequest) -> JSONMapping 
 
 
 def _fit(key: str, wanted: Any, probe: SimulatedRequest) -> int:
-    """Score a filter chain criterion: 0 if unset, negative for a mismatch, and higher for a more specific match."""
+    """Rank how well the request ``probe`` matches ``wanted``, the value of the FilterChainMatch field ``key``.
+
+    The rank is 0 if the field is unset, negative for a mismatch, and higher for a more specific match.
+    """
     if not wanted:
         return 0
     match key:

@@ -46,7 +46,10 @@ def _places(edges: Sequence[JSONMapping]) -> dict[str, tuple[int, int]]:
 
 
 def _arrow(x: int, y: int, to_x: int, to_y: int) -> str:
-    """Return the SVG path of an edge. One that does not go to the next column runs between the rows."""
+    """Return the SVG path of a service graph arrow from (``x``, ``y``) to (``to_x``, ``to_y``).
+
+    An arrow that does not end in the next column is routed between the rows.
+    """
     if to_x - x == _COLUMN:
         return f"M{x + _BOX} {y} C{x + _BOX + 60} {y} {to_x - 60} {to_y} {to_x} {to_y} m-8 -4 l8 4 l-8 4"
     lane = to_y + (36 if to_x > x else 29)

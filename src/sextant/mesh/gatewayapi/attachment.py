@@ -39,7 +39,7 @@ def hostnames(route: Config, listener: Listener) -> list[str]:
 
 @derived
 def attachments(world: World, route: Config) -> Sequence[Attachment]:
-    """Return an attachment for each parent that this controller manages."""
+    """Attach a Gateway API route to each of its ``parentRefs`` that this controller manages; return the outcomes."""
     found = []
     for ref in route.spec.get("parentRefs", ()):
         kind = _PARENT_KINDS.get((ref.get("group", GATEWAY_API), ref.get("kind", "Gateway")), "")
@@ -104,7 +104,10 @@ def listener_routes(world: World, listener: Listener) -> list[Config]:
 
 
 def service_routes(world: World, namespace: str, service: Service, port: Port, kinds: Sequence[str]) -> list[Config]:
-    """Return the routes for a service's port: those of the client's namespace, else those of the service's."""
+    """Return the Gateway API routes of the given ``kinds`` that are attached to a service's port.
+
+    Routes in the client's ``namespace`` are used if there are any, otherwise those in the service's namespace.
+    """
     attached = _attached_to(world, service.source.key)
     routes = dict.fromkeys(
         attachment.route

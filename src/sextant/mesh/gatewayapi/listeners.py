@@ -119,7 +119,10 @@ def gateways_of(world: World, workload: Workload) -> Sequence[Config]:
 
 
 def admits(world: World, allowed: JSONMapping, home: str, namespace: str, default: str) -> bool:
-    """Whether the ``allowedRoutes`` or ``allowedListeners`` of an object in namespace ``home`` allow ``namespace``."""
+    """Whether an ``allowedRoutes`` or ``allowedListeners`` field, ``allowed``, admits objects from ``namespace``.
+
+    ``home`` is the namespace of the object that has the field. ``default`` is used if ``namespaces.from`` is unset.
+    """
     rule = allowed.get("namespaces", {})
     source: str = rule.get("from", default)
     if source != "Selector":

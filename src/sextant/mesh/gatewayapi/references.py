@@ -80,7 +80,10 @@ def unsupported_filters(rule: JSONMapping) -> list[str]:
 
 
 def certificate(world: World, owner: Config, ref: JSONMapping, reason: str = "InvalidCertificateRef") -> str | Problem:
-    """Resolve a TLS certificate reference to the ``NAMESPACE/NAME`` of a valid Secret, or to a Problem."""
+    """Resolve a TLS certificate reference of ``owner`` to the ``NAMESPACE/NAME`` of a valid Secret, or to a Problem.
+
+    ``reason`` is the condition reason to report for an invalid reference.
+    """
     namespace = ref.get("namespace", owner.namespace)
     if (ref.get("group", ""), ref.get("kind", "Secret")) != ("", "Secret"):
         return Problem(reason, f"certificate {ref['name']} is not a Secret")
@@ -92,7 +95,10 @@ def certificate(world: World, owner: Config, ref: JSONMapping, reason: str = "In
 
 
 def client_certificate(world: World, gateway: Config) -> str | Problem:
-    """Return the Secret that a gateway presents to backends; "" for none."""
+    """Return the ``NAMESPACE/NAME`` of the Secret with the client certificate that a Gateway presents to backends.
+
+    The result is "" if none is configured, and a Problem if the reference is invalid.
+    """
     ref = gateway.spec.get("tls", {}).get("backend", {}).get("clientCertificateRef")
     return certificate(world, gateway, ref, "InvalidClientCertificateRef") if ref else ""
 

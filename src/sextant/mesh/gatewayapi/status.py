@@ -53,7 +53,10 @@ def condition(config: Config, name: str, problem: Problem | None = None) -> JSON
 
 @derived
 def status_of(world: World, config: Config, fault: str) -> JSONObject | None:
-    """Return this controller's part of an object's status, or None. ``fault`` says why the object was rejected."""
+    """Compute this controller's part of a Gateway API object's status; None if it has no part in it.
+
+    ``fault`` says why the object was rejected, if it was.
+    """
     if config.kind in ROUTE_KINDS:
         return {"parents": list(_parents(world, config, fault))}
     if config.kind == "BackendTLSPolicy":

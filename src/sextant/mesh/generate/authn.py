@@ -40,7 +40,10 @@ def claim_path(text: str) -> list[str]:
 
 
 def claim_matcher(path: Sequence[str], wanted: StringMatcher) -> MetadataMatcher:
-    """Return an Envoy matcher for a JWT claim that is a matching string, or a list that contains one."""
+    """Return an Envoy matcher for the JWT claim at ``path``.
+
+    The claim must be a string that satisfies the string matcher ``wanted``, or a list that contains one.
+    """
     value: ValueMatcher = {"string_match": wanted}
     return {
         "filter": "envoy.filters.http.jwt_authn",

@@ -225,7 +225,11 @@ def _permission(world: World, config: Config, conditions: Sequence[_Condition]) 
 
 
 def _aliases(world: World, key: str, value: str) -> list[str]:
-    """Expand a principal for each trust domain alias. ``cluster.local`` stands for the mesh's trust domain."""
+    """Expand an AuthorizationPolicy principal ``value`` to one value per trust domain alias.
+
+    ``key`` is the condition's attribute, such as ``source.principal``. ``cluster.local`` stands for the mesh's trust
+    domain.
+    """
     domains = world.settings.trust_domains
     domain, slash, rest = value.partition("/")
     if key == "source.principal" and domain != "*" and domain.startswith("*") and value.count("/") == 4:
@@ -297,7 +301,10 @@ def _request_matcher(key: str, value: str) -> RequestMatch:
 
 
 def _noted_value(value: str) -> ValueMatcher:
-    """Return a matcher for filter metadata. A value in brackets matches an item of a list."""
+    """Convert an AuthorizationPolicy condition value to an Envoy matcher for filter metadata.
+
+    A value in brackets, ``[x]``, matches a list that contains ``x``.
+    """
     if value.startswith("[") and value.endswith("]"):
         return {"list_match": {"one_of": {"string_match": _wildcard(value[1:-1])}}}
     return {"string_match": _wildcard(value)}
@@ -326,7 +333,10 @@ def _peer(key: str, value: str, namespace: str) -> StringMatcher:
 
 
 def _request_principal(value: str) -> Principal:
-    """Return a matcher for ``ISSUER/SUBJECT``. Both may contain slashes, so every split is tried."""
+    """Convert a ``requestPrincipals`` value, ``ISSUER/SUBJECT``, to an Envoy RBAC principal that matches JWT claims.
+
+    Both parts may contain slashes, so every possible split is accepted.
+    """
     if value.count("/") > _MAX_SLASHES:
         raise ValueError(f"a request principal may have {_MAX_SLASHES} slashes, not {value.count('/')}")
     splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]

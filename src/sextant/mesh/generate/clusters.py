@@ -199,9 +199,10 @@ def _security(
 def connection_pool(
     world: World, pool: JSONMapping, protocol: Protocol, budget: JSONMapping | None = None, *, passes_host: bool = False
 ) -> Cluster:
-    """Translate ``connectionPool`` settings to a cluster's circuit breakers, timeouts and HTTP version.
+    """Translate a DestinationRule's ``connectionPool`` to a cluster's circuit breakers, timeouts and HTTP version.
 
-    With ``passes_host``, the request's host is used as the TLS server name (SNI).
+    ``budget`` is the retry budget, if any. With ``passes_host``, the request's host is used as the TLS server name
+    (SNI).
     """
     tcp, http = pool.get("tcp", {}), pool.get("http", {})
     limits: Thresholds = {

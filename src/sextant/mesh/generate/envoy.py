@@ -46,7 +46,7 @@ def extension(type_name: str, /, **fields: Any) -> Extension:
 
 
 def listener_filter(type_name: str, /, **fields: Any) -> ListenerFilter:
-    """Return an extension as a listener filter."""
+    """Build an Envoy listener filter from its protobuf type name and the fields of its typed config."""
     named = extension(type_name, **fields)
     return {"name": named["name"], "typed_config": named["typed_config"]}
 
@@ -57,7 +57,7 @@ HTTP_INSPECTOR: Final = listener_filter("filters.listener.http_inspector.v3.Http
 
 
 def http_options(**fields: Any) -> JSONObject:
-    """Return a cluster's ``typed_extension_protocol_options``."""
+    """Build an Envoy cluster's ``typed_extension_protocol_options`` from the fields of HttpProtocolOptions."""
     name = "upstreams.http.v3.HttpProtocolOptions"
     return {f"envoy.extensions.{name}": typed(name, **fields)}
 
@@ -97,7 +97,7 @@ def regex(pattern: str) -> StringMatcher:
 
 
 def glob(text: str, star: str = ".*") -> str:
-    """Convert a glob pattern, in which only ``*`` is special, to a regular expression."""
+    """Convert a glob pattern, in which only ``*`` is special, to a regular expression with ``star`` for each ``*``."""
     return star.join(map(re.escape, text.split("*")))
 
 

@@ -46,9 +46,10 @@ def additions(_world: World, config: Config, proxy_type: str, type_url: str) -> 
 def patched(
     _world: World, config: Config, proxy_type: str, original: Resource, own: OwnPorts
 ) -> tuple[Sequence[Resource], frozenset[int]]:
-    """Apply an EnvoyFilter to a resource.
+    """Apply the EnvoyFilter ``config`` to the xDS resource ``original``.
 
-    Return the resulting resources, and the indexes of the patches that matched.
+    ``own`` lists the host, port and target port of the services that select the proxy. Returns the resulting resources,
+    and the indexes of the ``configPatches`` that matched.
     """
     patches = [
         (index, one)
@@ -70,9 +71,10 @@ def patched(
 
 
 def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
-    """Rewrite an EnvoyFilter match on a service or service port so that it matches inbound resources.
+    """Rewrite an EnvoyFilter match on a service or service port so that it matches the inbound resource ``name``.
 
-    Their names use the target port.
+    Inbound resources are named by target port. ``own`` lists the host, port and target port of the services that select
+    the proxy.
     """
     for host, port, target in own:
         if name == f"inbound|{target}||" and match.get("cluster", {}).get("service") == host:
@@ -83,7 +85,10 @@ def _localized(match: JSONMapping, name: str, own: OwnPorts) -> JSONMapping:
 
 
 def _operation(patch: JSONMapping) -> str:
-    """Return a patch's operation, treating inserts as ``ADD`` where order does not matter."""
+    """Return an EnvoyFilter patch's operation. ``INSERT_*`` becomes ``ADD`` except for filters and HTTP routes.
+
+    Only for those does the order matter.
+    """
     operation: str = patch["patch"]["operation"]
     return "ADD" if operation.startswith("INSERT") and patch["applyTo"] not in (*_FILTERS, "HTTP_ROUTE") else operation
 
@@ -233,9 +238,10 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
 
 
 def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:
-    """Merge a patch into a document with protobuf merge semantics.
+    """Merge ``patch`` into the document ``target`` in place, with protobuf merge semantics.
 
-    A patched field moves to the end, so that it overrides the other members of its ``oneof``.
+    Lists are appended to with ``extends``, and otherwise replaced. A patched field moves to the end, so that it
+    overrides the other members of its ``oneof``.
     """
     for key, value in patch.items():
         if key == "transport_socket" and "transport_socket_matches" in target:

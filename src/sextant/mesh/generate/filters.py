@@ -63,7 +63,11 @@ def http_manager(
     *,
     is_grpc_web: bool = False,
 ) -> Extension:
-    """Build the HTTP connection manager filter. ``routes`` is an inline route configuration or an RDS name."""
+    """Build Envoy's HTTP connection manager filter. ``routes`` is an inline route configuration or an RDS name.
+
+    ``prefix`` is the stat prefix. ``mode`` says whether the proxy is on the client or the server side; gateways and the
+    server side get the authentication and authorization filters.
+    """
     is_gateway, normalization = proxy.type == ROUTER, world.settings.path_normalization.get("normalization", "BASE")
     fields: HttpConnectionManager = (
         {"rds": {"route_config_name": routes, "config_source": ADS}}

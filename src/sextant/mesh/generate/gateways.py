@@ -120,7 +120,10 @@ def gateway_resources(world: World, proxy: Workload) -> Sequence[Resource]:
 
 
 def admitted_hosts(gateway: Config, server: JSONMapping, namespace: str, hosts: Sequence[str]) -> list[str]:
-    """Return those of a VirtualService's hosts that a Gateway server allows for its namespace."""
+    """Return those of a VirtualService's ``hosts`` that one ``server`` of an Istio Gateway allows.
+
+    ``namespace`` is the VirtualService's, since a server's hosts may be limited to a namespace.
+    """
     scoped = (split_scoped(text, gateway.namespace) for text in server["hosts"])
     found = (intersection(pattern, host) for where, pattern in scoped if where in ("*", namespace) for host in hosts)
     return list(dict.fromkeys(filter(None, found)))
@@ -167,7 +170,10 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: st
 
 
 def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[Route]) -> None:
-    """Merge the routes of VirtualServices for the same host, with catch-all routes last."""
+    """Add ``routes`` to the virtual host of each of ``hosts`` in a gateway's route configuration ``name``.
+
+    They are merged with the routes of other VirtualServices for the same host, with catch-all routes last.
+    """
     for domain in hosts if routes else ():
         host = layout.host(name, domain, port)
         joined = {repr(route): route for route in (*host["routes"], *routes)}
@@ -218,7 +224,10 @@ def _listener_transport(layout: _Layout, listener: Listener) -> Extension | None
 
 
 def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]) -> None:
-    """Add a listener. Each host goes to the most specific listener on the port; ``neighbours`` are their hostnames."""
+    """Add a Gateway API listener and its attached routes to the gateway's Envoy configuration, ``layout``.
+
+    ``neighbours`` are the hostnames of the listeners on the same port. Each host is served by the most specific one.
+    """
     world, owner = layout.world, listener.owner
     socket, transport, routes = (
         layout.socket(listener.port),
@@ -265,7 +274,10 @@ def _add_listener(layout: _Layout, listener: Listener, neighbours: Sequence[str]
 
 
 def _datagram_listener(socket: tuple[str, int], where: Forwarding) -> EnvoyListener:
-    """Return a UDP listener. Envoy's UDP proxy has no weights, so each backend gets a range of client port hashes."""
+    """Build an Envoy UDP listener on the (address, port) ``socket`` that forwards to the clusters of ``where``.
+
+    Envoy's UDP proxy has no weights, so each backend gets a range of client port hashes.
+    """
     name = f"udp_{socket[0]}_{socket[1]}"
     ranges: list[FieldMatcher] = []
     threshold = total = sum(weight for _, weight in where.targets)

@@ -186,7 +186,10 @@ def _filters(holder: JSONMapping, name: str) -> list[JSONMapping]:
 
 
 def _header_changes(holder: JSONMapping) -> HeaderChanges:
-    """Return the header modifications. Values are literal, so Envoy's ``%`` is escaped."""
+    """Translate the header modifier filters of a Gateway API route rule or backend to Envoy's header fields.
+
+    Values are literal, so ``%``, which Envoy would interpret, is escaped.
+    """
     fields: HeaderChanges = {}
     for side in ("request", "response"):
         for changes in _filters(holder, f"{side}HeaderModifier"):

@@ -139,7 +139,7 @@ def inbound_listeners(world: World, workload: Workload) -> Sequence[Resource]:
 
 
 def _listener(world: World, workload: Workload, host: str, port: int, inlets: Sequence[_Inlet]) -> Listener:
-    """Build a sidecar's inbound listener.
+    """Build a sidecar's inbound listener on ``host`` and ``port``, for the workload ports ``inlets``.
 
     The TLS and HTTP inspectors wait for the client's first bytes, so they are disabled on ports that do not need them.
     """

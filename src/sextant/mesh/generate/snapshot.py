@@ -69,7 +69,7 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
 def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[Resource], set[tuple[Config, int]]]:
     """Generate a workload's xDS resources of one type and apply the EnvoyFilters.
 
-    Also returns the patches that had an effect.
+    Also returns the patches that had an effect, as (EnvoyFilter, patch index) pairs.
     """
     found, used = _generated(world, workload, type_url), set[tuple[Config, int]]()
     if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):

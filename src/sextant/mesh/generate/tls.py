@@ -95,7 +95,10 @@ def _parameters(defaults: TLSSettings, own: JSONMapping) -> TlsParameters:
 
 
 def mutual(world: World, proxy: Workload, peers: Sequence[str] = ()) -> CommonTlsContext:
-    """Return the mesh mTLS context, which accepts these peer identities, or else any in the trust domain."""
+    """Return a proxy's Envoy TLS context for mesh mTLS.
+
+    It accepts the SPIFFE IDs in ``peers``, or any identity in the trust domain if ``peers`` is empty.
+    """
     if proxy.type == PROXYLESS:
         provider = CertificateProviderPluginInstance(instance_name="default")
         names = [StringMatcher(exact=peer) for peer in peers]
@@ -159,7 +162,8 @@ def originating(world: World, tls: JSONMapping, hostname: str, alpn: Sequence[st
 def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[str]) -> Extension:
     """Build the upstream TLS transport socket for a BackendTLSPolicy.
 
-    If a CA reference is invalid, every connection fails.
+    ``certificate`` names the Secret with the client certificate to present, if any. If a CA reference is invalid, every
+    connection fails.
     """
     validation = policy.spec["validation"]
     names = [

@@ -79,7 +79,10 @@ class RouteContext:
     is_tls: bool = False
 
     def meets(self, match: JSONMapping, namespace: str) -> bool:
-        """Whether a match's request-independent conditions, such as port and gateway, hold in this context."""
+        """Whether a VirtualService match applies to this proxy, port and gateway, before any request is considered.
+
+        ``namespace`` is the VirtualService's, against which gateway names are resolved.
+        """
         if match.get("port", 0) not in (0, self.port):
             return False
         if match.get("gateways"):
@@ -113,7 +116,10 @@ def default_route(context: RouteContext, cluster: str) -> Route:
 def route_action(
     context: RouteContext, targets: Sequence[ClusterWeight], retries: JSONMapping | None = None
 ) -> RouteAction:
-    """Build a RouteAction to weighted clusters, with the hash policy from their DestinationRules."""
+    """Build an Envoy RouteAction to the weighted clusters ``targets``, with their DestinationRules' hash policy.
+
+    ``retries`` is a VirtualService retry policy; None selects the mesh's default.
+    """
     hashing = [policy for target in targets for policy in _hash_policies(context, target["name"])][:1]
     retries = context.world.settings.default_http_retry_policy if retries is None else retries
     action: RouteAction = {
@@ -173,7 +179,10 @@ def forwardings(context: RouteContext, config: Config, section: str) -> Iterator
 
 
 def http_routes(context: RouteContext, config: Config) -> list[Route]:
-    """Return a route for each match that applies in this context, up to the first catch-all."""
+    """Translate a VirtualService's HTTP rules to Envoy routes, one per match that applies to the context's proxy.
+
+    Routes after the first catch-all are unreachable and are left out.
+    """
     routes = []
     for owner, index, rule in _rules(context.world, config):
         for match in rule.get("match") or [{}]:
@@ -207,7 +216,7 @@ def _rules(world: World, config: Config) -> Iterator[tuple[Config, int, JSONMapp
 
 
 def qualified(rule: JSONMapping, owner: Config) -> JSONObject:
-    """Return a rule with its gateway names qualified by namespace."""
+    """Return an HTTP rule of the VirtualService ``owner`` with its matches' gateway names as ``NAMESPACE/NAME``."""
     matches = (
         request_match | {"gateways": gateway_names(request_match, owner.namespace)}
         for request_match in rule.get("match", ())
@@ -316,7 +325,10 @@ def _header_changes(holder: JSONMapping) -> HeaderChanges:
 
 
 def _host_change(holder: JSONMapping) -> HostRewrite:
-    """Return the host rewrite for a header operation on the host, which Envoy needs in a separate field."""
+    """Translate a VirtualService header operation that sets the Host header to Envoy's ``host_rewrite_literal``.
+
+    ``holder`` is the rule or destination with the ``headers`` field. Envoy needs this header in a separate field.
+    """
     changes = holder.get("headers", {}).get("request", {})
     pairs = changes.get("add", {}) | changes.get("set", {})
     hosts = [pairs[name] for name in pairs if name.lower() in _HOST_HEADERS]

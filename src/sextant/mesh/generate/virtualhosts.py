@@ -101,10 +101,10 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
 
 @derived
 def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[tuple[int, VirtualHost]]:
-    """Return virtual hosts for VirtualService hosts that are not services.
+    """Return (port, virtual host) pairs for VirtualService hosts that are not in the service registry.
 
-    They are served on port 80 and on the ports of its other hosts. As in Istio, a service without port 80 counts as
-    unknown on that port.
+    They are served on port 80 and on the ports of the VirtualService's other hosts. As in Istio, a service without port
+    80 counts as unknown on that port.
     """
     found = []
     for config in virtual_services(world, scope, MESH_GATEWAY):

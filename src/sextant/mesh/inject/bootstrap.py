@@ -66,7 +66,8 @@ def trust_bundle(roots: str) -> dict[str, str]:
 def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str = "", **cluster: Any) -> JSONObject:
     """Build an Envoy bootstrap that fetches all other configuration from the xDS ``server`` (``HOST:PORT``).
 
-    The proxy is not ready until it has received that configuration.
+    ``node`` is Envoy's node, ``admin`` the address of its admin interface, and ``token`` a bearer token for the server.
+    The proxy is not ready until it has received its configuration.
     """
     host, _, port = server.rpartition(":")
     service = {

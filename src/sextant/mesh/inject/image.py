@@ -75,7 +75,10 @@ def write_proxy_layer(target: IO[bytes]) -> None:
 
 
 class ImageRegistry:
-    """A minimal registry that serves only the proxy image, under any tag. ``layer`` is an empty file."""
+    """A minimal container registry that serves only the proxy image, under any tag.
+
+    ``layer`` is an empty file into which the image's layer is built on the first pull.
+    """
 
     def __init__(self, layer: io.BufferedRandom) -> None:
         self._layer = layer

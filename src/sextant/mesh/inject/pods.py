@@ -315,7 +315,10 @@ def _proxy(
 
 
 def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
-    """Apply the overrides of the pod's own ``istio-proxy`` container, whose image may be ``auto``."""
+    """Return the generated sidecar container ``proxy`` with the overrides from ``own`` applied.
+
+    ``own`` is the ``istio-proxy`` container that the pod itself declares. Its image may be the placeholder ``auto``.
+    """
     for key, value in own.items():
         if key in ("env", "ports", "volumeMounts"):
             proxy[key] = list(
@@ -351,7 +354,11 @@ def _add_gateway(spec: JSONObject, proxy: JSONObject, config: _ProxyConfig) -> N
 
 
 def _add_sidecar(spec: JSONObject, proxy: JSONObject, rules: str) -> None:
-    """Add the proxy as a native sidecar, so that it is ready before the application starts and stops after it."""
+    """Add the container ``proxy`` to a pod spec as a native sidecar, which starts before the application.
+
+    It also stops after the application. If there are nftables ``rules`` for traffic capture, an init container that
+    installs them is added before it.
+    """
     ours = [proxy | {"restartPolicy": "Always"}]
     if rules:
         rights = _CONFINED | {

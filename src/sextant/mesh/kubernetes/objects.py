@@ -26,7 +26,7 @@ async def find(client: RestClient, resource: ResourceType, name: str, namespace:
 
 
 async def ensure(client: RestClient, resource: ResourceType, fields: JSONObject) -> JSONObject:
-    """Return the named object, creating it if it does not exist."""
+    """Get the API object that the manifest ``fields`` names, creating it from ``fields`` if it does not exist."""
     name, namespace = fields["metadata"]["name"], fields["metadata"].get("namespace", "")
     try:
         return await find(client, resource, name, namespace) or await client.create(

@@ -62,7 +62,7 @@ class _Loop:
                     await self.pending.wait()
 
     async def attempt(self, config: Config, work: Awaitable[None]) -> str:
-        """Reconcile one object and return the API server's rejection message, if any.
+        """Await ``work``, which reconciles the object ``config``; return the API server's rejection message, if any.
 
         A failure is retried later and does not block other objects.
         """
@@ -134,7 +134,10 @@ class Reconciler:
                 await self._trust.attempt(namespace, self._publish_roots(namespace.name))
 
     async def _deploy_all(self) -> None:
-        """Deploy all gateways. While changes are pending, only the least recently checked one is checked for drift."""
+        """Deploy the proxies of all managed Gateways.
+
+        While changes are pending, only the least recently checked Gateway is checked for drift from its manifests.
+        """
         self._deployed = {key: value for key, value in self._deployed.items() if key in self._stored}
         ordered = sorted(self._gateways(), key=lambda one: self._deployed.get(one.key, (None, math.inf))[1])
         faults = {}

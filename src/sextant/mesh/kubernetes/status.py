@@ -18,7 +18,10 @@ _OWN_CONDITIONS: Final = ("Accepted", "Analyzed", "Programmed", "InsecureFronten
 
 
 def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, now: str) -> JSONObject:
-    """Return an object's desired status. ``refusal`` is a proxy's NACK message. Valid Istio objects have no status."""
+    """Return the desired status of the object ``config``, whose current status is ``old``.
+
+    ``refusal`` is the message with which a proxy NACKed its configuration, if any. Valid Istio objects have no status.
+    """
     if config.kind == "Ingress":
         return {**old, **ingress_status(world, config)}
     invalid = "; ".join(world.rejected[config.key][1]) if config.key in world.rejected else ""

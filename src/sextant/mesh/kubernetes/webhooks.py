@@ -95,7 +95,10 @@ def _validation(asked: JSONMapping) -> JSONObject:
 
 
 async def register(client: RestClient, namespace: str, url: str, roots: str) -> None:
-    """Register the webhooks under Istio's names. Without a URL, only patch the CA bundle of existing ones."""
+    """Register the injection and validation webhooks at ``url``, under Istio's names.
+
+    ``roots`` is their CA bundle in PEM. Without a URL, only the CA bundle of existing webhooks is patched.
+    """
     bundle = base64.b64encode(roots.encode()).decode()
     for resource, name, path, hooks in (
         (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),

@@ -120,7 +120,7 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
 
 
 def _text(encoded: str) -> str:
-    """Decode base64 text. Invalid input is later rejected as invalid PEM where it is used."""
+    """Decode base64 to text; "" if it is not valid base64, which is later rejected as invalid PEM."""
     try:
         return base64.b64decode(encoded).decode(errors="replace")
     except binascii.Error:

@@ -41,14 +41,14 @@ class Graph:
         """
 
     def read(self, *key: Hashable) -> None:
-        """Note that the value being computed depends on an input."""
+        """Record that the value being computed depends on the input that the arguments identify."""
         node = self._nodes.get(key)
         if node is None:
             node = self._nodes[key] = _Node(key, is_suspect=False)
         self._reading[node] = None
 
     def touch(self, *key: Hashable) -> None:
-        """Record that an input changed, and mark all values that depend on it as possibly stale."""
+        """Record that the input that the arguments identify has changed, and mark its dependents as possibly stale."""
         self.revision += 1
         if (node := self._nodes.get(key)) is None:
             return

@@ -7,7 +7,11 @@ from sextant.mesh.model.services import Service, istio_port
 
 
 def services_of(entry: Config, default_export: Sequence[str], *, prefers_zone: bool) -> list[Service]:
-    """Return one service for each of the entry's hosts."""
+    """Convert a ServiceEntry to one mesh service for each of its hosts.
+
+    ``default_export`` applies if it has no ``exportTo``. ``prefers_zone`` says whether clients prefer endpoints in
+    their own zone.
+    """
     spec = entry.spec
     ports = [istio_port(port) for port in spec.get("ports", ())]
     return [

@@ -52,9 +52,9 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
 
 @derived
 def services_in(world: World, index: str) -> Sequence[Service]:
-    """Return the services declared by Services, then by ServiceEntries, that match ``index``.
+    """Return the mesh services under the lookup key ``index``: Kubernetes Services first, then ServiceEntries.
 
-    ``index`` is as for ``World.all``, for example a namespace or ``host:NAME``.
+    ``index`` is, for example, a namespace or ``host:NAME``.
     """
     configs = (*world.all("Service", index), *world.all("ServiceEntry", index))
     return [service for config in configs for service in declared_by(world, config)]
@@ -62,7 +62,10 @@ def services_in(world: World, index: str) -> Sequence[Service]:
 
 @derived
 def services_named(world: World, hostname: str, namespace: str) -> Sequence[Service]:
-    """Resolve a host name to services for a namespace. Several ServiceEntries of one namespace may each add ports."""
+    """Return the services that a host name resolves to for clients in ``namespace``.
+
+    There can be several, because ServiceEntries of one namespace may each add ports.
+    """
     found = claimants(world, hostname, namespace)
     return [service for service in found if service.namespace == found[0].namespace]
 

@@ -15,7 +15,10 @@ from sextant.mesh.model.config import walk
 CIPHER_SUITE: Final = re.compile(
     r"ALL|\W.+|(ECDHE-(ECDSA|RSA)-)?AES(128(-GCM-SHA256|-SHA)|256(-GCM-SHA384|-SHA))|ECDHE-(ECDSA|RSA)-CHACHA20-POLY1305"
 )
-"""Matches the cipher suites that Envoy supports, and expressions. Others would make it reject the listener."""
+"""Matches the cipher suite names and cipher list expressions that Envoy supports.
+
+Any other value would make Envoy reject the listener.
+"""
 _BUILT_IN_PROVIDERS: Final[tuple[JSONObject, ...]] = (
     {"name": "envoy", "envoyFileAccessLog": {"path": "/dev/stdout"}},
     {"name": "prometheus", "prometheus": {}},

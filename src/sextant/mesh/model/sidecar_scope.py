@@ -82,9 +82,10 @@ def imports(
     port: int = 0,
     meets: Callable[[str, str], object] = covers,
 ) -> bool:
-    """Whether the egress hosts of the workload's Sidecar resource import a namespace's host.
+    """Whether the egress hosts of the Sidecar resource of workload ``scope`` import ``hostname`` from ``namespace``.
 
-    If ``port`` is given, only the egress listeners that apply to it count. Without a Sidecar, every host is imported.
+    If ``port`` is given, only the egress listeners that apply to it count. ``meets`` compares an egress host pattern
+    with the host name. Without a Sidecar, every host is imported.
     """
     egress = sidecar_spec(world, scope).get("egress")
     if not egress:
@@ -109,9 +110,9 @@ def imports(
 
 
 def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Service]:
-    """Resolve a host name to services for a proxy.
+    """Return the services that a host name resolves to for the proxy workload ``scope``.
 
-    Its Sidecar may choose among ServiceEntries of several namespaces.
+    If ServiceEntries in several namespaces declare the host, the proxy's Sidecar resource may choose among them.
     """
     usual = services_named(world, hostname, scope.namespace)
     if not usual or usual[0].source.kind == "Service":
@@ -158,7 +159,10 @@ def _exported_services(world: World, namespace: str) -> Sequence[Service]:
 
 
 def gateway_names(holder: JSONMapping, namespace: str) -> list[str]:
-    """Return the ``gateways`` of a virtual service or a match as ``NAMESPACE/NAME``, or ``mesh``."""
+    """Return the ``gateways`` of ``holder``, a VirtualService spec or match, each as ``NAMESPACE/NAME`` or ``mesh``.
+
+    ``namespace`` is the default for names without one.
+    """
     found = []
     for text in holder.get("gateways", ()):
         name, *rest = [text[2:]] if text.startswith("./") else text.split(".")
@@ -172,7 +176,10 @@ def hosts_of(world: World, config: Config) -> list[str]:
 
 @derived
 def virtual_services(world: World, scope: Workload, gateway: str, index: str = "") -> Sequence[Config]:
-    """Return the virtual services that are bound to a gateway, ``mesh`` for sidecars, in their order of precedence."""
+    """Return the VirtualServices visible to the workload ``scope`` and bound to ``gateway``, in order of precedence.
+
+    ``gateway`` is ``mesh`` for sidecars. ``index`` optionally narrows the search, for example to ``host:NAME``.
+    """
     found = [
         config
         for config in world.all("VirtualService", index)
@@ -190,7 +197,10 @@ def virtual_services(world: World, scope: Workload, gateway: str, index: str = "
 
 
 def virtual_services_for(world: World, scope: Workload, hostname: str, section: str) -> Iterator[Config]:
-    """Yield the virtual services with ``http``, ``tls`` or ``tcp`` rules for a sidecar's host, most specific first."""
+    """Yield the VirtualServices that route ``hostname`` for a sidecar, the most specific host match first.
+
+    Only those with rules in ``section``, which is ``http``, ``tls`` or ``tcp``, are included.
+    """
     if section == "tls" and hostname.startswith("*"):
         for config in virtual_services(world, scope, MESH_GATEWAY):
             if config.spec.get(section) and any(covers(hostname, host) for host in hosts_of(world, config)):

@@ -41,7 +41,7 @@ class World(Graph):
         return self._objects.get((kind, namespace, name))
 
     def peek(self, kind: str, namespace: str, name: str) -> Config | None:
-        """Like ``get``, but without recording a dependency."""
+        """Return an object, or None, without recording it as a dependency of the value being computed."""
         return self._objects.get((kind, namespace, name))
 
     def all(self, kind: str, index: str = "") -> Sequence[Config]:

@@ -15,7 +15,11 @@ LONGEST_SECONDS: Final = 1.0
 
 
 async def debounce(pending: asyncio.Event, clock: Clock, is_urgent: Callable[[], bool]) -> None:
-    """Return, with ``pending`` cleared, once it has not been set for the debounce period or ``is_urgent()`` holds."""
+    """Wait until a burst of configuration changes has ended. Each change sets the event ``pending``.
+
+    Returns, with the event cleared, after a debounce period without changes, once ``is_urgent()`` is true, or after
+    ``LONGEST_SECONDS``.
+    """
     deadline = clock.monotonic() + LONGEST_SECONDS
     await clock.sleep(GATHER_SECONDS)
     while pending.is_set() and not is_urgent() and clock.monotonic() < deadline:

@@ -82,15 +82,19 @@ def problems(config: Config) -> list[str]:
 
 
 def file_problems(config: Config) -> list[str]:
-    """Validate an object from a file.
+    """Validate an object read from a file and return its errors.
 
-    Besides ``problems``, this runs the checks of an API server: unknown fields and CEL rules.
+    In addition to the usual validation, it runs the checks of an API server: unknown fields and CEL rules.
     """
     return unknown_fields(config) or problems(config) or list(broken_rules(config))
 
 
 def admit(world: World, config: Config, *, is_strict: bool = False) -> Sequence[str]:
-    """Add a valid object to the model. For an invalid one, record the errors and keep its last valid version."""
+    """Validate an object and add it to the mesh's configuration store. Returns the errors, if any.
+
+    For an invalid object, the errors are recorded and its last valid version is kept. With ``is_strict``, unknown
+    fields and CEL rules are checked too, as an API server would.
+    """
     found = file_problems(config) if is_strict else problems(config)
     world.rejected.pop(config.key, None)
     if not found:
@@ -236,7 +240,7 @@ def _virtual_service(config: Config) -> Iterator[str]:
 
 
 def _overlaps(config: Config) -> Iterator[str]:
-    """Yield errors for hosts that overlap, and for SNI hosts in rules that the hosts do not cover."""
+    """Yield errors for a VirtualService's overlapping hosts, and for ``sniHosts`` that its hosts do not cover."""
     hosts = dict.fromkeys(host.lower() for host in config.spec.get("hosts", ()))
     for host in hosts:
         wider = (pattern for pattern in generalizations(host) if pattern != host and pattern in hosts)

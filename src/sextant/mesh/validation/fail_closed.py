@@ -13,9 +13,10 @@ IsValid = Callable[[JSONMapping], bool]
 
 
 def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
-    """Return the fail-closed spec that replaces an invalid security policy, or None if none is needed.
+    """Return the fail-closed spec that replaces an invalid security policy's ``spec``, or None if none is needed.
 
-    It applies to the selected workloads, or to the whole namespace if the selector is invalid.
+    ``is_valid`` tests whether a candidate spec is valid. The result applies to the selected workloads, or to the whole
+    namespace if the selector is invalid.
     """
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
@@ -24,13 +25,20 @@ def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | No
 
 
 def _rules(spec: JSONMapping, key: str) -> list[Any]:
-    """Return a policy's rules. Anything but a list of acceptable length counts as one invalid rule."""
+    """Return the list of rules in the field ``key`` of a policy's spec.
+
+    If the field is not a list or is too long, the result is ``[None]``, which stands for one invalid rule.
+    """
     rules = spec.get(key, [])
     return rules if isinstance(rules, list) and len(rules) <= _MAX_RULES else [None]
 
 
 def _authorization(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
-    """Return a fail-closed AuthorizationPolicy: invalid ALLOW rules are dropped, and a possible DENY denies all."""
+    """Return the fail-closed replacement for an invalid AuthorizationPolicy spec.
+
+    An ALLOW policy keeps only the rules that pass ``is_valid``. A policy that may have been meant as DENY denies all
+    requests.
+    """
     if spec.get("action") == "ALLOW" or spec.keys() <= {*_SCOPE, "rules"}:
         valid = [rule for rule in _rules(spec, "rules") if is_valid({**spec, "rules": [rule]})]
         return {"rules": valid if is_valid({"rules": valid}) else []}

@@ -289,7 +289,10 @@ class Client:
                 self._discovery.decode_backlog(self)
 
     async def work_off_backlog(self, turn: asyncio.Lock) -> None:
-        """Decode and handle a client's queued requests in order: a large one, and those that arrived after it."""
+        """Decode and handle a client's queued requests in order: a large one, and those that arrived after it.
+
+        ``turn`` is the lock that all clients share, so that only one request is decoded at a time.
+        """
         try:
             while self._backlog:  # the end of the call empties it
                 async with turn:
@@ -346,7 +349,10 @@ class Client:
             self._send(self.exchange.changed(self._discovery.groups[self.group].served, self._call.clock.monotonic()))
 
     def tick(self, now: float, *, has_ttl: bool) -> None:
-        """Handle timers: stop waiting for endpoints, send heartbeats, and drop a stalled client."""
+        """Handle the stream's timers: stop waiting for endpoints, and disconnect a client that reads nothing.
+
+        With ``has_ttl``, which means that some resources have a TTL, it also sends heartbeats.
+        """
         if self.exchange.due is not None and self.exchange.due <= now:
             self.catch_up()
         pending = self._call.pending

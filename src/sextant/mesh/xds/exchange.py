@@ -165,10 +165,11 @@ class Exchange:
             self._narrow_down(subscription, plan, request.error)
 
     def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
-        """Isolate the cause of a NACK: retry alone the resources that the message names, or else bisect.
+        """Find which resources of the NACKed response ``plan`` are at fault, by resending subsets of it.
 
-        A name such as ``80`` may occur in the message by chance. The valid resources and removals are resent, as the
-        client may have dropped them too. A state-of-the-world response cannot be split.
+        The resources that the error message ``reason`` names are retried alone, since a name such as ``80`` may occur
+        in it by chance; otherwise the response is bisected. The valid resources and removals are resent, as the client
+        may have dropped them too. A state-of-the-world response cannot be split.
         """
         sent = plan.resources
         words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
@@ -244,7 +245,10 @@ class Exchange:
         return responses
 
     def _advance(self, type_url: str, now: float, responses: list[bytes], *, may_remove: bool) -> None:
-        """Append the next response of a type, if one is needed."""
+        """Append the next xDS response for ``type_url`` to ``responses``, if one is needed.
+
+        Unless ``may_remove`` is true, the removal of resources is postponed.
+        """
         subscription = self.subscriptions[type_url]
         wanted = self._snapshot.get(type_url, EMPTY)
         plan = self._plan(type_url, subscription, wanted, may_remove=may_remove)
@@ -285,7 +289,10 @@ class Exchange:
         return plan
 
     def _warm(self, type_url: str, names: frozenset[str]) -> None:
-        """Resend the dependencies of new or changed resources, as the client waits for them while warming."""
+        """Mark the resources ``names`` of ``type_url`` to be resent, even if they are unchanged.
+
+        New or changed resources depend on them, and the client waits for them while warming.
+        """
         found = self.subscriptions.get(type_url)
         if found is not None and (known := found.known.keys() & names):
             found.again, found.synced = shared_names(found.again | known), None

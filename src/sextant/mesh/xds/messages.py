@@ -123,7 +123,7 @@ def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], r
 
 
 def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
-    """Return the requested resource names.
+    """Return the resource names in a decoded discovery request, from ``resource_names`` plus ``suffix``.
 
     Resource locators are reduced to their names, since dynamic parameters are not used here.
     """

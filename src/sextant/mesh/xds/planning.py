@@ -108,7 +108,8 @@ class Planner:
     ) -> Plan | None:
         """Plan the delta xDS response from the client's ``known`` versions to ``wanted``; None if they are equal.
 
-        The resources named in ``again`` are resent even if unchanged.
+        ``interest`` is the client's subscription. The resources named in ``again`` are resent even if unchanged.
+        Removals are included only with ``may_remove``.
         """
         key = (type_url, interest, id(known), id(wanted), again, may_remove)
         if key not in self._plans:
@@ -118,9 +119,10 @@ class Planner:
     def state(
         self, type_url: str, interest: Interest, known: Versions, wanted: Collection, again: frozenset[str]
     ) -> Plan | None:
-        """Return the state-of-the-world response for a type.
+        """Plan the state-of-the-world xDS response from the client's ``known`` versions to ``wanted``.
 
-        None if the client is up to date or could use none of it.
+        ``interest`` is the client's subscription, and the resources named in ``again`` are resent even if unchanged.
+        Returns None if the client is up to date or could use none of the response.
         """
         key = (type_url, interest, id(known), id(wanted), again)
         if key not in self._plans:
@@ -128,7 +130,10 @@ class Planner:
         return self._plans[key][0]
 
     def with_old(self, wanted: Collection, held: Sequence[Resource]) -> Collection:
-        """Return ``wanted`` plus the resources that the client still holds and that will be removed later."""
+        """Return the xDS resources ``wanted`` plus those that the client still has (``held``) but ``wanted`` lacks.
+
+        This postpones their removal to a later response.
+        """
         if all(resource.name in wanted.resources for resource in held):
             return wanted
         key = (id(wanted), id(held))
@@ -153,7 +158,11 @@ class Planner:
         )
 
     def _remember(self, key: object, plan: Plan | None, known: Versions, wanted: Collection) -> None:
-        """Cache a plan together with the objects whose ``id`` is in its key, so that those IDs cannot be reused."""
+        """Cache a planned xDS response under ``key``.
+
+        The key contains the ``id`` of ``known`` and ``wanted``, so both are kept alive to prevent the reuse of those
+        IDs.
+        """
         if len(self._plans) >= MEMORY:
             self._plans.clear()
         self._plans[key] = (plan, known, wanted)

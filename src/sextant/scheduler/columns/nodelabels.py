@@ -53,7 +53,10 @@ class ValueColumn(Generic[V]):
         return table[self.ids]
 
     def sums(self, counts: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Sum the per-node ``counts`` by value id, for example per zone. Nodes with a count of zero are skipped."""
+        """Sum the per-node ``counts`` over the nodes that share a value in this column, for example a zone.
+
+        The result is indexed by value id.
+        """
         at = (counts > 0).nonzero()[0]
         return np.bincount(self.ids[at], counts[at], len(self.values)).astype(np.float64, copy=False)
 

@@ -127,7 +127,7 @@ class PodCounts:
         self._count(pod, slot, 1)
 
     def refresh(self, pod: PodInfo) -> int:
-        """Replace a pod with a new version that does not affect any count; return its slot."""
+        """Replace a stored pod with a newer version that changes no count; return the slot index of its node."""
         slot = self._pods[pod.uid][1]
         self._pods[pod.uid] = (pod, slot)
         return slot
@@ -194,7 +194,10 @@ def _carried_by(pod: PodInfo) -> Iterable[_ExistingTerm]:
 
 
 def query_of(term: PodTerm, namespaces_like: "NamespaceFinder") -> tuple[frozenset[str] | None, Selector]:
-    """Return the (namespaces, selector) query part for an affinity term of the incoming pod."""
+    """Convert a pod affinity term to the (namespaces, label selector) pair that a ``PodQuery`` needs.
+
+    ``namespaces_like`` resolves the term's namespace selector. A namespace set of None means all namespaces.
+    """
     if term.other_namespaces.empty:
         return None, term.selector
     if term.other_namespaces.nothing:

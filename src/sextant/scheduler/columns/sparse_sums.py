@@ -8,11 +8,11 @@ from numpy.typing import NDArray
 Numbers = NDArray[np.float64]
 
 DENSE_FROM = 32
-"""A key present on at least this many slots keeps its dense array once it has been requested."""
+"""The number of nodes with a non-zero sum from which a key's dense per-node array is cached once built."""
 
 
 class SparseSums:
-    """Sparse sums; a key whose sums are all zero takes no memory."""
+    """Sums by key and node, stored sparsely: a key whose sums are all zero takes no memory."""
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
@@ -23,7 +23,7 @@ class SparseSums:
         return key in self._sparse
 
     def add(self, key: Hashable, slot: int, amount: int) -> int:
-        """Add ``amount`` and return the slot's new sum."""
+        """Add ``amount`` to the sum of ``key`` on the node with the index ``slot``, and return the new sum."""
         sums = self._sparse.setdefault(key, {})
         total = sums[slot] = sums.get(slot, 0) + amount
         if (dense := self._dense.get(key)) is not None:

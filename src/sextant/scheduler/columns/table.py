@@ -135,7 +135,10 @@ class Columns:
         return slot
 
     def set_node(self, node: JSONMapping, csi: CsiState = NO_CSI) -> None:
-        """Add or update a node, accounting for pods already bound to it."""
+        """Add or update a node in the scheduler cache, accounting for pods already bound to it.
+
+        ``csi`` holds the node's CSI volume limits and attachments.
+        """
         name, status = node["metadata"]["name"], node.get("status") or {}
         index = self.slot_of.get(name)
         if index is None:
@@ -205,7 +208,10 @@ class Columns:
         return self._fields[path]
 
     def matching(self, terms: tuple[NodeTerm, ...] | None) -> Mask:
-        """Return the cached mask of nodes that match any term; None matches all. Do not modify the result."""
+        """Return the mask of nodes that match any of the node selector ``terms``; None matches all nodes.
+
+        The result is cached and must not be modified.
+        """
         if terms is None:
             return self.live
         mask = self._masks.get(terms)
@@ -265,7 +271,11 @@ class Columns:
 
     @contextmanager
     def trying(self, added: Iterable[tuple[PodInfo, str]] = (), removed: Iterable[PodInfo] = ()) -> Iterator[None]:
-        """Temporarily add and remove pods for the duration of the block, which must not await."""
+        """Context manager that temporarily changes the pods in the scheduler cache, for a simulation.
+
+        ``added`` are (pod, node name) pairs, and ``removed`` are pods. The block must not await, or other tasks would
+        see the change.
+        """
         guests = [(pod, node) for pod, node in added if self.pod(pod.uid) is None]
         absent = [entry for pod in removed if (entry := self.pod_counts.find(pod.uid))]
         for pod, _ in absent:
@@ -287,7 +297,10 @@ class Columns:
 
     # ---------------------------------------------------------------------------------------------------------- columns
     def column(self, table: dict[str, Numbers], resource: str) -> Numbers:
-        """Return the per-node array for ``resource`` in ``table``, creating it with zeros on first use."""
+        """Return the per-node array of ``resource`` from ``table``, such as ``allocatable`` or ``requested``.
+
+        A missing array is created with zeros.
+        """
         if resource not in table:
             table[resource] = np.zeros(self.capacity)
         return table[resource]

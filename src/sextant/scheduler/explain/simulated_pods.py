@@ -156,9 +156,10 @@ class PodSimulator:
         return model
 
     def _instances(self, kind: str, spec: JSONObject, model: PodInfo) -> list[tuple[str, str]]:
-        """List the pods that a workload would create, as (name suffix, node) pairs.
+        """List the pods that a workload would create, as (name suffix, node name) pairs.
 
-        The node is "" unless it is predetermined.
+        ``kind`` and ``spec`` are the workload's, and ``model`` is a pod built from its template. The node is "" unless
+        it is predetermined, as for a DaemonSet.
         """
         columns = self._snapshot.columns
         if kind == "Pod":

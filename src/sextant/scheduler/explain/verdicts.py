@@ -59,7 +59,10 @@ def judge(
 
 
 async def explain(document: JSONObject, placer: Placer) -> Explanation:
-    """Filter and score all nodes for a pod as if it were scheduled now, with all other pods in place."""
+    """Explain the scheduling of the Pod ``document``: filter and score all nodes as if it were scheduled now.
+
+    All other pods stay in place. ``placer`` provides the scheduler cache and the profiles.
+    """
     node, columns = document["spec"].get("nodeName", ""), placer.snapshot.columns
     pod = replace(PodInfo.of(document, placer.snapshot.pod_fields), node_name="")
     profile = placer.profiles.get(pod.scheduler)

@@ -49,7 +49,10 @@ async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
 
 
 async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> list[Move]:
-    """Simulate adding ``count`` copies of a node, with its DaemonSet pods, and schedule the pending pods."""
+    """Simulate adding ``count`` copies of the node named ``like``, and schedule the pending pods.
+
+    The copies also get its DaemonSet pods. Without ``like``, the first node by name is copied.
+    """
     columns = cluster.snapshot.columns
     model = _node(cluster, like or min(columns.slot_of, default=""))
     slot = columns.node(columns.slot_of[key_of(model)])

@@ -63,7 +63,10 @@ class ApiWriter:
         self._events[pod.scheduler].normal(_reference(pod), "Scheduled", f"Successfully assigned {pod.key} to {node}")
 
     async def node_of(self, pod: PodInfo) -> str:
-        """Return the pod's node, retrying until the server responds, since a failed binding may have succeeded."""
+        """Ask the API server which node a pod is bound to; "" if it is unbound or deleted.
+
+        It retries until the server responds, since a binding request that seemed to fail may have succeeded.
+        """
         while True:
             try:
                 found = await self._client.get(PODS, pod.name, pod.namespace)
@@ -81,7 +84,10 @@ class ApiWriter:
         self.report(PODS, document, report)
 
     def report(self, resource: ResourceType, document: JSONObject, report: SchedulingCondition) -> None:
-        """Queue a condition update. Of several queued updates of an object, only the last is written."""
+        """Queue a write of the scheduling condition ``report`` to the status of ``document``, a Pod or PodGroup.
+
+        Of several queued conditions for one object, only the last is written.
+        """
         uid = document["metadata"]["uid"]
         if uid not in self._reports:
             self._tasks.spawn(self._keep_reporting(resource, document), name="report")
@@ -113,7 +119,7 @@ class ApiWriter:
             del self._reports[uid]
 
     def _news(self, resource: ResourceType, document: JSONObject, report: SchedulingCondition) -> JSONObject:
-        """Return the status fields to patch for a scheduling condition.
+        """Return the status fields to patch so that the Pod or PodGroup ``document`` has the condition ``report``.
 
         A scheduled object never reverts to unscheduled.
         """

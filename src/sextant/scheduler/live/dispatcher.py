@@ -259,7 +259,7 @@ class Dispatcher:
             self._preempt(pod, victims)
 
     def _give_up_room(self, group: str) -> None:
-        """Clear a group's nominations and requeue its members, so that their status is updated."""
+        """Clear the nominated nodes of a PodGroup's pods and requeue those pods, so that their status is updated."""
         if not self._nominations.by_node:
             return
         for member in self._queue.members(group):
@@ -326,7 +326,7 @@ class Dispatcher:
         metrics.scheduled(queued.attempts, self._now() - queued.added)
 
     async def _prepare(self, pod: PodInfo, node: str) -> None:
-        """Bind the pod's volumes and run the PreBind plug-ins. If the pod is deleted, ``settled`` ends the wait."""
+        """Bind the pod's volumes and run the PreBind plug-ins. The wait for them ends early if the pod is deleted."""
         profile, clock = self._profiles[pod.scheduler], self._host.clock
         volumes, promises = profile.plugins.get(VolumeBinding.name), self._snapshot.storage.promises.get(pod.uid)
         try:

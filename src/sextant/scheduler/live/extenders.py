@@ -89,7 +89,10 @@ class Extender:
     async def preempt(
         self, pod: JSONObject, candidates: Sequence[Victims], document: Callable[[PodInfo], JSONObject]
     ) -> dict[str, list[str]]:
-        """Call the extender's preempt verb and return the nodes it accepts, each with the UIDs of its victims."""
+        """Call the extender's preempt verb and return the nodes it accepts, each with the UIDs of its victims.
+
+        ``candidates`` are the proposed nodes with their victims, and ``document`` returns a victim's Pod object.
+        """
         is_brief = self.config.node_cache_capable
         victims = {
             candidate.node: {

@@ -82,7 +82,7 @@ class Placer:
             raise
 
     def unreserve(self, pod: PodInfo, node: str) -> None:
-        """Undo ``place``: forget the assumed pod and run the Unreserve plug-ins in reverse order."""
+        """Undo a pod's assumed placement: remove it from the cache and run the Unreserve plug-ins in reverse order."""
         self.snapshot.retract(pod)
         for plugin in reversed(self.profiles[pod.scheduler].reservers):
             try:
@@ -137,7 +137,10 @@ class Placer:
         return await ask(extenders, self.snapshot.document(pod), nodes)
 
     async def victims(self, pod: PodInfo, decision: Decision) -> PreemptionResult:
-        """Find preemption victims for a pod that failed with ``decision``."""
+        """Find preemption victims for an unschedulable pod.
+
+        ``decision`` is the result of its failed scheduling cycle.
+        """
         outcome = self._preempt(pod, decision)
         for extender in self.extenders:
             if outcome.candidates and extender.config.preempt_verb and extender.is_interested(pod):

@@ -135,7 +135,7 @@ class Snapshot:
         self.columns.add_pod(pod, node)
 
     def retract(self, pod: PodInfo) -> None:
-        """Undo ``assume``, unless the pod has been seen bound since."""
+        """Remove an assumed pod from its node and release its reserved volumes. A pod seen bound meanwhile stays."""
         self.storage.promises.pop(pod.uid, None)
         if not self.document(pod)["spec"].get("nodeName"):
             self.columns.remove_pod(pod.uid)

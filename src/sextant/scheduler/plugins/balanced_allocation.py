@@ -58,9 +58,10 @@ class BalancedAllocation(Plugin):
 
 
 def _evenness(fractions: Sequence[Numbers], offered: Sequence[Mask]) -> Numbers:
-    """Return each node's balance score: 100 minus the standard deviation of its resource utilizations.
+    """Return each node's balance score: 100 minus the standard deviation of its resource utilizations in percent.
 
-    Utilizations are in percent, and only resources that the node has are included.
+    Both arguments have one per-node array for each resource: ``fractions`` the utilization, and ``offered`` whether the
+    node has the resource. Resources that a node lacks are left out.
     """
     if len(fractions) == 2:
         deviation = abs(fractions[0] - fractions[1]) * 0.5 * (offered[0] & offered[1])

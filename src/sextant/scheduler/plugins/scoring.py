@@ -28,7 +28,10 @@ def utilization(used: Numbers, capacity: Numbers) -> Numbers:
 
 
 def shape_table(shape: Sequence[ShapePoint]) -> Numbers:
-    """Return the score for each utilization from 0 to 100, interpolated linearly from points that score 0 to 10."""
+    """Return a lookup table of the score (0 to 100) for each utilization from 0 to 100 percent.
+
+    It interpolates linearly between the configured ``shape`` points, whose scores range from 0 to 10.
+    """
     table = np.full(101, shape[0].score * 10.0)
     for left, right in itertools.pairwise(shape):
         run = right.utilization - left.utilization

@@ -101,7 +101,8 @@ class TopologySpread(Plugin):
 def _crowd(constraint: SpreadConstraint, pod: PodInfo, columns: Columns, labelled: Mask, scored: Mask) -> Numbers:
     """Return one spread constraint's raw score: the weighted count of matching pods in each node's domain.
 
-    The weight normalizes for the number of topology domains.
+    ``labelled`` is the mask of nodes whose pods are counted, and ``scored`` the mask of nodes being scored. The weight
+    normalizes for the number of topology domains.
     """
     label, counts = columns.label(constraint.topology_key), _matching(constraint.selector, pod, columns)
     if constraint.topology_key == HOSTNAME:

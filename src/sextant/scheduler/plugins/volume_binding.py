@@ -91,9 +91,9 @@ def _match(pod: PodInfo, columns: Columns) -> list[tuple[UnboundClaim, NDArray[n
 
 
 def _first_offer(offers: Sequence[VolumeCandidate], columns: Columns, taken: dict[str, list[int]]) -> NDArray[np.intp]:
-    """Return, for each node, the index of the first candidate volume that is accessible from it.
+    """Return, for each node, the index of the first volume in ``offers`` that is accessible from it, or ``NO_OFFER``.
 
-    ``taken`` tracks the nodes on which a volume is already matched to another claim.
+    ``taken`` maps each volume to the nodes on which it is already matched to another claim.
     """
     chosen = np.full(columns.capacity, NO_OFFER, dtype=np.intp)
     unserved = columns.live.copy()

@@ -54,7 +54,12 @@ class SchedulerGuest(Guest):
     def ask(self, point: str, *expected: Code) -> tuple[Code, int]:
         """Call the guest's extension point; return the status code and the integer result packed with it.
 
-        An extension point that the module does not export counts as a success.
+        The remaining arguments are the status codes accepted besides success. An extension point that the module does
+        not export counts as a success.
+
+        Raises:
+            WasmError: the guest returned another status code.
+
         """
         self.reason = ""
         number, code = divmod(self.call(point) if point in self.module.functions else 0, 1 << 32)

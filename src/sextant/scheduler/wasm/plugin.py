@@ -21,9 +21,9 @@ from sextant.wasm.guest import Limits
 from sextant.wasm.loading import load_module
 
 REST_FACTOR = 20
-"""After a failure, the module is skipped for this multiple of the failed call's duration.
+"""After a failure, the module is not called for this multiple of the failed call's duration.
 
-It runs on the scheduler's own thread.
+It runs on the scheduler's own thread, so a slow, failing module would otherwise stall all scheduling.
 """
 _REFUSALS = (Code.UNSCHEDULABLE, Code.UNRESOLVABLE)
 
