@@ -104,7 +104,10 @@ class CommitDelay:
         self._penalty = 1
 
     def answered(self, writers: int, queued: int) -> None:
-        """Record how many writers were just acknowledged and how many were already queued."""
+        """Record the end of a commit: ``writers`` writes were just acknowledged, and ``queued`` more are waiting.
+
+        Their sum is the number of writers that the next batch may wait for.
+        """
         self._writers = writers + queued
         if self._to_skip:
             self._to_skip -= 1
@@ -114,9 +117,9 @@ class CommitDelay:
 
     @property
     def share(self) -> int:
-        """Return the target batch size.
+        """The number of queued writes at which a batch is written without waiting for more.
 
-        With many writers it is half of them, so that disk and loop work in parallel.
+        With many writers it is half of them, so that the disk syncs one half while the event loop serves the other.
         """
         return max(self._writers // 2, MAX_AWAITED)
 
@@ -222,7 +225,7 @@ class GroupCommit:
         return self._error is None and self._queued_bytes <= MAX_QUEUED_BYTES
 
     def check(self) -> None:
-        """Raise if the queue cannot accept another entry."""
+        """Raise a ``StoreError`` if the commit queue is stopped or full, and so cannot accept another entry."""
         if self._error is not None:
             raise self._error
         if self._queued_bytes > MAX_QUEUED_BYTES:
@@ -231,7 +234,11 @@ class GroupCommit:
     # the way of a commit
 
     def submit(self, entry: Entry) -> None:
-        """Queue an entry for commit. The caller must have called ``check`` in the same event loop iteration."""
+        """Queue an entry for the next group commit.
+
+        It does not test whether the queue is stopped or full, so the caller must have called ``check`` in the same
+        event loop iteration.
+        """
         self._queue.append(entry)
         self._queued_bytes += entry.size
         if len(self._queue) >= self._delay.share and self._in_flight is None and self._loop is not None:
@@ -387,9 +394,10 @@ def _outcome(job: Callable[[], LogSize]) -> LogSize | Exception:
 
 
 def _commits_of(entries: Sequence[Entry], changes: Sequence[Changes]) -> list[Commit]:
-    """Return the revisions that ``entries`` commit, in order, including the extra ones of oversized writes.
+    """Return the store revisions that the queue ``entries`` commit, in order.
 
-    ``changes`` holds the entries' ``Changes``.
+    A write too large for one revision contributes several. ``changes`` holds the entries' ``Changes``, which list those
+    extra revisions.
     """
     if not any(change.earlier for change in changes):
         return [entry.commit for entry in entries if entry.commit is not None]

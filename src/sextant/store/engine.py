@@ -275,7 +275,7 @@ class WatchClosedError(StoreError):
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The range end that selects every key starting with ``prefix``."""
+    """Return the etcd ``range_end`` that, with ``prefix`` as the key, selects every key starting with ``prefix``."""
     for index in range(len(prefix) - 1, -1, -1):
         if prefix[index] < 0xFF:
             return prefix[:index] + bytes([prefix[index] + 1])

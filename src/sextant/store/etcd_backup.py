@@ -55,9 +55,10 @@ def write_backup(file: BinaryIO, contents: Contents) -> None:
 
 
 def left_by_compaction(rows: Callable[[], Iterable[Row]], revision: int) -> Iterator[Row]:
-    """Yield the rows that survive a compaction at ``revision``.
+    """Yield the log rows that survive a compaction at ``revision``.
 
-    These are all rows from that revision on, and the last earlier row of each live key.
+    These are all rows from that revision on, and the last earlier row of each live key. ``rows`` is called twice, and
+    must yield all rows in id order each time.
     """
     newest: dict[bytes, int] = {}
     for row in rows():
@@ -130,9 +131,9 @@ def _rows(path: Path, database: Database) -> Iterator[Row]:
 
 
 def _filled(rows: Iterable[Row], compacted: int) -> Iterator[Row]:
-    """Yield ``rows``, adding placeholder rows where etcd dropped changes from the compacted revision.
+    """Yield ``rows``, adding placeholder rows where etcd dropped changes from the revision ``compacted``.
 
-    The placeholders keep that revision free of gaps.
+    The placeholders are needed because recovery treats a gap in the row ids as corruption.
     """
     if compacted <= EMPTY_REVISION:
         yield from rows

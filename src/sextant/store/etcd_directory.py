@@ -74,7 +74,10 @@ def adopt(directory: Path) -> None:
 
 
 def _refuse_two_stores(directory: Path) -> Path:
-    """Return the new name for ``member``. Raises if a log exists, other than the remains of an interrupted import."""
+    """Return the path to which etcd's ``member`` folder in ``directory`` is renamed after the import.
+
+    Raises AdoptionError if the directory already has a store log, other than the remains of an interrupted import.
+    """
     others = remains_of_store(directory)
     if others and (others != [directory / _LOG] or not open_segment(others[0]).is_sealed):
         raise AdoptionError(
@@ -117,7 +120,10 @@ def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
 
 
 def _settings(database: Path) -> tuple[int, dict[str, int]]:
-    """Return an etcd database's consistent index, and its alarms as metadata values for the store's log."""
+    """Return an etcd database's consistent index (its last applied raft entry) and its active alarms.
+
+    The alarms are given as metadata entries for the store's log.
+    """
     try:
         with closing(Database(database)) as opened:
             meta = dict(opened.items(b"meta"))
@@ -138,9 +144,9 @@ def _minor(version: str) -> list[int]:
 
 
 async def _replayed(made: Path, log: RaftLog) -> Path:
-    """Replay etcd's unapplied WAL requests on the store log at ``made``; return the result as a sealed segment.
+    """Apply etcd's unapplied raft requests, ``log``, to the store whose only segment is the file ``made``.
 
-    ``made`` must be the only file in its directory.
+    Returns the path of a sealed segment that holds the result. ``made`` must be the only file in its directory.
     """
     # nothing of this counts before it is in the one file that is synced at the end
     files = SegmentLog(made.parent, FileOptions(Durability.RELAXED, allow_network_file_system=True))

@@ -207,9 +207,9 @@ class Gateway:
 
 
 async def _many(answered: Message, pieces: AsyncGenerator[Fields, None]) -> Reply:
-    """Stream one JSON line per response.
+    """Return an HTTP response that streams ``pieces``, messages of the protobuf type ``answered``, as JSON lines.
 
-    HTTP headers wait for the first, so that an early error gets its own status.
+    The first message is awaited before the headers are sent, so that an early error gets its own HTTP status.
     """
     first = await anext(pieces)
 

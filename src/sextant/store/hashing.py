@@ -28,7 +28,10 @@ class KeysHash(NamedTuple):
 
 
 def hash_keys(scan: Callable[[], Iterable[Row]], compact_revision: int, revision: int) -> int:
-    """Compute etcd's HashKV over the log rows that ``scan`` yields in order. ``scan`` is called twice."""
+    """Compute etcd's HashKV: the CRC-32C of the changes up to ``revision`` that survive ``compact_revision``.
+
+    ``scan`` is called twice, and must yield the log's rows in order each time.
+    """
     newest: dict[bytes, int] = {}
     for row in scan():
         if row.revision <= revision:

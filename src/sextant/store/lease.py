@@ -49,7 +49,7 @@ class Lessor:
         return lease
 
     def settle(self, lease_id: int, now: float) -> None:
-        """Mark a lease's grant as durable and start its TTL."""
+        """Mark a lease's grant as durable, and start its TTL at the monotonic time ``now``."""
         lease = self._leases[lease_id]
         lease.is_durable = True
         lease.deadline = now + lease.ttl
@@ -97,7 +97,10 @@ class Lessor:
         return over
 
     def extend(self, seconds: float) -> None:
-        """Extend all deadlines after this process stalled, since clients could not renew meanwhile."""
+        """Postpone every lease's expiry by ``seconds``.
+
+        It is called after this process has stalled for that long, since clients could not renew meanwhile.
+        """
         for lease in self._leases.values():
             lease.deadline += seconds
 

@@ -25,5 +25,8 @@ class FileLog(SegmentLog):
 def local_engine(
     directory: Path, clock: Clock, options: EngineOptions | None = None, files: FileOptions | None = None
 ) -> EmbeddedEngine:
-    """Return an embedded ``Engine`` and ``Component`` with its log in ``directory``, which is created if missing."""
+    """Return an embedded store engine, not yet started, with its log in ``directory``, which is created if missing.
+
+    ``options`` tunes the engine, and ``files`` the log's segment files, such as their durability.
+    """
     return EmbeddedEngine(FileLog(directory, files), clock, options, scratch=directory)

@@ -125,7 +125,10 @@ class Log(Protocol):
     def size(self) -> LogSize: ...
 
     def commit(self, batch: LogBatch) -> LogSize:
-        """Write a batch and block until it is durable. If it raises, none of the batch counts as written."""
+        """Write a batch, block until it is durable, and return the log's new size.
+
+        If it raises, none of the batch counts as written.
+        """
         ...
 
     @property
@@ -134,15 +137,25 @@ class Log(Protocol):
         ...
 
     def begin(self, batch: LogBatch) -> bool:
-        """Start an asynchronous commit, or return False if ``commit`` is needed. Never call it during ``commit``."""
+        """Start committing ``batch`` with asynchronous I/O, and return whether the write was started.
+
+        After True, call ``finish`` once the descriptor ``begun`` is readable. After False, use the blocking ``commit``
+        instead. Never call it while ``commit`` is running.
+        """
         ...
 
     def finish(self) -> LogSize:
-        """Complete an asynchronous commit. If it raises, none of the batch counts as written."""
+        """Complete the asynchronous commit that ``begin`` started, and return the log's new size.
+
+        If it raises, none of the batch counts as written.
+        """
         ...
 
     def acknowledged(self) -> None:
-        """Record that the last commit is being acknowledged. Called before the next commit completes."""
+        """Record that the last commit is being acknowledged to its writers, so that recovery can detect its loss.
+
+        It is called before the next commit completes.
+        """
         ...
 
     @property

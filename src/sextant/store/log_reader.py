@@ -104,7 +104,10 @@ def _opened(path: Path) -> list[Segment]:
 
 
 def _grown(segment: Segment) -> Iterator[Frame]:
-    """Yield the frames of an unsealed segment."""
+    """Yield the frames of a log segment that a running store may still be appending to.
+
+    Raises CorruptLogError if an unreadable frame is followed by a valid one.
+    """
     start, number = HEADER_BYTES, segment.header.first
     while True:
         # looked for first: a later write is begun when this one is whole, though with relaxed durability not on the

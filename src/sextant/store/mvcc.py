@@ -238,7 +238,11 @@ class State:
             self._forget_oldest()
 
     def load(self, kv: KeyValue, sub: int, *, is_delete: bool) -> None:
-        """Load a row from before the compacted revision at startup. It updates the live keys but adds no history."""
+        """Load a log row from before the compacted revision at startup, updating the live keys but adding no history.
+
+        ``sub`` is the row's position within its revision. With ``is_delete``, the row is a tombstone for the key of
+        ``kv``.
+        """
         replaced = self.current.get(kv.key)
         if replaced is not None:
             self.garbage.add(kv.mod_revision, row_id(replaced.mod_revision, self._subs.pop(kv.key, 0)))

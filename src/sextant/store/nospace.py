@@ -12,7 +12,10 @@ ENOUGH_BYTES: Final = 4 << 20
 
 
 async def disarm_when_there_is_room(clock: Clock, directory: Path, alarms: set[Alarm]) -> None:
-    """Clear the ``NOSPACE`` alarm once the disk has space again. For alarms raised by a full disk, not by the quota."""
+    """Remove ``NOSPACE`` from the set ``alarms`` once the disk that holds ``directory`` has space again.
+
+    It polls until then. Use it for an alarm raised by a full disk, not by the quota.
+    """
     while Alarm.NOSPACE in alarms:
         await clock.sleep(LOOK_SECONDS)
         disk = shutil.disk_usage(directory)

@@ -42,7 +42,7 @@ class Puts:
         self._check = check
 
     def _is_clear(self, request: PutRequest) -> bool:
-        """Quick test that a put is allowed. If it fails, ``check`` finds the reason, if any."""
+        """Whether a put is certainly allowed, by a quick test. After False, the full validation must decide."""
         key, value, _, _, ignore_value, ignore_lease = request
         size = len(key) + len(value)
         return (
@@ -54,7 +54,10 @@ class Puts:
         )
 
     def begin(self, request: PutRequest, settle: Settle) -> PutResponse:
-        """Evaluate and queue a put. ``settle`` is called in a later loop iteration, once it has committed."""
+        """Evaluate and queue a put, and return the response that it will have once committed.
+
+        ``settle`` is called in a later event loop iteration, with None if the put is durable, or else with the error.
+        """
         if not self._is_clear(request):
             self._check(request)
         response, commit = evaluate_put(self._pending, request, self._can_attach)

@@ -18,7 +18,10 @@ _SORT_KEYS: Final[dict[SortTarget, Callable[[KeyValue], Any]]] = {
 
 
 def bounds(keys: list[bytes], key: bytes, range_end: bytes) -> tuple[int, int]:
-    """Return the slice of sorted ``keys`` in a range; empty if the range ends before it starts."""
+    """Return the start and end index of the slice of sorted ``keys`` from ``key`` up to ``range_end``, exclusive.
+
+    The indexes are equal if the range ends before it starts.
+    """
     low = bisect_left(keys, key)
     high = len(keys) if range_end == TO_THE_END else bisect_left(keys, range_end, low)
     return low, high

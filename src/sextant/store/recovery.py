@@ -14,7 +14,10 @@ Booted = tuple[State, list[tuple[int, int]], Mapping[str, int], dict[str, bytes]
 
 
 def boot(log: Log, limits: HistoryLimits) -> Booted:
-    """Open a log and recover the store's state from it. If reading fails, the log is closed again."""
+    """Open ``log`` and recover the store's state: the MVCC state, the leases, the metadata and the named documents.
+
+    ``limits`` bounds the history kept in memory. If reading fails, the log is closed again.
+    """
     log.open()
     try:
         meta = log.meta()
@@ -26,9 +29,10 @@ def boot(log: Log, limits: HistoryLimits) -> Booted:
 
 
 def load_state(rows: Iterable[Row], compact_revision: int, limits: HistoryLimits) -> State:
-    """Replay ``rows``, which must be in id order.
+    """Rebuild the in-memory MVCC state from the log's ``rows``, which must be in id order.
 
-    Python's garbage collector is paused meanwhile; it would spend a third of the time on objects that all survive.
+    Rows before ``compact_revision`` add no history, and ``limits`` bounds the history that is kept. Python's garbage
+    collector is paused meanwhile; it would spend a third of the time on objects that all survive.
 
     Raises:
         CorruptLogError: a revision after the compacted one, or part of one, is missing.

@@ -67,7 +67,7 @@ class StoreServer:
             raise
 
     def _host_guard(self) -> HostGuard | None:
-        """Return the Host header guard, or None if the server advertises a name that is not local."""
+        """Return the Host and Origin check against DNS rebinding, or None if the server advertises a non-local name."""
         if not all(is_local_host(urlsplit(url).netloc or "localhost") for url in self._advertised):
             return None
         origins = self._origins
@@ -105,7 +105,10 @@ class StoreServer:
 
 
 def _requests(streams: Services) -> list[str]:
-    """Return etcd's client request metric. The client's API version is not tracked."""
+    """Return etcd's metric of client requests, unary and streaming, as lines of the Prometheus text format.
+
+    The counts come from the gRPC services ``streams``. The client's API version is not tracked.
+    """
     started = [line for line in streams.exposition() if line.startswith("grpc_server_started_total{")]
     counts = {"stream": 0, "unary": 0}
     for line in started:

@@ -143,7 +143,7 @@ def is_etcd_database(path: Path) -> bool:
 
 
 def make_log(contents: Contents, path: Path) -> None:
-    """Create a new store log by writing ``contents`` as its first segment, at ``path``.
+    """Create a new store log by writing ``contents`` as its first segment, the file ``path``.
 
     Raises:
         CorruptLogError: changes are missing from ``contents``.

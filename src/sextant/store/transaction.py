@@ -73,7 +73,10 @@ class Pending:
             self.keys[kv[0]] = (revision, kv if kind is _PUT else None)
 
     def settle(self, commits: Sequence[Commit]) -> None:
-        """Make the oldest transactions visible once they are durable. Later writes to the same keys stay pending."""
+        """Apply ``commits``, the oldest pending transactions, to the visible state now that they are durable.
+
+        Later writes to the same keys stay pending.
+        """
         apply, keys = self.state.apply, self.keys
         for commit in commits:
             apply(commit)
@@ -92,7 +95,11 @@ def _overlay(
     key: bytes,
     range_end: bytes,
 ) -> list[KeyValue]:
-    """Return the live keys of a range, merging the base keys ``names`` with the uncommitted writes in ``over``."""
+    """Return the live KeyValues from ``key`` to ``range_end``, in key order, taking uncommitted writes into account.
+
+    ``names`` are the range's sorted keys without those writes, and ``over`` the keys that they touch. ``get`` returns a
+    key's latest KeyValue, or None if it is deleted.
+    """
     added = {name for name in over if is_in_range(name, key, range_end)} if over else set()
     if added:
         names = sorted(added.union(names))
@@ -101,7 +108,11 @@ def _overlay(
 
 
 def evaluate_put(pending: Pending, request: PutRequest, has_lease: Callable[[int], bool]) -> tuple[PutResponse, Commit]:
-    """Evaluate a plain put. This is the fast path for the most frequent write."""
+    """Evaluate a put outside a transaction against the ``pending`` state, without changing that state.
+
+    Returns the response and the revision to commit. ``has_lease`` tells whether a lease id exists. This is the fast
+    path for the most frequent write.
+    """
     # there etcd looks for the lease first
     key, _, lease, prev_kv, ignore_value, ignore_lease = request
     if lease and not has_lease(lease):
@@ -115,7 +126,10 @@ def evaluate_put(pending: Pending, request: PutRequest, has_lease: Callable[[int
 
 
 def _replacing(previous: KeyValue | None, request: PutRequest, revision: int) -> KeyValue:
-    """Return the KeyValue that a put creates, given the key's ``previous`` one."""
+    """Return the KeyValue that a put creates at ``revision``.
+
+    ``previous`` is the key's last one, or None for a new key.
+    """
     key, value, lease, _, ignore_value, ignore_lease = request
     if previous is None:
         return _key_value((key, value, revision, revision, 1, lease))
@@ -181,7 +195,10 @@ class Evaluation:
     # deciding, on the state before
 
     def _decide(self, request: TxnRequest, path: dict[int, bool]) -> list[Operation]:
-        """Evaluate the compares of a transaction and its nested ones; return the operations of the chosen branches."""
+        """Evaluate the compares of a transaction and its nested ones; return the operations of the chosen branches.
+
+        Whether each transaction's compares succeeded is recorded in ``path``, under the ``id()`` of its request.
+        """
         path[id(request)] = all(self._holds(compare) for compare in request.compare)
         chosen: list[Operation] = []
         for operation in _branch(request, path):
@@ -270,7 +287,10 @@ class Evaluation:
 
 
 def delete_all(pending: Pending, kvs: Sequence[KeyValue]) -> list[Commit]:
-    """Delete live keys in as few revisions as possible, and add the deletions to the pending state."""
+    """Delete the live keys ``kvs`` in as few revisions as possible, and return one ``Commit`` for each revision.
+
+    The deletions are also added to the ``pending`` state.
+    """
     commits = []
     for start in range(0, len(kvs), MAX_SUB):
         revision = pending.revision + 1
@@ -296,7 +316,7 @@ def writes_of(request: TxnRequest) -> list[PutRequest | DeleteRangeRequest]:
 
 
 def ranges_before(request: TxnRequest, revision: int) -> list[RangeRequest]:
-    """Return the range requests that read at a revision older than ``revision``."""
+    """Return the range requests in a transaction, including nested ones, that read at a revision below ``revision``."""
     found: list[RangeRequest] = []
     for operation in (*request.success, *request.failure):
         if isinstance(operation, TxnRequest):

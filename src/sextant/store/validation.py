@@ -47,8 +47,9 @@ def check_put(request: PutRequest) -> None:
 def check_txn(request: TxnRequest, max_ops: int) -> None:
     """Validate the sizes and keys of a transaction and its nested ones, and that no key is written twice.
 
-    Stricter than etcd in two ways: a put inside an open-ended delete range is rejected, and the total number of
-    operations in nested transactions is bounded.
+    ``max_ops`` limits the compares and the operations of each branch, like etcd's ``--max-txn-ops``. It is stricter
+    than etcd in two ways: a put inside an open-ended delete range is rejected, and the total number of operations in
+    nested transactions is bounded.
     """
     if _check_ops(request, max_ops) > MAX_NESTED_OPS:
         raise RefusedError(Reason.TOO_MANY_OPS)
@@ -82,7 +83,10 @@ class _Writes:
     deletes: KeyRanges = field(default_factory=KeyRanges)
 
     def add_puts(self, keys: set[bytes], allowed: AbstractSet[bytes] = frozenset()) -> None:
-        """Add put keys. Those in ``allowed`` may already be present, from a mutually exclusive branch."""
+        """Add ``keys`` to the keys that are put; raise etcd's duplicate key error if one is already put or deleted.
+
+        Keys in ``allowed`` may be put again, because their other put is in a mutually exclusive branch.
+        """
         if (self.puts & keys) - allowed or any(self.deletes.contains(key) for key in keys):
             raise RefusedError(Reason.DUPLICATE_KEY)
         self.puts |= keys

@@ -109,7 +109,7 @@ class WatchRegistry:
                 watch.tick_progress()
 
     def close(self, error: WatchClosedError) -> None:
-        """Close every watch after it has delivered its pending events, and reject new watches."""
+        """Close every watch with ``error`` after it has delivered its pending events, and reject new watches."""
         self._closed = error
         for group in list(self._groups.values()):
             for watch in list(group):
@@ -197,9 +197,12 @@ class StoreWatch:
     # called by the hub
 
     def offer(self, batch: WatchBatch, first_revision: int, size: int) -> None:
-        """Queue a batch of events that starts at ``first_revision``.
+        """Deliver or queue a batch of new events whose first revision is ``first_revision``.
 
-        If the queue is full, the watch becomes unsynced.
+        An unsynced watch ignores it.
+
+        ``size`` is the batch's size in bytes. If there is no room, the watch becomes unsynced and must catch up from
+        history.
         """
         if not self._is_synced:
             return
@@ -254,7 +257,9 @@ class StoreWatch:
     # catching up
 
     async def catch_up(self) -> WatchBatch | None:
-        """Catch up by one slice of history and return its events, if any. Reaching the end syncs the watch atomically.
+        """Read the next slice of history for an unsynced watch, and return its events, or None if it has none.
+
+        When the slice reaches the current revision, the watch becomes synced in the same step, so no event is missed.
 
         Raises:
             CompactedError: the next revision has been compacted; the caller must cancel the watch.
@@ -314,9 +319,10 @@ class StoreWatch:
 
 
 def select(interest: Interest, commit: Commit, compact_revision: int) -> list[Event]:
-    """Return the events of ``commit`` that match a watch's key range and filters, given as ``interest``.
+    """Return the events of ``commit`` that match a watch's key range and filters.
 
-    A previous value replaced at or before the compacted revision is always omitted.
+    ``interest`` is the watch's key, range end, and its no-put, no-delete and prev_kv options. Previous values are
+    always omitted from a commit at or before ``compact_revision``, since compaction has discarded them.
     """
     key, range_end, no_put, no_delete, wants_previous = interest
     keeps_previous = wants_previous and commit.revision > compact_revision

@@ -70,7 +70,7 @@ class BackgroundCluster:
         return self._run(_apply(self._cluster.client(), [obj for manifest in manifests for obj in _objects(manifest)]))
 
     def start(self, operator: "Operator") -> "RunningOperator":
-        """Install an operator's definitions and run it until the cluster ends. Returns once it is idle."""
+        """Install an operator's CRDs and run it until the cluster ends. Returns a handle to it once it is idle."""
         running: RunningOperator = import_module("sextant.testing.operator").RunningOperator(
             operator, self._cluster.client(), self._run
         )

@@ -44,7 +44,7 @@ class RunningCollector:
         self.sinks = sinks
 
     def component(self, kind: str, id_: str) -> object:
-        """Return the ``receiver``, ``exporter`` or other component of that id."""
+        """Return the running component with the id ``id_`` and the ``kind``, such as ``receiver`` or ``exporter``."""
         assert self.service.collector is not None
         members = self.service.collector.pipelines.members
         return next(member.component for node, member in members.items() if (node.kind, node.id) == (kind, id_))
@@ -57,7 +57,11 @@ class RunningCollector:
 
 @asynccontextmanager
 async def collector(*documents: str, is_measured: bool = False) -> AsyncIterator[RunningCollector]:
-    """Run a collector configured by these YAML documents or URIs such as ``file:/path``."""
+    """Run a collector during the block, configured by YAML ``documents`` or URIs such as ``file:/path``.
+
+    The exporter type ``sink`` is available and records what it receives. Self-metrics of the collector are turned off
+    unless ``is_measured``.
+    """
     sinks: dict[str, SinkExporter] = {}
 
     def build(config: NoConfig, settings: Settings) -> SinkExporter:

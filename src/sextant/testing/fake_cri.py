@@ -107,7 +107,10 @@ class FakeRuntime:
         return [container for container in self.containers.values() if container.name == name]
 
     def exit(self, container: FakeContainer, code: int, reason: str = "") -> None:
-        """End a container run as if its process had exited."""
+        """End a container run as if its process had exited with ``code``.
+
+        ``reason`` defaults to "Completed" for code 0, and to "Error" otherwise.
+        """
         container.state, container.exit_code = "CONTAINER_EXITED", code
         container.finished = self._now()
         container.reason = reason or ("Completed" if code == 0 else "Error")
@@ -145,7 +148,7 @@ class FakeRuntime:
         return answer
 
     def _pod_of(self, body: JSONObject) -> str:
-        """The name of the pod that a call is about, "" if it is about none."""
+        """Return the name of the pod that the CRI request ``body`` concerns, or "" if it concerns none."""
         if container := self.containers.get(body.get("containerId") or ""):
             body = {"podSandboxId": container.sandbox}
         if box := self.sandboxes.get(body.get("podSandboxId") or ""):

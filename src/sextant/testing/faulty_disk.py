@@ -197,7 +197,11 @@ class FaultyDisk:
 
     @contextmanager
     def _operation(self, *, needs_space: bool = False, is_write: bool = False) -> Iterator[bool]:
-        """Count an operation and inject its fault, or run it exclusively. Yields whether to make it a short write."""
+        """Wrap one disk operation: count it, and raise its injected error or run the block under the disk's lock.
+
+        Yields whether the block must make a short write, which applies only if ``is_write``. ``needs_space`` tells
+        whether a full disk would fail the operation.
+        """
         with self._lock:
             self.operations += 1
             kind = self._failure(needs_space=needs_space, is_write=is_write)

@@ -37,7 +37,11 @@ class RunningApiServer:
 
 
 def flags_for(pki: ClusterPKI, port: int, etcd_url: str) -> list[str]:
-    """Return kube-apiserver flags that enable RBAC and the aggregation layer, and admit pods without controllers."""
+    """Return kube-apiserver flags that enable RBAC and the aggregation layer, and admit pods without controllers.
+
+    The server listens on the loopback ``port`` and stores its data at ``etcd_url``. Its certificates come from ``pki``,
+    and are created if missing.
+    """
     pki.ensure()
     serving, proxy = pki.server(), pki.front_proxy_client()
     flags = {
@@ -74,7 +78,10 @@ def admin_kubeconfig(pki: ClusterPKI, port: int) -> kubeconfig.Kubeconfig:
 
 @contextlib.asynccontextmanager
 async def started(commands: Commands, directory: Path, *flags: str) -> AsyncIterator[RunningApiServer]:
-    """Run etcd and kube-apiserver for the duration of the block, with data, keys and logs in ``directory``."""
+    """Run etcd and kube-apiserver for the duration of the block, with data, keys and logs in ``directory``.
+
+    ``commands`` holds the command lines that start the two programs.
+    """
     clock, port = SystemClock(), free_port()
     pki, (url, peers) = ClusterPKI(directory / "pki", clock), (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     serving = [*commands.kube_apiserver, *flags_for(pki, port, url), *flags]

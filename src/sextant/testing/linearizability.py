@@ -75,9 +75,10 @@ class Verdict(NamedTuple):
 def check_history(
     calls: Sequence[Call], base: Model | None = None, given: Mapping[int, Sequence[Event]] | None = None
 ) -> Verdict:
-    """Check that a history is linearizable, starting from the state ``base`` (by default the empty store).
+    """Check that the history ``calls`` is linearizable, and return a summary of it.
 
-    ``given`` holds revisions not caused by a request, such as lease expiries.
+    ``base`` is the initial state, by default the empty store. ``given`` maps the revisions that no request caused, such
+    as lease expiries, to their events.
 
     Raises:
         NotLinearizableError: names the first request, in revision order, that cannot be explained.
@@ -162,7 +163,10 @@ class _Search:
         return revision in self._writes or revision in self._given
 
     def _follow(self, model: Model) -> bool:
-        """Advance the model to the next revision, whose cause is known from a response or was given."""
+        """Advance ``model`` by one revision whose cause is known: an answered write, or events given by the caller.
+
+        Returns whether the model agrees with the responses at that revision.
+        """
         revision = model.revision + 1
         call = self._writes.get(revision)
         if call is None:
@@ -238,7 +242,10 @@ def _floors(calls: Sequence[Call]) -> dict[Call, int]:
 
 
 def _ceilings(unknown: Sequence[Call], answered: Sequence[Call]) -> list[float]:
-    """Return, for each unanswered request, the latest revision at which it may have taken effect."""
+    """Return, for each unanswered request in ``unknown``, the latest revision at which it may have taken effect.
+
+    The bound comes from the ``answered`` requests made after its server died.
+    """
     later = sorted((call for call in answered if not call.may_be_stale), key=lambda call: call.called, reverse=True)
     deaths = {call.impossible_after for call in unknown if call.impossible_after is not None}
     last: dict[int | None, float] = {None: inf}

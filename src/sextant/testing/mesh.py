@@ -134,9 +134,11 @@ class LocalMesh:
         handler: Handler | None = None,
         tls: ServerTLS | None = None,
     ) -> None:
-        """Add a Service with a workload ``NAME-VERSION`` for each version.
+        """Add a Service on ``port`` with a workload ``NAME-VERSION`` for each version, by default ``v1``.
 
-        Mesh policies are enforced on its workloads only with ``sidecar``.
+        ``protocol`` is the port's name, from which the mesh infers its protocol. The workloads echo requests unless an
+        HTTP ``handler`` is given, and serve TLS with ``tls``. With ``sidecar``, each gets an Envoy sidecar, without
+        which mesh policies are not enforced on it.
         """
         self._add("Service", name, spec={"selector": {"app": name}, "ports": [{"name": protocol, "port": port}]})
         for version in versions or ("v1",):
@@ -214,7 +216,10 @@ class LocalMesh:
         method: str = "GET",
         tls: ClientTLS | None = None,
     ) -> Answer:
-        """Send a request through the gateway ``source``, or else from the sidecar of the app of that name."""
+        """Send a request through the mesh and return the response.
+
+        ``source`` names a gateway to send it to, or else a client app, whose sidecar is started on first use.
+        """
         parts = urlsplit(url)
         if source not in self._proxies:
             await self._proxy(SIDECAR, source, source, {"app": source})
@@ -233,7 +238,10 @@ class LocalMesh:
     def explain(
         self, url: str, headers: Mapping[str, str] | None = None, *, source: str = "client", method: str = "GET"
     ) -> Explanation:
-        """Explain the routing decision for a request that ``get`` has sent."""
+        """Explain how the mesh routes a request to ``url`` from ``source``, a gateway or client app.
+
+        Send the request with ``get`` first.
+        """
         question = RequestToExplain(url, source, self._namespace, method, headers or {})
         return explain(self._world, lambda proxy: snapshot_for(self._world, proxy, self.control.patches), question)
 
@@ -290,7 +298,10 @@ class LocalMesh:
         await self.settle()
 
     async def _is_warm(self, name: str) -> bool:
-        """Whether the proxy has nothing warming and no connections left on a draining listener."""
+        """Whether the Envoy ``name`` has applied its configuration: nothing is warming and no listener is draining.
+
+        A draining listener without connections does not count.
+        """
         if (code := self._proxies[name].returncode) is not None:
             raise MeshError(f"the Envoy of {name} has ended with code {code}")
         admin = HttpClient(f"unix://{self._directory / name}")

@@ -102,7 +102,10 @@ class RunningOperator:
         self._run(self._run_until(self._delays.monotonic() + _QUICK_RETRY_SECONDS, timeout_seconds))
 
     def advance(self, seconds: float, timeout_seconds: float = 60.0) -> None:
-        """Let virtual time pass, running each timer, requeue and retry when it is due."""
+        """Let ``seconds`` of virtual time pass, running each timer, requeue and retry when it is due.
+
+        ``timeout_seconds`` limits the real time spent waiting for the operator to become idle.
+        """
         end = self._delays.monotonic() + seconds
         self._run(self._run_until(end, timeout_seconds))
         self._run(self._delays.advance(end - self._delays.monotonic()))

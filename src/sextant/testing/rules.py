@@ -56,7 +56,10 @@ class Rules:
         self._next = 0
 
     def series(self, name: str, values: str) -> None:
-        """Add an input series, one value per interval, as in ``1x10 _ 0x5``. This may change earlier results.
+        """Add an input series. This may change the results for earlier times.
+
+        ``name`` is the metric with its labels, such as ``up{job="api"}``. ``values`` gives one value per interval in
+        promtool's notation, such as ``1x10 _ 0x5``.
 
         Raises:
             NotationError: the notation is invalid.
@@ -67,7 +70,7 @@ class Rules:
         self._begin()
 
     def _advance(self, at: str) -> float:
-        """Evaluate all rules up to a time and return it in seconds."""
+        """Evaluate all rules up to the simulated time ``at``, such as "5m", and return that time in seconds."""
         until = parse_duration(at)
         if until < (self._next - 1) * self._step:
             self._begin()
@@ -87,7 +90,10 @@ class Rules:
         return until / 1000
 
     def alerts(self, *, at: str, state: str = "firing") -> list[dict[str, str]]:
-        """Return the sorted label sets of the alerts that are in ``state`` at the simulated time ``at``."""
+        """Return the sorted label sets of the alerts in ``state`` ("firing" or "pending") at a simulated time.
+
+        ``at`` is a duration since the start, such as "5m".
+        """
         self._advance(at)
         wanted = AlertState[state.upper()]
         return [
@@ -114,12 +120,12 @@ class Rules:
         ]
 
     def errors(self, *, at: str) -> list[str]:
-        """Return the rule evaluation errors at a time."""
+        """Return the last error of each rule that fails at the simulated time ``at``, a duration such as "5m"."""
         self._advance(at)
         return [rule.status.last_error for group in self._groups for rule in group.rules if rule.status.last_error]
 
     def query(self, expr: str, *, at: str) -> Vector:
-        """Evaluate an instant query over the input series and the rules' output.
+        """Evaluate a PromQL instant query over the input series and the rules' output, at a time ``at`` like "5m".
 
         Raises:
             ParseError: the expression is invalid.

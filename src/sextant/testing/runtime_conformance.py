@@ -53,7 +53,7 @@ def check_content(store: ContentStore) -> None:
 
 
 async def check_differ(differ: Differ, directory: Path) -> None:
-    """Check a differ plug-in. ``directory`` must be empty."""
+    """Check a differ, the plug-in that unpacks image layers. ``directory`` is an empty directory to work in."""
     layer, blob, good, bad = (
         write_layer({"a/b": FileEntry(b"text", 0o4750)}),
         directory / "blob",
@@ -111,9 +111,10 @@ async def check_verifier(verifier: ImageVerifier, allowed: Candidate, refused: C
 
 
 async def check_runtime(config: RuntimeConfig, plugins: Registry, image: Path | str, handler: str = "") -> None:
-    """Check runtime plug-ins by running a pod across a restart of the runtime. Requires root.
+    """Check the runtime plug-ins in ``plugins`` by running a pod across a restart of the runtime. Requires root.
 
-    ``image`` is an archive or a reference to pull, and must contain a shell.
+    ``image`` is the path of an archive or a reference to pull, and must contain a shell. ``handler`` is the pod's CRI
+    runtime handler, "" for the default.
     """
     logs, linux = config.data_dir / "logs", {"securityContext": {"namespaceOptions": {"pid": "CONTAINER"}}}
     pod = {"metadata": {"name": "kit", "uid": "kit"}, "hostname": "kit", "logDirectory": str(logs), "linux": linux}

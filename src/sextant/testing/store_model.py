@@ -72,7 +72,8 @@ def mutates(response: Response) -> bool:
 class Model:
     """A sequential reference model of etcd, used as a test oracle.
 
-    ``past`` supplies older revisions for historical range requests.
+    It starts with the keys ``kvs`` at ``revision``. ``past`` returns all keys as of an older revision, for historical
+    range requests.
     """
 
     def __init__(

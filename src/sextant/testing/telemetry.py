@@ -63,7 +63,11 @@ def settings_for(
     extensions: Mapping[str, Any] | None = None,
     pipeline: str = "traces",
 ) -> Settings:
-    """Return the settings for one component under test. ``instruments`` collects its self-metrics."""
+    """Return the ``Settings`` that the collector would pass to the component ``id_``, such as "batch/2".
+
+    ``instruments`` collects its self-metrics, ``extensions`` holds the extensions that it may look up, by id, and
+    ``pipeline`` is the signal of its pipeline.
+    """
     return Settings(
         ComponentID.parse(id_),
         logging.getLogger(f"sextant.telemetry.{id_}"),
@@ -85,7 +89,7 @@ def counted(instruments: Instruments) -> dict[str, float]:
 
 
 def spans(*names: str, **resource: str) -> Payload:
-    """Return a payload of spans with these names, from a resource with these attributes."""
+    """Return a trace payload with one span for each of ``names``. The keyword arguments are resource attributes."""
     message = trace_pb2.TracesData()
     group = message.resource_spans.add()
     for key, value in resource.items():

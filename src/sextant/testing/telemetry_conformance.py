@@ -54,7 +54,10 @@ class Case:
         return f"{self.section}/{self.id}"
 
     async def check(self, directory: Path, extensions: Mapping[str, Any] | None = None) -> None:
-        """Round-trip the configuration, then create, stop, start and stop the component.
+        """Check that the configuration survives encoding and decoding, then create, stop, start and stop the component.
+
+        ``directory`` is a scratch directory, and ``extensions`` holds the extensions that the component may look up, by
+        id.
 
         Raises:
             AssertionError: the round trip differs, or the component leaks something.

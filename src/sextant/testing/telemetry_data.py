@@ -111,7 +111,10 @@ def resources(given: Payload) -> list[dict[str, Any]]:
 
 
 def configured(kind: str, type_: str, config: str) -> tuple[Any, Any]:
-    """Return a built-in component's factory, and its configuration decoded from the YAML ``config``."""
+    """Return the factory of a built-in collector component, and its configuration decoded from YAML.
+
+    ``kind`` is the component kind, such as receiver, and ``type_`` its type name, such as "otlp".
+    """
     factory = Registry(BUILTIN_FACTORIES).get(kind, type_)
     return factory, decode(as_map(read_document(config)), factory.config)  # type: ignore[attr-defined]
 
@@ -124,7 +127,10 @@ def processor(
     clock: Clock | None = None,
     settings: Settings | None = None,
 ) -> Stage:
-    """Build a built-in processor from its configuration in YAML."""
+    """Build the built-in processor ``type_`` for ``signal`` from its YAML ``config``.
+
+    It passes its output to the consumer ``next_``. Without ``settings``, test settings that use ``clock`` are created.
+    """
     factory, values = configured(PROCESSOR, type_, config)
     given = settings or settings_for(type_, clock=clock, pipeline=signal)
     stage: Stage = factory.create(values, {"signal": signal, "settings": given, "next": next_})
@@ -167,7 +173,10 @@ def connector(
     next_: SinkOutlets,
     settings: Settings | None = None,
 ) -> Stage:
-    """Build a built-in connector from its configuration in YAML."""
+    """Build the built-in connector ``type_`` from its YAML ``config``.
+
+    It consumes the signal ``source`` and emits the signal ``target`` to ``next_``, its downstream pipelines.
+    """
     factory, values = configured(CONNECTOR, type_, config)
     given = {"source": source, "signal": target, "settings": settings or settings_for(type_), "next": next_}
     stage: Stage = factory.create(values, given)
@@ -175,7 +184,7 @@ def connector(
 
 
 def receiver(type_: str, config: str, next_: Mapping[Signal, Consumer], settings: Settings | None = None) -> Any:
-    """Build a built-in receiver from its configuration in YAML."""
+    """Build the built-in receiver ``type_`` from its YAML ``config``. ``next_`` maps each signal to its consumer."""
     factory, values = configured(RECEIVER, type_, config)
     return factory.create(values, {"settings": settings or settings_for(type_), "next": next_})
 

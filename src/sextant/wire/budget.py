@@ -11,9 +11,10 @@ class UploadBudget:
         self._held: dict[object, tuple[int, Callable[[], None]]] = {}
 
     def hold(self, request: object, size: int, evict: Callable[[], None]) -> None:
-        """Record that ``request`` now holds ``size`` bytes, which ``evict`` must free.
+        """Record that the partial request identified by ``request`` now buffers ``size`` bytes.
 
-        A request never evicts itself.
+        If the budget is exceeded, the oldest other requests are evicted. ``evict`` is called if this request is evicted
+        later, and must free its buffer.
         """
         before = self._held.get(request)
         self._free -= size - (before[0] if before else 0)

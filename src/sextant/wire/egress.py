@@ -117,7 +117,7 @@ class AllowList:
         return cls(tuple(endpoints), tuple(paths), tuple(invalid))
 
     def allows_address(self, host: str, address: Address, port: int) -> bool:
-        """Whether an entry covers ``port`` of ``host``, which resolved to ``address``."""
+        """Whether an entry allows connecting to ``port`` of ``host``, by its name or by its resolved IP ``address``."""
         name = host.lower().removesuffix(".")
         return any(
             allowed_port in (None, port) and (allowed == name if isinstance(allowed, str) else address in allowed)
@@ -257,9 +257,10 @@ class EgressPolicy:
             await self._require(lambda allowed: allowed.allows_address(host, address, port), destination, reason)
 
     async def _require(self, covers: Callable[[AllowList], object], destination: str, reason: str) -> AllowList:
-        """Return the first allow-list that covers a destination, or raise ``EgressDeniedError``.
+        """Return the first allow-list for which ``covers`` is true, or raise ``EgressDeniedError``.
 
-        The exemptions are tried last, because using one causes a warning.
+        ``destination`` and ``reason``, why it is denied by default, go into the error. The trusted entries are tried
+        first, then the administrator's list, and the exemptions last, because using one causes a warning.
         """
         if covers(allowed := self.trusted) or covers(allowed := await self.allow_list()):
             return allowed

@@ -19,7 +19,11 @@ VALID = timedelta(days=365)
 def make_certificate(
     certificate: Path, key: Path, hosts: Iterable[str], now: float, *, owner: str = "etcd", valid: timedelta = VALID
 ) -> None:
-    """Write a key and a self-signed certificate for ``hosts``. Existing files are kept."""
+    """Write a self-signed server certificate for ``hosts`` and its key, as PEM, unless both files exist.
+
+    ``certificate`` and ``key`` are the paths. The certificate is valid from the Unix time ``now`` for the duration
+    ``valid``, and has ``owner`` as its organization.
+    """
     if certificate.is_file() and key.is_file():
         return
     certificate.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

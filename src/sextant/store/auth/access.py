@@ -44,7 +44,7 @@ class AuthStore:
         return self.directory.is_enabled
 
     def replace(self, directory: UsersAndRoles) -> None:
-        """Switch to a new set of users and roles.
+        """Switch to ``directory``, a new set of users and roles.
 
         Tokens of deleted users and of users with a new password are revoked.
         """
@@ -114,7 +114,11 @@ class AuthStore:
             raise RefusedError(Reason.PERMISSION_DENIED)
 
     def require_admin_or(self, caller: Caller, is_own: Callable[[str], bool]) -> None:
-        """Require that the caller is an administrator, or that ``is_own`` returns True for the caller's user name."""
+        """Authorize a request that an administrator may make for anyone, and other users only for themselves.
+
+        ``is_own`` gets the caller's user name and returns whether the request concerns that user. Nothing is checked
+        while authentication is disabled.
+        """
         if self.is_enabled:
             name = self.name_of(caller)
             if not (name and is_own(name)):
@@ -123,9 +127,10 @@ class AuthStore:
     def require_operation(
         self, caller: Caller, request: Operation, keys_of_lease: Callable[[int], Iterable[bytes]]
     ) -> None:
-        """Check the caller's permission for every key that ``request`` reads or writes.
+        """Check the caller's permission for every key that ``request`` reads or writes, and raise if one is missing.
 
-        To attach a key to a lease, the caller also needs write permission for the lease's other keys.
+        To attach a key to a lease, the caller also needs write permission for the lease's other keys, which
+        ``keys_of_lease`` returns for a lease id.
         """
         if self.is_enabled:
             self._require(self.name_of(caller), request, keys_of_lease)

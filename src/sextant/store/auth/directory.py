@@ -198,7 +198,10 @@ def hash_password(password: str) -> bytes:
 
 
 def is_password(password: str, kept: bytes) -> bool:
-    """Whether the password matches the hash ``kept``. As slow as ``hash_password``."""
+    """Whether ``password`` matches the stored password hash ``kept``.
+
+    It takes tens of milliseconds, so do not call it on the event loop.
+    """
     data = password.encode()
     if kept.startswith(b"$2"):
         return bcrypt.checkpw(data[:MAX_PASSWORD_BYTES], kept)

@@ -22,9 +22,9 @@ _EMPTY_BUCKET: Final = BUCKET.pack(0, 0) + PAGE.pack(0, LEAF, 0, 0)
 
 
 def write_database(file: BinaryIO, buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> None:
-    """Write named buckets, each a sorted sequence of keys and values, to an empty file.
+    """Write a bbolt database to the empty ``file``. ``buckets`` maps each name to its sorted keys and values.
 
-    Memory use is about one key in forty; values are not retained.
+    Only about one key in forty is held in memory, and no values.
     """
     pages = _Pages(file)
     pages.add(FREELIST, 0, b"")
@@ -45,7 +45,11 @@ class _Pages:
         file.seek(self.end * PAGE_BYTES)
 
     def add(self, kind: int, count: int, content: bytes) -> int:
-        """Write a page, with overflow pages if needed, and return its page id."""
+        """Write a bbolt page, with overflow pages if needed, and return its page id.
+
+        ``kind`` is the page type flag, ``count`` the number of elements, and ``content`` the bytes after the page
+        header.
+        """
         number = self.end
         self.end += -(-(PAGE.size + len(content)) // PAGE_BYTES)
         overflow = self.end - number - 1
@@ -73,7 +77,10 @@ def _write_bucket(pages: _Pages, items: Iterable[tuple[bytes, bytes]]) -> bytes:
 
 
 def _write_leaf(pages: _Pages, items: list[tuple[bytes, bytes]], flags: int = 0) -> tuple[bytes, int]:
-    """Write a leaf page and return its first key and its page id."""
+    """Write the key-value pairs ``items`` as a leaf page, and return its first key and its page id.
+
+    ``flags`` is set on every element; it tells whether the values are buckets.
+    """
     elements: list[bytes] = []
     content: list[bytes] = []
     place = len(items) * LEAF_ELEMENT.size

@@ -40,7 +40,10 @@ class Appender:
         self._page = os.pread(file.descriptor, end % PAGE_BYTES, end - end % PAGE_BYTES)
 
     def write(self, frame: bytearray, *, durably: bool) -> None:
-        """Write a frame to the page cache and, if ``durably``, to the disk."""
+        """Append an encoded log frame to the segment file, blocking until it is written.
+
+        With ``durably``, it is on the disk on return (RWF_DSYNC); otherwise it may be only in the page cache.
+        """
         end = self.end + len(frame)
         self.reach(end)
         padding = _ZEROS[: max(min(-end % PAGE_BYTES, self.room - end), 0)]
@@ -50,7 +53,10 @@ class Appender:
         self.wrote(frame)
 
     def begin(self, writer: DurableWriter, frame: bytearray) -> bool:
-        """Start an asynchronous write of a frame, or return False if that would block. Call ``wrote`` on completion."""
+        """Start appending ``frame`` with the asynchronous I/O ``writer``, and return whether the write was started.
+
+        False means that it would block, and nothing was written. After True, call ``wrote`` when the write completes.
+        """
         is_quick = self._direct is not None and self.end + len(frame) + PAGE_BYTES <= self.room
         if self._direct is None or not is_quick or len(frame) + 2 * PAGE_BYTES > writer.most_bytes:
             return False
@@ -74,7 +80,10 @@ class Appender:
         return self.room < self.end + 2 * self._written
 
     def prepare(self, limit: int) -> None:
-        """Preallocate file space while idle, in proportion to recent writes. No frame starts at or after ``limit``."""
+        """Preallocate space in the segment file while idle, in proportion to recent writes.
+
+        ``limit`` is the file offset at which the segment is full. At most one frame's worth is allocated beyond it.
+        """
         # space that was only reserved costs next to nothing
         frames = 32 if self._is_large else 4
         ahead = max(frames * self._written, self.end // 2)
@@ -123,9 +132,9 @@ class Appender:
 def settle_tail(newest: Segment, last: Frame) -> int:
     """Make the log's tail durable during recovery, and return the segment file's new size.
 
-    The last frame (with relaxed durability, every frame) is rewritten and the rest of the file is zeroed. After a
-    failed fsync, frames may exist only in the page cache. Data that is served must be on disk, and data that is not
-    served must never reappear.
+    ``newest`` is the log's last segment and ``last`` its last valid frame. That frame (with relaxed durability, every
+    frame) is rewritten and the rest of the file is zeroed, because after a failed fsync, frames may exist only in the
+    page cache. Data that is served must be on disk, and data that is not served must never reappear.
     """
     start = HEADER_BYTES if newest.header.is_relaxed else last.start
     content = os.pread(newest.file.descriptor, last.end - start, start)

@@ -38,7 +38,11 @@ class SegmentView(NamedTuple):
 
 
 def view_of(segment: Segment, forgets: int = NO_ROW) -> SegmentView:
-    """Take a point-in-time view of ``segment``. It must be quick, because it blocks the writer."""
+    """Take a point-in-time view of the live rows of ``segment``, as input to defragmentation.
+
+    Obsolete tombstones with a row id below ``forgets`` are left out. The call must be quick, because it blocks the
+    log's writer.
+    """
     return SegmentView(segment, segment.size, segment.needed(), forgets)
 
 
@@ -61,7 +65,7 @@ class SealedSegmentWriter:
             self.flush()
 
     def flush(self, change: bytes = b"") -> None:
-        """Write the added rows and a metadata change as one frame."""
+        """Write the rows added since the last flush as one log frame, with the encoded metadata ``change``, if any."""
         frame = encode_frame(self._header.salt, self._number, self._rows, change)
         write_all(self._file, [frame], self._end)
         self._number += 1
@@ -69,7 +73,11 @@ class SealedSegmentWriter:
         self._rows, self._bytes = [], 0
 
     def seal(self, following: int | None = None) -> None:
-        """Finish and sync the file. ``following`` is the log's next frame number, if frames were dropped."""
+        """Finish the segment: write the remaining rows and the final header, and fsync the file.
+
+        ``following`` is the number of the first frame after this segment. Pass it if frames were dropped; None
+        continues this segment's own numbering.
+        """
         if self._rows:
             self.flush()
         header = self._header._replace(end=self._end, next=self._number if following is None else following)
@@ -78,9 +86,10 @@ class SealedSegmentWriter:
 
 
 def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path) -> Segment:
-    """Merge the live rows of adjacent segments into a new segment at ``path``, and return it with its rows indexed.
+    """Merge the live rows of the adjacent segments ``parts`` into a new segment at ``path``, and return it indexed.
 
-    ``following`` is the log's next frame number. All obsolete rows with ids below ``swept`` have been dropped.
+    ``following`` is the number of the first frame after the parts. ``swept`` goes into the new header: the row id below
+    which all obsolete rows have been dropped.
     """
     first = parts[0].segment.header
     target = SealedSegmentWriter(
@@ -102,9 +111,10 @@ def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path
 def write_all(
     file: OpenFile, pieces: Sequence[bytes | bytearray | memoryview], at: int, *, durably: bool = False
 ) -> None:
-    """Write all ``pieces`` at offset ``at``.
+    """Write the byte strings ``pieces`` consecutively to ``file``, starting at offset ``at``.
 
-    A short write is retried, since only the next attempt reports its cause.
+    With ``durably``, they are on the disk on return (RWF_DSYNC); otherwise they may be only in the page cache. A short
+    write is continued, since only the next attempt reports its cause, such as a full disk.
     """
     left = sum(map(len, pieces))
     flags = os.RWF_DSYNC if durably else 0

@@ -50,9 +50,9 @@ def encode_frame(salt: int, number: int, rows: Sequence[Row], change: bytes = b"
 
 
 def decode_head(head: bytes, salt: int) -> tuple[int, int, int, int] | None:
-    """Decode a frame header into checksum, body length, row count and frame number.
+    """Decode a log frame's header into checksum, body length, row count and frame number.
 
-    Returns None if the header is incomplete or does not have this segment's salt.
+    Returns None if ``head`` is incomplete or lacks ``salt``, the random number that marks the frames of one segment.
     """
     if len(head) < HEAD_BYTES:
         return None

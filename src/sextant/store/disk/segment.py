@@ -55,7 +55,7 @@ class Header(NamedTuple):
     """
 
     def has_replaced(self, later: "Header") -> bool:
-        """Whether this segment is the result of a merge that included ``later``."""
+        """Whether this segment replaces the segment with the header ``later``, because a merge has combined them."""
         return self.first < later.first < self.next
 
     def encode(self) -> bytes:
@@ -142,7 +142,10 @@ class Segment:
         self.live_bytes += sum(sizes)
 
     def drop(self, rows: Sequence[int]) -> None:
-        """Mark as obsolete those of the sorted ``rows`` that are in this segment."""
+        """Mark rows as obsolete in the segment's index.
+
+        ``rows`` holds sorted row ids; those of other segments are ignored.
+        """
         if not self._rows:
             return
         for row in rows[bisect_left(rows, self._rows[0]) : bisect_right(rows, self._rows[-1])]:
@@ -156,16 +159,19 @@ class Segment:
         return self._sizes[:]
 
     def dropped(self, needed: "array[int]") -> list[int]:
-        """Return the ids of the obsolete rows: those whose size in ``needed`` is 0."""
+        """Return the ids of the segment's obsolete rows.
+
+        ``needed`` holds the size of each of the segment's rows, in order, with 0 for an obsolete one.
+        """
         return [row for row, size in zip(self._rows, needed, strict=False) if not size]
 
     def start_of(self, row: int) -> int:
-        """Return the file offset of the frame from which to read ``row``, or the next row after it."""
+        """Return the file offset of the frame at which to start scanning for row ids from ``row`` on."""
         at = bisect_right(self._frame_rows, row)
         return self._frame_starts[at - 1] if at else HEADER_BYTES
 
     def verified(self, end: int, start: int = HEADER_BYTES) -> Iterator[Frame]:
-        """Yield the frames from ``start`` up to ``end``.
+        """Yield the segment's frames between the file offsets ``start`` and ``end``, all of which must be intact.
 
         Raises:
             CorruptLogError: the range holds anything but valid frames.
@@ -194,9 +200,10 @@ class Segment:
             start = frame.end
 
     def has_frame_after(self, place: int, number: int) -> bool:
-        """Whether a valid frame with a number above ``number`` exists after the offset ``place``.
+        """Whether the segment has a valid frame numbered above ``number`` after the file offset ``place``.
 
-        ``place`` is where frame ``number`` was expected.
+        ``place`` is where frame ``number`` was expected but could not be read. A later frame shows that this is
+        corruption, not a torn last write.
         """
         salt, rest = self.header.salt.to_bytes(4, "little"), os.pread(self.file.descriptor, self.size - place, place)
         frames = intact_records(
@@ -228,7 +235,10 @@ class Block:
 
 
 def open_segment(path: Path, flags: int = os.O_RDWR) -> Segment:
-    """Open a segment file. An unsealed segment is assumed to extend to the end of the file."""
+    """Open a log segment file with the ``os.open`` ``flags``, and read its header.
+
+    A segment that is not sealed, so that its header records no end, is assumed to extend to the end of the file.
+    """
     file = OpenFile(path, flags)
     header = decode_header(os.pread(file.descriptor, HEADER_BYTES, 0), path)
     size = os.fstat(file.descriptor).st_size

@@ -62,7 +62,11 @@ def upgrade_sqlite(database: Path) -> None:
 
 
 def _refuse_two_stores(database: Path, log: Path, retired: Path) -> None:
-    """Raise if a log exists, unless it is the single sealed, unused segment left by an interrupted upgrade."""
+    """Raise CorruptLogError if upgrading the SQLite ``database`` would overwrite another store.
+
+    That is so if ``retired``, its name after the upgrade, exists, or if a log exists beside it. A single sealed, unused
+    segment at ``log`` is allowed, since an interrupted upgrade leaves one.
+    """
     logs = sorted(log.parent.glob("*.log"))
     if logs and (logs != [log] or not open_segment(log).is_sealed):
         raise CorruptLogError(
@@ -145,7 +149,10 @@ class _Database:
             yield row
 
     def check(self, revision: int) -> None:
-        """After reading everything, raise if the database is missing data."""
+        """Raise CorruptLogError if the database's total checksum or commit mark shows that data is missing.
+
+        Call it after reading everything. ``revision`` is the last revision that was read.
+        """
         if self._meta.get("seal", _UNSEALED) not in (_UNSEALED, self._total % (1 << 62)):
             raise CorruptLogError(f"{self._path}: rows are missing or were changed: the file is damaged")
         mark = self._path.with_name("state.db.mark")

@@ -208,7 +208,7 @@ class SegmentLog:
             )
 
     def _check_tail(self, newest: Segment, end: int) -> None:
-        """Raise if the log is truncated.
+        """Raise CorruptLogError if the last segment ``newest`` has valid frames after the unreadable offset ``end``.
 
         Each frame is synced before the next is written, so a crash can tear only the last, unacknowledged one.
         """
@@ -415,7 +415,10 @@ class SegmentLog:
     # keeping it small
 
     def checkpoint(self) -> bool:
-        """Compact one segment that is less than half live, merging it with neighbours that fit into one file."""
+        """Rewrite one mostly obsolete segment without its obsolete rows, and return whether there was one.
+
+        Adjacent segments that fit into the same file are merged with it.
+        """
         with self._rewriting:
             closed = self._segments[:-1] if self._is_read else []
             wasteful = compaction_candidate(closed, self._swept)
@@ -501,7 +504,7 @@ def translate_disk_full(directory: Path) -> Iterator[None]:
 
 
 def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
-    """Check that a segment is consistent with the segments that precede it in the log.
+    """Check that ``segment`` is consistent with ``before``, the segments that precede it in the log.
 
     Raises:
         CorruptLogError: it belongs to another store, or an earlier segment is a stale copy with deleted rows.
@@ -515,7 +518,12 @@ def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
 
 
 def compaction_candidate(segments: Sequence[Segment], swept: int) -> int | None:
-    """Return the index of a segment worth compacting: half obsolete, or blocking the compaction of others."""
+    """Return the index of a log segment worth rewriting, or None if there is none.
+
+    That is the first one that is more than half obsolete. Otherwise, if tombstones that cannot be dropped yet outweigh
+    the live rows, it is the segment cleaned longest ago, whose obsolete rows keep them needed. ``swept`` is the row id
+    up to which a rewrite would now drop obsolete rows; a segment already cleaned that far is not chosen.
+    """
     for at, segment in enumerate(segments):
         if segment.size - HEADER_BYTES - segment.held_bytes > 2 * segment.live_bytes:
             return at

@@ -21,7 +21,10 @@ class Locks:
         self.unary: dict[str, Unary] = {"v3lockpb.Lock/Lock": self.lock, "v3lockpb.Lock/Unlock": self.unlock}
 
     async def lock(self, caller: Caller, fields: Fields) -> Answer:
-        """Wait until the caller holds the lock. Cancellation removes the caller from the queue."""
+        """Serve the Lock RPC: wait until the caller holds the lock named in the request ``fields``.
+
+        Cancellation removes the caller from the lock's wait queue.
+        """
         key, own, owner, revision = await join(self._api, caller, fields, b"")
         prefix = fields.get("name", b"") + b"/"
         async with _Waiter(self._api, key, own.create_revision):
@@ -50,7 +53,10 @@ class Elections:
         }
 
     async def campaign(self, caller: Caller, fields: Fields) -> Answer:
-        """Wait until the caller is the leader. Cancellation removes the caller from the queue."""
+        """Serve the Campaign RPC: wait until the caller leads the election named in the request ``fields``.
+
+        Cancellation removes the caller from the election's wait queue.
+        """
         name, value = fields.get("name", b""), fields.get("value", b"")
         key, own, _, revision = await join(self._api, caller, fields, value)
         async with _Waiter(self._api, key, own.create_revision):
@@ -114,7 +120,7 @@ class Elections:
             watch.cancel()
 
     async def _changes(self, key: bytes, revision: int) -> AsyncIterator[KeyValue]:
-        """Yield the values of a key until it is deleted."""
+        """Yield each value written to ``key`` from ``revision`` on, until the key is deleted."""
         watch = await self._api.engine.watch(WatchRequest(key, start_revision=revision))
         try:
             while True:
@@ -127,10 +133,10 @@ class Elections:
 
 
 async def join(api: ApiContext, caller: Caller, fields: Fields, value: bytes) -> tuple[bytes, KeyValue, KeyValue, int]:
-    """Add the caller's key to the wait queue of a lock or election.
+    """Add a key with ``value`` to the wait queue of the lock or election named in the request ``fields``.
 
-    Returns the key, its KeyValue, the current owner's KeyValue and the store's revision. A lease is granted if the
-    request has none.
+    Returns the new key, its KeyValue, the current owner's KeyValue and the store's revision. The key is attached to the
+    request's lease, or to a newly granted one if the request has none.
     """
     lease = fields.get("lease", 0)
     if not lease:

@@ -35,13 +35,16 @@ class ApiContext:
 
     @classmethod
     def over(cls, engine: EmbeddedEngine, host: Host, token_seconds: float = TOKEN_SECONDS) -> "ApiContext":
-        """Create the API context for a started engine, loading its stored users and roles."""
+        """Create the API context for a started engine, loading its stored users and roles.
+
+        ``token_seconds`` is the lifetime of auth tokens.
+        """
         stored = engine.documents.get(DOCUMENT)
         access = AuthStore(host.clock, UsersAndRoles.load(stored) if stored else None, token_seconds)
         return cls(engine, access, host, Headers(*engine.identity, RAFT_TERM))
 
     def header(self, revision: int | None = None) -> Fields:
-        """Return a response header's fields, by default with the current revision."""
+        """Return the fields of an etcd ResponseHeader for ``revision``. None means the store's current revision."""
         return {
             "cluster_id": self.headers.cluster_id,
             "member_id": self.headers.member_id,

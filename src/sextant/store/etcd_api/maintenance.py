@@ -86,7 +86,10 @@ class Maintenance:
         }
 
     async def move_leader(self, caller: Caller, fields: Fields) -> Answer:
-        """MoveLeader, which has nothing to do: the only member is already the leader."""
+        """Serve the MoveLeader RPC.
+
+        It succeeds without effect if the target is this member, the only one, else it fails.
+        """
         self._api.access.require_admin(caller)
         if fields.get("targetID", 0) != self._api.headers.member_id:
             raise RefusedError(Reason.BAD_TRANSFEREE)
@@ -107,7 +110,7 @@ class Maintenance:
         return {"header": self._api.header(), "members": [member]}
 
     async def snapshot(self, caller: Caller) -> AsyncGenerator[Fields, None]:
-        """Yield a snapshot and its SHA-256, as etcd's tools expect them."""
+        """Serve the Snapshot RPC: yield responses with the chunks of a store snapshot, followed by its SHA-256."""
         self._api.access.require_admin(caller)
         version = (await self._api.engine.status()).version
         snapshot = await self._api.engine.snapshot()

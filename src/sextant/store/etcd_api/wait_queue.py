@@ -40,16 +40,17 @@ def is_unchanged(key: bytes, create_revision: int) -> Compare:
 
 
 def joining(prefix: bytes, key: bytes, value: bytes, lease: int) -> TxnRequest:
-    """Return the transaction that joins a wait queue.
+    """Return the transaction that joins the wait queue of the lock or election whose keys are under ``prefix``.
 
-    It creates ``key`` if absent, and reads it and the owner's key.
+    It creates the waiter's ``key`` with ``value`` and ``lease`` unless it exists. Its last two operations read that key
+    and the oldest key under ``prefix``, which is the owner's.
     """
     asked = (RangeRequest(key), oldest(prefix))
     return TxnRequest((is_absent(key),), (PutRequest(key, value, lease), *asked), asked)
 
 
 def joined(response: TxnResponse) -> tuple[KeyValue, KeyValue]:
-    """Return the waiter's key and the owner's key from the response to the ``joining`` transaction."""
+    """Return the waiter's and the owner's KeyValue from the response to the transaction that joined a wait queue."""
     own, owner = response.responses[-2:]
     assert isinstance(own, RangeResponse)
     assert isinstance(owner, RangeResponse)
@@ -86,6 +87,9 @@ async def wait_for_deletion(engine: Engine, key: bytes, revision: int) -> None:
 
 
 async def leave(engine: Engine, key: bytes, create_revision: int) -> int:
-    """Leave a wait queue: delete ``key`` if it still has ``create_revision``. Returns the store's new revision."""
+    """Leave the wait queue of a lock or election by deleting ``key``, and return the store's new revision.
+
+    The key is deleted only if it still has ``create_revision``, so that a newer key of the same name is kept.
+    """
     own = (is_unchanged(key, create_revision),)
     return (await engine.txn(TxnRequest(own, (DeleteRangeRequest(key),)))).revision

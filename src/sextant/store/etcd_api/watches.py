@@ -90,7 +90,7 @@ class WatchService:
 
 
 def refusal(api: ApiContext, caller: Caller, fields: Fields, taken: Container[int]) -> str:
-    """Return the reason for rejecting a watch create request, or "" if it is acceptable.
+    """Return the reason for rejecting the WatchCreateRequest ``fields``, or "" if it is acceptable.
 
     ``taken`` holds the watch ids in use on the stream. A rejection leaves the stream open.
     """
@@ -182,7 +182,11 @@ class WatchStream:
         self._call.send(start + last)
 
     def send_history(self, watch_id: int, batch: WatchBatch, *, in_fragments: bool) -> None:
-        """Send catch-up events. The header has the store's current revision, which shows how far the watch lags."""
+        """Send a batch of past events to a watch that is catching up.
+
+        The header has the store's current revision, which shows how far the watch lags. With ``in_fragments``, a large
+        batch is split into several responses, as the watch's ``fragment`` option allows.
+        """
         self.send_events(watch_id, WatchBatch(self._api.engine.revision, batch.events), in_fragments=in_fragments)
 
     def send(self, watch_id: int, revision: int | None = None, **fields: object) -> None:
@@ -307,7 +311,7 @@ class ServerWatch:
 
 
 def _parts(fields: list[bytes]) -> list[bytes]:
-    """Split events into fragments below the size limit; a larger single event is a fragment of its own."""
+    """Join encoded watch events into fragments below ``FRAGMENT_BYTES``. A larger event is a fragment of its own."""
     parts: list[bytes] = []
     part: list[bytes] = []
     size = 0

@@ -115,7 +115,10 @@ class Administration:
     # members
 
     async def member_add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> int:
-        """Add a member to the cluster and return its id. The member joins when it is started."""
+        """Add a member with these peer URLs to the cluster and return its id. The member joins when it is started.
+
+        With ``is_learner``, it does not vote until it is promoted.
+        """
         reply = await self.call("etcdserverpb.Cluster/MemberAdd", {"peerURLs": peer_urls, "isLearner": is_learner})
         member_id: int = reply["member"]["ID"]
         return member_id
@@ -151,7 +154,7 @@ class Administration:
         return _alarms(await self.call("etcdserverpb.Maintenance/Alarm", {"action": _GET}))
 
     async def disarm(self, member_id: int, alarm: Alarm) -> list[tuple[int, Alarm]]:
-        """Clear an alarm and return what was cleared."""
+        """Clear ``alarm`` on the member ``member_id``. Returns the cleared alarms, each with the id of its member."""
         fields = {"action": _DEACTIVATE, "memberID": member_id, "alarm": alarm.value}
         return _alarms(await self.call("etcdserverpb.Maintenance/Alarm", fields))
 

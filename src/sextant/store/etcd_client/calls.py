@@ -74,7 +74,11 @@ class RetryingCaller:
         is_read: bool,
         attempt_seconds: float | None = None,
     ) -> Fields:
-        """Send a request, retrying until a member responds. Only an ``is_read`` request is resent once it was sent.
+        """Send a unary gRPC request, retrying until a member responds, and return the response's fields.
+
+        ``method`` is the gRPC path, ``messages`` the request and response types, and ``fields`` the request. A request
+        that may have been applied is resent only if ``is_read`` marks it as safe to repeat. ``attempt_seconds``
+        overrides the timeout of one attempt.
 
         Raises:
             UnknownOutcomeError: a write was sent and its response was lost.
@@ -111,7 +115,10 @@ class RetryingCaller:
             raise ClientClosedError
 
     def _bound(self, tries: int) -> float:
-        """Return the request's total timeout; short if the client has tried every member and never connected."""
+        """Return the total timeout, in seconds, of a request that has made ``tries`` attempts.
+
+        It is short if every member has been tried and none has ever responded, since the endpoints are probably wrong.
+        """
         if self.endpoints.has_answered or tries < len(self.endpoints):
             return self.patience.total_seconds
         return min(self.patience.connect_seconds, self.patience.total_seconds)
@@ -140,7 +147,11 @@ class RetryingCaller:
         return self.endpoints.current()
 
     def _consider(self, error: GrpcError, member: Endpoint, asked_at: float, *, is_read: bool) -> None:
-        """Handle a failed attempt: raise unless the request may be retried."""
+        """Handle a failed attempt: raise unless the request may be retried.
+
+        A transient ``error`` marks ``member``, which was asked at the time ``asked_at``, as failed. A request that may
+        have been applied is retried only if ``is_read``.
+        """
         if not is_transient(error):
             self.endpoints.has_answered = True
             raise store_error(error) from error
@@ -169,7 +180,7 @@ class RetryingCaller:
         return [("token", self._token)] if self._token else []
 
     def _forget(self, metadata: list[tuple[str, str]]) -> None:
-        """Drop a rejected token, unless another request has already replaced it."""
+        """Drop the auth token in a rejected request's ``metadata``, unless another request has already replaced it."""
         refused = metadata[0][1] if metadata else ""
         if self._token == refused:
             self._token = None
@@ -223,7 +234,10 @@ class RetryingCaller:
 
 
 def encoded(message: Message, fields: Fields) -> bytes:
-    """Encode a request, with a clear error if a str is given where bytes are required."""
+    """Encode ``fields`` as the protobuf type ``message``.
+
+    A str given for a bytes field raises a TypeError naming it.
+    """
     try:
         return message.encode(fields)
     except TypeError as error:

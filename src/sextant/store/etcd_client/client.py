@@ -145,6 +145,7 @@ class EtcdClient(LeaseClient, Keys, Administration):
     def watch(self, request: WatchRequest | bytes, *, prefix: bool = False, start_revision: int = 0) -> WatchOpener:
         """Watch a key or a prefix: ``async with client.watch(b"a/", prefix=True) as watch``.
 
+        ``request`` is the key, or a complete ``WatchRequest``, in which case the other arguments are ignored.
         ``start_revision`` 0 starts after the store's current revision.
         """
         if not isinstance(request, WatchRequest):
@@ -183,7 +184,7 @@ class EtcdClient(LeaseClient, Keys, Administration):
         return revision
 
     async def lease_keep_alive(self, lease_id: int) -> LeaseStatus:
-        """Renew a lease once. ``lease`` does this automatically."""
+        """Renew a lease to its full TTL once, and return its status. A lease from ``client.lease()`` renews itself."""
         return await self._keep_alives.renew(lease_id)
 
     async def lease_time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseStatus:
@@ -196,7 +197,7 @@ class EtcdClient(LeaseClient, Keys, Administration):
         return [lease.get("ID", 0) for lease in reply.get("leases", ())]
 
     def lease(self, ttl: int) -> Lease:
-        """Return a lease to be held in an ``async with`` block."""
+        """Return a lease of ``ttl`` seconds for ``async with``: granted on entry, kept alive, revoked on exit."""
         return Lease(self, self._keep_alives, self._clock, ttl)
 
     # concurrency
@@ -209,26 +210,28 @@ class EtcdClient(LeaseClient, Keys, Administration):
         return Lock(self, name, lease, ttl)
 
     def leadership(self, name: bytes, value: bytes, lease: Lease | None = None, *, ttl: int = TTL) -> Leadership:
-        """Return a leader election context manager: it campaigns on entry and holds the leadership like a lock.
+        """Return a context manager that campaigns in the election ``name`` on entry and resigns on exit.
 
-        Observers see ``value``.
+        Observers see ``value`` as the leader's value. The block is cancelled if the leadership is lost. Without
+        ``lease``, it uses its own lease of ``ttl`` seconds, which is how long others wait after a crash.
         """
         return Leadership(self, name, value, lease, ttl)
 
     async def campaign(self, name: bytes, value: bytes, lease: Lease) -> Leadership:
-        """Campaign in an election and wait until this client is the leader. It stays the leader until it resigns.
+        """Campaign in the election ``name`` and wait until this client is the leader.
 
-        ``leadership`` campaigns and resigns around an ``async with`` block.
+        Observers see ``value`` as the leader's value. The client stays the leader until it calls ``resign`` on the
+        result or loses ``lease``. For an ``async with`` block, use ``leadership`` instead.
         """
         return await self.leadership(name, value, lease).campaign()
 
     async def leader(self, name: bytes) -> KeyValue | None:
-        """Return the leader's key and proclaimed value, or None if there is no leader."""
+        """Return the key and proclaimed value of the leader of the election ``name``, or None if there is no leader."""
         found = await self.range(wait_queue.oldest(name + b"/"))
         return found.kvs[0] if found.kvs else None
 
     def observe(self, name: bytes) -> AsyncIterator[KeyValue]:
-        """Yield the current leader's key and value, if any, and again on every change."""
+        """Yield the key and value of the leader of the election ``name``, if any, and again on every change."""
         return observe(self, name)
 
     # the cluster

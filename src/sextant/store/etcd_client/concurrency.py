@@ -60,7 +60,10 @@ class Waiter:
         return wait_queue.is_unchanged(self.key, self.create_revision)
 
     async def take(self, value: bytes) -> KeyValue:
-        """Join the queue and return the waiter's key. If interrupted, it leaves the queue again."""
+        """Join the wait queue by putting this waiter's key with ``value``, and return the resulting KeyValue.
+
+        If the call is cancelled, the key is removed again.
+        """
         self._lease.check()
         request = wait_queue.joining(self._prefix, self.key, value, self._lease.id)
         return await finish(self._join(request), undo=self.withdraw)
@@ -287,7 +290,7 @@ class Leadership(LeasedOwnership):
 
 
 async def observe(engine: Engine, name: bytes) -> AsyncIterator[KeyValue]:
-    """Yield the current leader's key and value, if any, and again on every change."""
+    """Yield the key and value of the leader of the election ``name``, if any, and again on every change."""
     prefix = name + b"/"
     found = await engine.range(wait_queue.oldest(prefix))
     watch = await engine.watch(WatchRequest(prefix, prefix_end(prefix), found.revision + 1))

@@ -77,9 +77,10 @@ class Endpoints:
         return min(self._members, key=lambda member: member.avoided_until)
 
     def failed(self, member: Endpoint, asked_at: float) -> bool:
-        """Mark a member as failed for a request sent at ``asked_at``, so that others are preferred.
+        """Mark a member as failed, so that others are preferred, and return whether it was the current endpoint.
 
-        Returns whether it was the current member. One that was chosen again after ``asked_at`` is not marked.
+        ``asked_at`` is the monotonic time at which the failed request was sent. A member that has proved healthy since
+        then is not marked, and the result is False.
         """
         if asked_at < member.chosen_at or member not in self._members:
             return False
@@ -102,7 +103,10 @@ class Endpoints:
             self._members.insert(0, member)
 
     async def replace(self, targets: Sequence[str]) -> None:
-        """Replace the endpoints. Connections to removed ones are closed after their last call ends."""
+        """Replace the discovered endpoints with the addresses ``targets``. User-supplied endpoints are kept.
+
+        Connections to removed endpoints are closed after their last call ends.
+        """
         wanted = {self._url(target): target for target in [*self._named, *targets]}
         kept = [member for member in self._members if member.url in wanted]
         known = {member.url for member in kept}

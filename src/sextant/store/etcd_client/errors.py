@@ -54,7 +54,10 @@ def store_error(error: GrpcError) -> StoreError:
 
 
 def unavailable(error: GrpcError, target: str) -> UnavailableError:
-    """Return the error for a request that ran out of retries. ``error`` is from the last attempt, at ``target``."""
+    """Return the error for a request that ran out of retries.
+
+    ``error`` is the failure of the last attempt, and ``target`` the endpoint to which that attempt was sent.
+    """
     text = error.message or error.code.name
     return UnavailableError(_code(error), text if target in text else f"{target}: {text}")
 

@@ -43,14 +43,17 @@ class Failover:
             await self._search.wait()
 
     def failed(self, member: Endpoint, asked_at: float) -> None:
-        """Report that a member failed a request sent at ``asked_at``."""
+        """Report that ``member`` failed a request sent at the monotonic time ``asked_at``.
+
+        If it was the current endpoint and there are others, a search for a healthy member starts.
+        """
         is_lost = self._endpoints.failed(member, asked_at)
         if is_lost and self._search is None and len(self._endpoints) > 1:
             self._search = asyncio.Event()
             self._spawn(self._find(self._search), name="etcd failover")
 
     def close(self) -> None:
-        """Release all waiters."""
+        """Wake all requests that are waiting for the search for a healthy member."""
         if self._search is not None:
             self._search.set()
 

@@ -61,7 +61,10 @@ class Keys:
         return _typed(TxnResponse, convert.reply_of("response_txn", reply))
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Compact the history: discard all versions superseded before ``revision``."""
+        """Compact the history: discard all versions superseded before ``revision``.
+
+        With ``physical``, the server responds only once they have been removed from its storage.
+        """
         await self.call("etcdserverpb.KV/Compact", {"revision": revision, "physical": physical})
 
     async def get(self, key: bytes, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
@@ -83,10 +86,12 @@ class Keys:
     async def put(self, request: bytes, value: bytes, *, lease: Lease | int = 0) -> PutResponse: ...
 
     async def put(self, request: PutRequest | bytes, value: bytes = b"", *, lease: Lease | int = 0) -> PutResponse:
-        """Set a key: ``put(key, value)``. With ``lease``, the key is deleted when the lease ends.
+        """Set a key, as ``put(key, value)`` or with a complete ``PutRequest`` as ``request``.
+
+        With ``lease``, the key is deleted when the lease ends.
 
         Raises:
-            UnknownOutcomeError: it may or may not have been set.
+            UnknownOutcomeError: the key may or may not have been set.
 
         """
         if not isinstance(request, PutRequest):
@@ -95,14 +100,17 @@ class Keys:
         return _typed(PutResponse, convert.reply_of("response_put", reply))
 
     async def create(self, key: bytes, value: bytes, *, lease: Lease | int = 0) -> bool:
-        """Set a key only if it does not exist, and return whether it was set."""
+        """Set a key only if it does not exist, and return whether it was set.
+
+        With ``lease``, the key is deleted when the lease ends.
+        """
         put = PutRequest(key, value, id_of(lease))
         return (await self.txn(TxnRequest((absent(key),), (put,)))).succeeded
 
     async def replace(self, old: KeyValue, value: bytes) -> bool:
-        """Compare-and-swap: set a key, keeping its lease, if it is unchanged since ``old``.
+        """Compare-and-swap: set the key of ``old``, a KeyValue read earlier, to ``value`` unless it has changed since.
 
-        Returns whether it was set.
+        Returns whether it was set. The key keeps its lease.
         """
         put = PutRequest(old.key, value, ignore_lease=True)
         return (await self.txn(TxnRequest((unchanged(old),), (put,)))).succeeded

@@ -16,9 +16,10 @@ class Spawn(Protocol):
 
 
 async def finish(work: Coroutine[Any, Any, R], undo: Callable[[], Coroutine[Any, Any, None]] | None = None) -> R:
-    """Await ``work``, shielded from the caller's cancellation, since others may wait for what it releases.
+    """Await ``work`` and return its result. If the caller is cancelled, ``work`` still runs to its end.
 
-    If the caller is cancelled, ``undo`` releases whatever ``work`` acquired.
+    This matters because other clients may be waiting for a lock that ``work`` releases. After a cancellation, ``undo``,
+    if given, is run to release whatever ``work`` acquired.
     """
     task = _begin(work)
     try:

@@ -71,7 +71,7 @@ class ClientWatch:
         self._interest = (request.key, request.range_end, request.no_put, request.no_delete, request.prev_kv)
 
     async def next(self) -> WatchBatch:
-        """Return the next batch.
+        """Wait for and return the watch's next batch of events.
 
         Raises:
             CompactedError: the revisions that come next have been compacted away; the watch is over.
@@ -125,7 +125,10 @@ class ClientWatch:
         return self._end is not None
 
     def take(self, fields: Fields) -> bool:
-        """Buffer a response's events. Returns False if the reader is too far behind."""
+        """Buffer the events of the WatchResponse ``fields`` for the reader.
+
+        Returns False if the reader is too far behind.
+        """
         self._parts += [convert.event_of(event) for event in fields.get("events", ())]
         if fields.get("fragment"):
             return True
@@ -143,7 +146,10 @@ class ClientWatch:
         return self._queued_bytes <= MAX_QUEUED_BYTES
 
     def progressed(self, revision: int, *, is_asked: bool) -> None:
-        """Handle a progress notification: all events up to ``revision`` have been received."""
+        """Handle a progress notification, which says that all events up to ``revision`` have been received.
+
+        ``is_asked`` is true if it answers a progress request, and false if it is one of the server's periodic ones.
+        """
         if is_asked and self.hears_all:
             if max(self.next_revision, FIRST_CHANGE) <= revision:
                 # told too early; it will be asked again
@@ -296,9 +302,10 @@ class WatchSession:
 
     @staticmethod
     def _creation(watch: ClientWatch) -> Fields:
-        """Return a watch's create request, starting one revision early; that revision's events are dropped.
+        """Return the fields of a watch's WatchCreateRequest.
 
-        A watch that starts at a future revision would block etcd's progress notifications for the whole stream.
+        It normally starts one revision early, and the client drops that revision's events. A watch that started at a
+        future revision would block etcd's progress notifications for the whole stream.
         """
         fields = convert.watch_fields(watch.request)
         start = watch.next_revision if watch.starts_exactly else max(1, watch.next_revision - 1)
@@ -346,7 +353,10 @@ class WatchSession:
         return is_transient(error) or self._calls.wants_token(error) or error.code in lost
 
     async def _serve(self, succeeded: Callable[[], None]) -> None:
-        """Open the watch stream, create every watch on it, and dispatch responses until the stream breaks."""
+        """Open the watch stream, create every watch on it, and dispatch responses until the stream breaks.
+
+        ``succeeded`` is called to report that the stream works.
+        """
         if not self._version:
             await self._learn_version()
         async with self._calls.stream(_METHOD) as call:

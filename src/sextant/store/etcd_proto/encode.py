@@ -80,7 +80,10 @@ def event_field(event: Event) -> bytes:
 
 
 def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
-    """Encode a response as a list of pieces, to avoid copying a large range result."""
+    """Encode a response as protobuf, in pieces to be concatenated, so that a large range result is not copied.
+
+    ``header`` is the already encoded ResponseHeader field.
+    """
     if isinstance(response, RangeResponse):
         pieces = [header]
         for kv in response.kvs:
@@ -123,7 +126,10 @@ def reply(response: Reply, header: bytes) -> bytes:
 
 
 def long_reply(response: Reply, header: bytes) -> bytes | list[bytes]:
-    """Encode a response. A large one is returned as a list of slices, so that each is copied only once when sent."""
+    """Encode a response as protobuf, starting with the already encoded ResponseHeader field ``header``.
+
+    A small response is returned as bytes. A large one is a list of slices, so that each is copied only once when sent.
+    """
     pieces = reply_pieces(response, header)
     if len(pieces) <= SLICE_PIECES:
         return b"".join(pieces)

@@ -128,7 +128,10 @@ _LEAST_FIELDS: Final = {METADATA: 2, ENTRY: 3, STATE: 3, SNAPSHOT: 2}
 
 
 def _request(wal: Path, data: bytes) -> Fields | None:
-    """Return a request's fields, or None for an etcd v2 request, which does not affect keys."""
+    """Decode a raft entry's ``data`` as an InternalRaftRequest; None for an etcd v2 request, which affects no keys.
+
+    ``wal`` is the path to name in errors.
+    """
     if "method" in _SCHEMA["OldRequest"].decode(data):
         return None
     fields = API["InternalRaftRequest"].decode(data)

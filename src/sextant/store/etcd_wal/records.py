@@ -60,7 +60,11 @@ def read_records(paths: Sequence[Path]) -> Iterator[tuple[Path, Record]]:
 
 
 def _whole(block: Sequence[Record], crc: int) -> int:
-    """Return the number of intact records in a block. Damaged data invalidates all later checksums."""
+    """Return how many records at the start of ``block`` have a valid checksum.
+
+    ``crc`` is the WAL's running CRC-32C before the block. Since it is cumulative, one damaged record invalidates all
+    later ones.
+    """
 
     def differs(count: int) -> bool:
         return count > 0 and checksum(b"".join(record.data for record in block[:count]), crc) != block[count - 1].crc
@@ -132,9 +136,10 @@ class _File:
 
 
 def _decode_head(data: bytes, start: int, end: int) -> tuple[int, int, int] | None:
-    """Return a record's type, checksum and data offset, or None if it is malformed.
+    """Decode the header of the WAL record in ``data[start:end]`` into its type, checksum and data offset.
 
-    The checksum does not cover the header, so anything but etcd's exact encoding counts as damage.
+    Returns None if it is malformed. The checksum does not cover the header, so anything but etcd's exact encoding
+    counts as damage.
     """
     head = data[start : min(end, start + _HEAD_BYTES)]
     if len(head) < 4 or head[0] != 0x08 or head[1] not in range(METADATA, SNAPSHOT + 1) or head[2] != 0x10:

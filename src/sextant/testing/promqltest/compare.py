@@ -55,7 +55,7 @@ def _is_same_side(expected: Mapping[int, float], found: Mapping[int, float]) -> 
 
 
 def difference(evaluation: Evaluation, result: Result) -> str | None:
-    """Describe how a result differs from the expected one, or return None if it matches."""
+    """Describe how a query ``result`` differs from what the ``eval`` command expects; None if it matches."""
     if result.type is ValueType.STRING:
         expected = evaluation.text or ""
         return None if result.text == expected else f"expected string {expected!r} but got {result.text!r}"
@@ -89,9 +89,9 @@ def _shown(result: Result) -> str:
 
 
 def vector_difference(evaluation: Evaluation, result: Result, column: int) -> str | None:
-    """Compare the result's step ``column`` with the first value of each expected series.
+    """Describe how one time step of a query ``result`` differs from what an instant ``eval`` command expects.
 
-    Returns the mismatch or None.
+    ``column`` is the index of that step. Returns None if it matches.
     """
     if evaluation.scalar is not None:
         return _scalar_difference(evaluation, float(result.values[0, column]))

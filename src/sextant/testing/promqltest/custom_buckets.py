@@ -34,6 +34,8 @@ class _Classic:
 def native_forms(series: list[Series], step: int) -> list[Sample]:
     """Convert the classic histograms among ``series`` to samples of native histograms with custom buckets.
 
+    ``step`` is the time between the values of a series, which starts at time 0.
+
     Raises:
         ValueError: a histogram's counts are inconsistent.
 

@@ -52,7 +52,9 @@ class _MismatchError(Exception):
 
 
 def run_script(text: str, engine: Engine | None = None) -> Outcome:
-    """Run a PromQL test script and return the outcome of its evaluations.
+    """Run the PromQL test script ``text`` and return the outcome of its ``eval`` commands.
+
+    Without ``engine``, a default PromQL engine is used.
 
     Raises:
         ScriptError: the script has a syntax error.
@@ -109,9 +111,9 @@ class _Runner:
         return self._engine.range(command.query, self.storage, command.start, command.end, command.step)
 
     def _check(self, command: Evaluation, query: str, evaluate: Callable[[], Result]) -> Result | None:
-        """Evaluate a query and check it against the expectations.
+        """Run a query by calling ``evaluate``, and check the outcome against what the ``eval`` command expects.
 
-        Returns the result, or None for an expected failure.
+        Returns the result, or None for an expected failure. ``query`` is the text to quote in messages.
         """
         fails = command.expects.get("fail")
         try:
@@ -190,7 +192,7 @@ def _asks(command: Evaluation, dialect: ParserOptions) -> Iterator[_Ask]:
 
 
 def pinned(expr: Expr, at: int) -> Expr:
-    """Return the expression with ``@`` on every selector and subquery that has no time yet."""
+    """Return ``expr`` with the PromQL modifier ``@``, set to ``at``, on every selector and subquery without a time."""
 
     def pin(shift: TimeShift) -> TimeShift:
         return shift if isinstance(shift.at, int) else replace(shift, at=at)

@@ -125,7 +125,10 @@ def parse_script(text: str) -> list[Command]:
 
 
 def _command(line: int, block: list[str], commands: list[Command]) -> int:
-    """Parse the command that begins a block of lines; return how many lines it takes."""
+    """Parse the test script command at the start of the lines ``block``, and append it to ``commands``.
+
+    ``line`` is its line number. Returns how many lines the command takes.
+    """
     word = block[0].split()[0].lower()
     try:
         if word == "clear":
@@ -185,7 +188,10 @@ def _evaluation(line: int, block: list[str]) -> tuple[Evaluation, int]:
 
 
 def _expectation(line: int, text: str, evaluation: Evaluation) -> bool:
-    """Parse one expectation line of an ``eval`` command. Returns whether it ends the command."""
+    """Parse ``text``, one expectation line of an ``eval`` command, and add it to ``evaluation``.
+
+    ``line`` is its line number. Returns whether it ends the command.
+    """
     if "fail" in evaluation.expects and text.startswith("expected_fail_"):
         form, _, wanted = text.removeprefix("expected_fail_").partition(" ")
         pattern = Regex(wanted.strip()) if form == "regexp" else None

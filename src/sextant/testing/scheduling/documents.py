@@ -17,7 +17,11 @@ def node_document(name: str, cpu: str = "4", labels: Mapping[str, str] | None = 
 def pod_document(
     name: str, cpu: str = "1", labels: Mapping[str, str] | None = None, *, memory: str = "500Mi", **spec: Any
 ) -> JSONObject:
-    """Return a minimal pod. It has no grace period, so deleting it needs no kubelet."""
+    """Return a minimal Pod with one container that requests ``cpu`` and ``memory``.
+
+    Other keyword arguments become fields of its spec, except ``ports``, which are the container's. The pod has no grace
+    period, so deleting it needs no kubelet.
+    """
     container = {
         "name": "c",
         "image": "pause",

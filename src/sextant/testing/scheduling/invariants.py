@@ -96,9 +96,10 @@ def _skewed(placed: Placed, nodes: Collection[JSONObject]) -> Iterator[str]:
 def _with_counts(
     placed: Placed, rules_of: Callable[[JSONObject], Iterable[JSONObject]]
 ) -> Iterator[tuple[JSONObject, str | None, JSONObject, Counter[str | None], bool]]:
-    """Count the matching pods per topology domain, for each affinity or spread rule of each pod.
+    """Count the matching pods per topology domain, for each affinity or spread rule of each scheduled pod.
 
-    Yields the pod, its domain, the rule, the counts, and whether the pod itself matches the rule.
+    ``placed`` pairs each pod with its node, and ``rules_of`` returns the rules in a pod spec. Yields the pod, its
+    domain, the rule, the counts, and whether the pod itself matches the rule.
     """
     counted: dict[Hashable, Counter[str | None]] = {}
     for pod, node in placed:

@@ -38,9 +38,9 @@ def headers_of(fields: list[Field]) -> Headers:
 
 
 def status_of(error: Exception, method: str) -> GrpcError:
-    """Convert a handler's exception to a gRPC status.
+    """Convert an exception from the handler of the gRPC ``method`` to the error that the client gets.
 
-    Anything but a ``GrpcError`` is logged and hidden from the client.
+    A ``GrpcError`` is returned as it is. Anything else is logged and becomes UNKNOWN, without its details.
     """
     if isinstance(error, GrpcError):
         return error
@@ -204,7 +204,10 @@ class ServerCall:
         return self._reader is None or self._reader.is_between
 
     def _keep(self, size: int) -> None:
-        """Count ``size`` bytes of a partial message against the connection's limit."""
+        """Record that this call now buffers ``size`` bytes of a partial message.
+
+        Raises GrpcError with RESOURCE_EXHAUSTED if that exceeds the connection's limit for partial messages.
+        """
         host = self._host
         host.incomplete_bytes += size - self._kept
         self._kept = size
@@ -321,7 +324,7 @@ class UnaryCall(ServerCall):
             self._call(message)
 
     def _collect(self, data: bytes, *, is_end: bool) -> bytes | None:
-        """Buffer request body data. At the end of the stream, return the call's single request message."""
+        """Buffer request body data. Returns the call's single request message if ``is_end``, and None before."""
         for message in self._messages_of(data):
             if self._message is not None:
                 raise GrpcError(Status.INTERNAL, "more than one message in a unary call")
@@ -365,7 +368,10 @@ class UnaryCall(ServerCall):
         self._stream.send_trailers(OK_BLOCK)
 
     def answer(self, reply: bytes | GrpcError) -> None:
-        """Send the deferred response of a handler that returned None. Call it once, even if the client has gone."""
+        """End a unary call whose handler returned None, with ``reply``: the encoded response or a ``GrpcError``.
+
+        Call it exactly once, even if the client has gone, because it frees the stream's concurrency slot.
+        """
         self._stream.release()
         if isinstance(reply, GrpcError):
             self.fail(reply)

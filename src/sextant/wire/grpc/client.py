@@ -80,7 +80,9 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> bytes:
-        """Make a unary call and return the response.
+        """Make a unary call to ``method``, a path like ``/pkg.Svc/Get``, and return the encoded response.
+
+        With ``wait_for_ready``, it waits for a reachable server, until the timeout, instead of failing at once.
 
         Raises:
             GrpcError: the call did not end with OK.
@@ -98,7 +100,10 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> UnaryReply:
-        """Make a unary call and return the response with its initial and trailing metadata."""
+        """Make a unary call and return the response with its initial and trailing metadata.
+
+        With ``wait_for_ready``, it waits for a reachable server, until the timeout, instead of failing at once.
+        """
         call = await self._unary(method, request, timeout_seconds, metadata, wait_for_ready=wait_for_ready)
         return UnaryReply(call.message, call.initial_metadata, call.trailing_metadata)
 
@@ -110,7 +115,10 @@ class GrpcChannel:
         metadata: Pairs = (),
         wait_for_ready: bool = False,
     ) -> "StreamContext":
-        """Return a context manager that starts a call of any type and cancels it on exit if it is still open."""
+        """Return a context manager that starts a call of any type and cancels it on exit if it is still open.
+
+        With ``wait_for_ready``, it waits for a reachable server, until the timeout, instead of failing at once.
+        """
         return StreamContext(self, method, timeout_seconds, metadata, wait_for_ready=wait_for_ready)
 
     async def server_stream(
@@ -174,7 +182,10 @@ class GrpcChannel:
     async def begin(
         self, method: str, timeout_seconds: float | None, metadata: Pairs, *, wait_for_ready: bool
     ) -> ClientCall:
-        """Start a call of any type. Used by ``StreamContext``."""
+        """Start a gRPC call of any type and return it. The caller must end or cancel it; ``stream`` does that.
+
+        With ``wait_for_ready``, it waits for a reachable server, until the timeout, instead of failing at once.
+        """
         extra = framing.encode_metadata(metadata)
         deadline = None if timeout_seconds is None else self._clock.monotonic() + timeout_seconds
         connection = await self._connect(deadline, wait_for_ready=wait_for_ready)

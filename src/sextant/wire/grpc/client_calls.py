@@ -122,7 +122,7 @@ class UnaryClientCall(_Call):
         return self._message
 
     async def wait(self, seconds: float | None) -> None:
-        """Wait for the complete response.
+        """Wait for the complete response, for at most ``seconds``. None means no deadline.
 
         Raises:
             GrpcError: the call failed.
@@ -220,7 +220,10 @@ class ClientCall(_Call):
         return message
 
     async def send(self, message: bytes, *, end: bool = False) -> None:
-        """Send a message, waiting while the send buffer is full. Does nothing after the call has ended."""
+        """Send a message, waiting while the send buffer is full. Does nothing after the call has ended.
+
+        With ``end``, it is the last message, and the call is half-closed.
+        """
         self._stream.send_data(self._frame(message), end=end)
         while self._stream.queued > LOW_WATER and not self._is_done:
             self._stream.is_watched = True

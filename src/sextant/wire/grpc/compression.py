@@ -111,5 +111,5 @@ def is_known(encoding: bytes) -> bool:
 
 
 def chosen(wanted: bytes, accepted: bytes) -> bytes:
-    """Return the encoding ``wanted`` if the peer accepts it, else no encoding."""
+    """Return the compression name ``wanted`` if it is in the peer's comma-separated list ``accepted``, else ``b""``."""
     return wanted if wanted and wanted in [name.strip() for name in accepted.split(b",")] else b""

@@ -12,7 +12,7 @@ RESOLUTION: Final = 0.005
 """The maximum delay with which a deadline fires, in seconds."""
 
 _NEAR_SLOTS: Final = 2000
-"""Empty timer slots up to this many slots after the next due one are kept, since they are soon reused or expire."""
+"""The number of timer slots ahead of the next due one in which empty slots are kept, since they are soon reused."""
 
 Callback = Callable[[], None]
 

@@ -277,6 +277,9 @@ def error_of_http(status: int, content_type: bytes) -> GrpcError:
 
 
 def error_of_reset(code: int, message: str, *, is_unprocessed: bool) -> GrpcError:
-    """Return the gRPC error for an HTTP/2 stream that was reset with the error ``code``."""
+    """Return the gRPC error, with the text ``message``, for an HTTP/2 stream that was reset with the error ``code``.
+
+    ``is_unprocessed`` means that the server certainly did not process the call; the status is then UNAVAILABLE.
+    """
     status = Status.UNAVAILABLE if is_unprocessed else Status(_RESET_CODES.get(code, Status.INTERNAL))
     return GrpcError(status, message, is_unprocessed=is_unprocessed)

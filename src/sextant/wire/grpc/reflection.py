@@ -30,7 +30,7 @@ class Descriptors:
             self._add(data)
 
     def file(self, name: str) -> list[bytes] | None:
-        """Return the named file descriptor and its transitive imports."""
+        """Return the encoded descriptors of the .proto file ``name`` and its transitive imports; None if unknown."""
         if name not in self._files:
             return None
         names = [name]
@@ -39,7 +39,10 @@ class Descriptors:
         return [self._files[found] for found in names]
 
     def file_of(self, symbol: str) -> list[bytes] | None:
-        """Return the file descriptor that defines a message, enum, service or method, and its transitive imports."""
+        """Return the encoded descriptors of the .proto file that defines ``symbol`` and of its transitive imports.
+
+        ``symbol`` is the full name of a message, enum, service or method. Returns None if it is unknown.
+        """
         name = self._symbols.get(symbol) or self._symbols.get(symbol.rpartition(".")[0])
         return None if name is None else self.file(name)
 
@@ -57,7 +60,10 @@ class Descriptors:
 
 
 def _symbols(descriptor: bytes, scope: str, *, is_message: bool) -> Iterator[str]:
-    """Yield the full names that a message, enum or service declares."""
+    """Yield the full names that the encoded ``descriptor`` of a message, enum or service declares.
+
+    ``scope`` is the enclosing package or message. With ``is_message``, nested types are included.
+    """
     parts = [(number, value) for number, value in fields(descriptor) if isinstance(value, bytes)]
     name = next((value.decode() for number, value in parts if number == 1), "")
     full = f"{scope}.{name}" if scope else name

@@ -74,17 +74,22 @@ class Services:
         return exposition(method for method, _ in self._methods.values())
 
     def unary(self, path: str, handler: UnaryHandler, *, message_bytes: int | None = None) -> None:
-        """Register a unary method, served by ``handler(request, call)``.
+        """Register a unary method at ``path`` (``/pkg.Svc/Method``), served by ``handler(request, call)``.
 
         The handler returns bytes; a list of byte strings, which avoids joining a large response; an awaitable of bytes,
-        which runs in a task; or None, and then calls ``call.answer`` later.
+        which runs in a task; or None, and then calls ``call.answer`` later. ``message_bytes`` overrides the registry's
+        size limit for a request message.
         """
         self._add(path, "unary", _unary(handler), message_bytes)
 
     def stream(
         self, path: str, open_call: Callable[[StreamCall], CallCallbacks], *, message_bytes: int | None = None
     ) -> None:
-        """Register a callback-driven method of any type. ``open_call`` runs for each call and returns its callbacks."""
+        """Register a callback-driven method of any type at ``path`` (``/pkg.Svc/Method``).
+
+        ``open_call`` runs for each call and returns its callbacks. ``message_bytes`` overrides the registry's size
+        limit for a request message.
+        """
         self._add(path, "bidi_stream", _callbacks(open_call), message_bytes)
 
     def unary_stream(
@@ -94,24 +99,30 @@ class Services:
         *,
         message_bytes: int | None = None,
     ) -> None:
-        """Register a server-streaming method. ``handler`` is an async generator of the responses to one request."""
+        """Register a server-streaming method at ``path`` (``/pkg.Svc/Method``).
+
+        ``handler`` is an async generator of the responses to one request. ``message_bytes`` overrides the registry's
+        size limit for a request message.
+        """
         self._add(path, "server_stream", _coroutine(partial(serve_unary_stream, handler)), message_bytes)
 
     def stream_unary(
         self, path: str, handler: Callable[[AsyncCall], Awaitable[bytes]], *, message_bytes: int | None = None
     ) -> None:
-        """Register a client-streaming method.
+        """Register a client-streaming method at ``path`` (``/pkg.Svc/Method``).
 
-        ``handler`` iterates over the call's messages and returns one response.
+        ``handler`` iterates over the call's messages and returns one response. ``message_bytes`` overrides the
+        registry's size limit for a request message.
         """
         self._add(path, "client_stream", _coroutine(partial(serve_stream_unary, handler)), message_bytes)
 
     def stream_stream(
         self, path: str, handler: Callable[[AsyncCall], AsyncIterator[bytes]], *, message_bytes: int | None = None
     ) -> None:
-        """Register a bidirectional streaming method.
+        """Register a bidirectional streaming method at ``path`` (``/pkg.Svc/Method``).
 
-        ``handler`` iterates over the call's messages and yields responses.
+        ``handler`` iterates over the call's messages and yields responses. ``message_bytes`` overrides the registry's
+        size limit for a request message.
         """
         self._add(path, "bidi_stream", _coroutine(partial(serve_stream_stream, handler)), message_bytes)
 
@@ -158,7 +169,11 @@ class Services:
     def _refuse_begun(
         self, stream: Stream, head: RequestHead, host: StreamHost, method: Method, error: Exception
     ) -> StreamSink:
-        """End a call whose ``open_call`` raised: with the ``GrpcError``'s status, or as a server bug otherwise."""
+        """End a gRPC call whose handler raised ``error`` while the call was being opened.
+
+        The client gets the status of a ``GrpcError``, or UNKNOWN for any other exception. Returns the sink for the rest
+        of the stream.
+        """
         error = status_of(error, method.path)
         _observe_refusal(host, head, error.code)
         method.ended(error.code)
@@ -175,7 +190,11 @@ class Services:
     def _refusal(
         self, head: RequestHead, timeout: bytes | None, seconds: float | None, *, is_served: bool
     ) -> list[Field]:
-        """Return the trailers for a request that is rejected before it reaches a handler."""
+        """Return the gRPC error trailers for a request that is rejected before it reaches a handler.
+
+        ``timeout`` is the raw ``grpc-timeout`` header and ``seconds`` its parsed value, None if invalid. ``is_served``
+        tells whether the method is registered. If nothing else is wrong, the error is an unsupported ``grpc-encoding``.
+        """
         path = head.path.decode("latin-1")
         if head.method != b"POST":
             return _error_fields(Status.INTERNAL, "gRPC wants the method POST")

@@ -29,7 +29,10 @@ class Stub:
     async def stream(
         self, method: str, request: JSONMapping, on_sent: Callable[[], None] = lambda: None
     ) -> AsyncGenerator[JSONObject, None]:
-        """Yield the responses to one request. Calls made after ``on_sent`` runs reach the server after this one."""
+        """Make a server-streaming call and yield the responses.
+
+        ``on_sent`` is called once the request has been sent. Calls made after that reach the server after this one.
+        """
         signature = self._signature(method)
         async with self._channel.stream(f"/{self._service}/{method}") as call:
             await call.send(_encode(self._schema, signature.request, request), end=True)

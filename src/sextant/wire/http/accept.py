@@ -142,7 +142,10 @@ class Acceptor:
 
 
 def _counted_address(address: object) -> str:
-    """Return the key for the per-peer connection limit: none for unix and loopback, the /64 for IPv6."""
+    """Return the key under which a peer's socket ``address`` counts towards the per-peer connection limit.
+
+    It is the IPv4 address or the IPv6 /64 network, or "" for unix and loopback peers, which have no such limit.
+    """
     if not isinstance(address, tuple):
         return ""
     ip = ip_address(address[0].partition("%")[0])

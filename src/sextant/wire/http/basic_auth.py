@@ -10,10 +10,10 @@ def basic_header(user: str | bytes, password: str | bytes) -> str:
 
 
 def parse_basic_header(header: str) -> tuple[bytes, bytes]:
-    """Return the user and the password of an ``Authorization`` header.
+    """Return the user and the password of a Basic ``Authorization`` header.
 
     Raises:
-        ValueError: it is malformed or has another scheme; the message is the Collector's.
+        ValueError: it is malformed or has another scheme; the message is that of the OpenTelemetry Collector.
 
     """
     scheme, _, encoded = header.partition(" ")

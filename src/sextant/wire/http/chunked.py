@@ -35,9 +35,10 @@ class Body(Protocol):
     """Decodes one message's body from the input."""
 
     def decode(self, data: bytes, position: int) -> tuple[Piece, int]:
-        """Decode the next piece at ``position``.
+        """Decode the next piece of the body from ``data``, starting at the offset ``position``.
 
-        Return it and its end position; the piece is None if more input is needed.
+        Returns the piece and the offset after it. The piece is body bytes, ``END`` at the end of the body, or None if
+        more input is needed.
         """
         ...
 

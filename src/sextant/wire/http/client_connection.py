@@ -52,7 +52,11 @@ class ClientConnection(asyncio.Protocol):
         return self._is_lost
 
     def send(self, method: str, head: bytes, body: bytes) -> None:
-        """Send a request. The body is written with backpressure, and the response may be read meanwhile."""
+        """Send a request, given its encoded request line and headers as ``head``.
+
+        ``method`` tells the parser whether the response has a body. ``body`` is written with backpressure, and the
+        response may be read meanwhile.
+        """
         self._keep_alive = True
         self._is_at_end = False
         self.has_received = False

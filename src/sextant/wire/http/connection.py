@@ -121,7 +121,7 @@ class Connection(asyncio.Protocol):
         self.state.connections.discard(self)
 
     def _become_h2(self, transport: asyncio.Transport, opening: bytes) -> None:
-        """Hand the still unused connection over to the HTTP/2 implementation."""
+        """Hand the still unused connection over to HTTP/2. ``opening`` holds the bytes read so far."""
         connection = H2ServerConnection(self.state, self._release)
         transport.set_protocol(connection)
         connection.connection_made(transport)
@@ -300,9 +300,10 @@ class Connection(asyncio.Protocol):
         self._finish(needs_linger=True)
 
     def _finish(self, *, needs_linger: bool) -> None:
-        """Close after flushing.
+        """Flush the output and close the connection.
 
-        Linger if the peer is still sending, so that a TCP reset does not destroy the response.
+        Pass ``needs_linger`` if the peer may still be sending. Its input is then discarded for a short time before
+        closing, so that a TCP reset does not destroy the response.
         """
         assert self._transport is not None
         self.outbound.flush()

@@ -31,7 +31,10 @@ def plain(status: int, text: str, headers: Pairs = ()) -> Response:
 
 
 async def call(handler: Handler, request: Request, failed: Callable[[str, BaseException], None]) -> Reply:
-    """Call an HTTP handler and return its response. An exception is converted to an error response."""
+    """Call an HTTP handler and return its response, or an error response if it raises.
+
+    ``failed`` is called with a log format and the exception if the failure is the handler's own (status 500).
+    """
     try:
         return await handler(request)
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - `failed` logs it
@@ -39,7 +42,10 @@ async def call(handler: Handler, request: Request, failed: Callable[[str, BaseEx
 
 
 def reply_to_failure(error: BaseException, failed: Callable[[str, BaseException], None]) -> Response:
-    """Return the error response for a handler's exception. It reveals nothing but the status.
+    """Return the HTTP error response for a handler's exception.
+
+    An unreadable or oversized request body gets its own status and message. Anything else gets a 500 without details,
+    and is passed to ``failed`` for logging.
 
     Raises:
         CancelledError: the handler's task is being cancelled.
@@ -60,7 +66,10 @@ def reply_to_failure(error: BaseException, failed: Callable[[str, BaseException]
 
 
 def failure_log(logger: logging.Logger, request: Request) -> Callable[[str, BaseException], None]:
-    """Return a callback that logs a handler failure for ``request``, with its traceback."""
+    """Return a callback that logs a handler failure for ``request``, with its traceback.
+
+    The callback takes a log format, with one ``%s`` for the method and one for the path, and the exception.
+    """
 
     def failed(message: str, error: BaseException) -> None:
         logger.error(message, request.method, request.path, exc_info=error)
@@ -103,7 +112,11 @@ async def send_pieces(body: AsyncIterator[bytes], length: int | None, send: Call
 async def serve_websocket(
     reply: WebSocketResponse, raw: RawStream, message_limit: int, failed: Callable[[str, BaseException], None]
 ) -> None:
-    """Run the handler of an accepted WebSocket, then close it with a close code that reflects how the handler ended."""
+    """Run the handler of an accepted WebSocket on the upgraded connection ``raw``, then close the WebSocket.
+
+    The close code is normal if the handler returns, 1001 if it is cancelled, and 1011 if it raises; that exception is
+    passed to ``failed`` for logging. ``message_limit`` is the maximum size of a received message, in bytes.
+    """
     core = ws.WebSocketCore(is_client=False, message_limit=message_limit)
     socket = WebSocketStream(raw, core, reply.subprotocol)
     try:
@@ -121,7 +134,11 @@ async def serve_websocket(
 async def open_websocket(
     upgrade: Upgrade, subprotocols: Iterable[str], headers: Pairs, message_limit: int
 ) -> WebSocket:
-    """Open a WebSocket as a client, performing the opening handshake with the ``upgrade`` function."""
+    """Open a WebSocket as a client, offering ``subprotocols``.
+
+    ``upgrade`` sends the handshake request with the headers passed to it, and returns the 101 response's headers and
+    the raw stream. ``message_limit`` is the maximum size of a received message, in bytes.
+    """
     key = ws.new_key()
     offered = list(subprotocols)
     fields = [

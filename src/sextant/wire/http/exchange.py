@@ -336,7 +336,10 @@ class Exchange:
         await raw.close()
 
     async def _switch(self, fields: list[tuple[str, str]]) -> RawConnection | None:
-        """Send 101 and detach the raw connection. Sends an error if the request did not ask for an upgrade."""
+        """Send 101 Switching Protocols with the headers ``fields``, and return the raw connection.
+
+        If the request did not ask for an upgrade, it sends 400 and returns None.
+        """
         if not self._head.upgrade:
             await self._send(plain(400, "upgrade request required"))
             return None

@@ -54,7 +54,10 @@ class FailoverTransport:
         await asyncio.gather(*(server.close() for server in self._transports))
 
     async def _ask(self, ask: Callable[[Transport], Awaitable[T]]) -> T:
-        """Run ``ask`` on the last used server, failing over to the others in turn until one is reachable."""
+        """Call ``ask`` with the last used transport and return its result.
+
+        If the request could not be sent, the other transports are tried in turn.
+        """
         count = len(self._transports)
         numbers = [(self._current + step) % count for step in range(count)]
         for number in numbers:

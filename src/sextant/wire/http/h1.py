@@ -427,7 +427,10 @@ def _check_host(framing: _Framing, *, is_http10: bool) -> None:
 
 
 def _origin_form(method: str, target: str, hosts: Sequence[str]) -> str:
-    """Convert a request target, in any form that a server must accept, to origin form: its path and query."""
+    """Convert a request target, in any form that a server must accept, to origin form: its path and query.
+
+    ``hosts`` holds the values of the request's Host headers.
+    """
     if method == "CONNECT":
         raise ProtocolError("CONNECT is not supported", 501)
     if "#" in target:

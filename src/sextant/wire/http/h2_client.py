@@ -60,7 +60,10 @@ class H2ClientConnection(H2Protocol):
         return self._transport.get_extra_info("ssl_object") is not None
 
     def open(self, fields: list[Field], *, end: bool) -> Stream:
-        """Open a stream by sending request headers. Call it only while ``can_open`` is true."""
+        """Open a stream by sending the request headers ``fields``. With ``end``, the request has no body.
+
+        Call it only while ``can_open`` is true.
+        """
         return self.core.open(self.core.sender.encoder.encode(fields), end=end, now=self.clock.monotonic())
 
     def done(self, stream: Stream) -> None:

@@ -110,7 +110,10 @@ class H2Protocol(asyncio.Protocol):
             self._transport.resume_reading()
 
     def _put_off_ends(self, events: list[Event]) -> list[Event]:
-        """Defer the resets caused by a closed connection, to deliver them over the next loop iterations."""
+        """Return ``events`` without the stream resets, which are delivered over the next event loop iterations.
+
+        A closed connection resets all its streams at once, and each reset may cancel a handler.
+        """
         ends = [event for event in events if type(event) is StreamReset]
         if ends:
             if not self._ends:
@@ -248,7 +251,10 @@ class H2Protocol(asyncio.Protocol):
     # time
 
     def check_health(self, now: float, stall_seconds: float) -> bool:
-        """Enforce the keepalive and stall timeouts. Returns False if the connection was closed."""
+        """Enforce the keepalive and stall timeouts at the time ``now``. Returns False if the connection was closed.
+
+        A peer is stalled if it accepts almost none of the pending output for ``stall_seconds``.
+        """
         if self._is_stalled(now, stall_seconds):
             self.on_stall()
             self.abort()
@@ -268,10 +274,10 @@ class H2Protocol(asyncio.Protocol):
         return True
 
     def on_stall(self) -> None:
-        """Hook for counting this timeout in metrics."""
+        """Hook: the peer has timed out. A subclass may count this in its metrics."""
 
     def on_silence(self) -> None:
-        """Hook for counting this timeout in metrics."""
+        """Hook: the peer has timed out. A subclass may count this in its metrics."""
 
     def _is_stalled(self, now: float, seconds: float) -> bool:
         """Whether output has been pending for ``seconds`` while the peer accepted almost none of it."""

@@ -31,7 +31,11 @@ class CachedHead:
 
     @classmethod
     def of(cls, head: bytes, headers: Headers, *, keep_alive: bool) -> Self | None:
-        """Return a cache entry for the complete request ``head``, or None if it cannot be cached."""
+        """Return a cache entry for a request's raw line and headers, ``head``, and their parsed form, ``headers``.
+
+        ``keep_alive`` tells whether they allow reusing the connection. Returns None if ``head`` is too large or its
+        request line is unusual.
+        """
         line = _PLAIN_LINE.match(head)
         if line is None or len(head) > KEPT_BYTES:
             return None

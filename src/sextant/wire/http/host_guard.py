@@ -102,7 +102,10 @@ class HostGuard:
         return guarded
 
     def refusal(self, request: Request, names: Collection[str] = (), *, checks_host: bool = True) -> str:
-        """Return the reason for rejecting ``request``, or "" if it is allowed. The host ``names`` count as local."""
+        """Return the reason for rejecting ``request`` because of its Host or Origin, or "" if it is allowed.
+
+        ``names`` are extra host names that count as local. If ``checks_host`` is false, any Host header is accepted.
+        """
         host, origin = request.headers.get("host"), request.headers.get("origin")
         is_any_host = not checks_host or request.peer.is_tls or "*" in names
         if host and not (is_any_host or is_local_host(host) or _host_of(host) in names):

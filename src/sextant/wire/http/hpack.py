@@ -313,7 +313,7 @@ _plain_remembered: Final = lru_cache(maxsize=4096)(_encode_plain_field)
 
 
 def encode_plain(fields: Iterable[Field]) -> bytes:
-    """Encode without the dynamic table: the bytes are the same on every connection."""
+    """HPACK-encode header fields without the dynamic table, so that the block is valid on every connection."""
     return b"".join(
         [
             _plain_remembered(name, value) if len(value) <= _REMEMBERED_BYTES else _encode_plain_field(name, value)
@@ -364,7 +364,7 @@ class Encoder:
         return self.take_updates() + b"".join([self._encode_field(field) for field in fields])
 
     def take_updates(self) -> bytes:
-        """Return the size updates that the next block must begin with."""
+        """Return and clear the pending HPACK dynamic table size updates, which must start the next header block."""
         lowest, self._lowest = self._lowest, None
         if lowest is None:
             return b""

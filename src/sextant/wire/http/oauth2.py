@@ -28,7 +28,14 @@ class Token(NamedTuple):
 
 
 async def request_token(post: PostForm, form: Mapping[str, Any], *headers: tuple[str, str]) -> Token:
-    """Send one token request. Raises ``TokenError``, or what ``post`` raises."""
+    """Send one OAuth 2.0 token request with the parameters ``form`` and extra ``headers``, and return the token.
+
+    ``post`` sends headers and a body to the token endpoint and returns the response body; its errors propagate.
+
+    Raises:
+        TokenError: the response contains no token.
+
+    """
     body = await post([*_HEADERS, *headers], urlencode(form, doseq=True).encode())
     try:
         response = orjson.loads(body)
@@ -44,7 +51,9 @@ async def client_credentials_grant(
 ) -> Token:
     """Request a token with the OAuth 2.0 client credentials grant.
 
-    The secret is sent in the Authorization header. If ``post`` raises ``refusal``, it is sent again in the form.
+    ``post`` sends a request to the token endpoint, and ``form`` holds extra parameters. The credentials are first sent
+    in the Authorization header. If ``post`` raises the exception type ``refusal``, they are sent again in the form,
+    since some servers accept only that.
     """
     form = {"grant_type": "client_credentials", **form}
     try:

@@ -30,7 +30,10 @@ class PasswordVerifier:
         self._threads = asyncio.Semaphore(2)
 
     async def verify(self, hashes: Mapping[U, str], user: U, password: bytes) -> bool:
-        """Whether ``password`` matches the hash of ``user``. The hashes may change between calls."""
+        """Whether ``password`` is that of ``user``, given ``hashes``, the password hashes by user name.
+
+        The result is False for an unknown user. ``hashes`` may change between calls.
+        """
         if not hashes:
             return False
         is_known = user in hashes

@@ -63,7 +63,11 @@ class Origin:
 
 
 async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]) -> P:
-    """Connect to ``origin`` with the protocol built by ``make``. Over TLS, verify the identity that ``tls`` names."""
+    """Connect to ``origin`` and return the asyncio protocol, which the factory ``make`` creates.
+
+    TLS is used if the SSL ``context`` is given. The server's certificate must then have the name or URI that ``tls``
+    specifies, if any.
+    """
     loop = asyncio.get_running_loop()
     if origin.path:
         _, protocol = await loop.create_unix_connection(make, origin.path)
@@ -81,7 +85,15 @@ async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | 
 async def dial_permitted(
     egress: EgressPolicy, origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
 ) -> P:
-    """Like ``dial``, but only to an address or socket that ``egress`` permits; else raise ``EgressDeniedError``."""
+    """Connect to ``origin``, but only at an address or unix socket that the policy ``egress`` permits.
+
+    Returns the asyncio protocol, which the factory ``make`` creates. TLS is used if the SSL ``context`` is given, and
+    ``tls`` may specify the server's expected identity.
+
+    Raises:
+        EgressDeniedError: the policy denies the destination.
+
+    """
     if origin.path:
         return await dial(replace(origin, path=str(await egress.check_file(Path(origin.path)))), context, tls, make)
     named = tls if tls is not None and tls.server_name else replace(tls or ClientTLS(), server_name=origin.host)
@@ -121,7 +133,9 @@ class Pool:
         self._is_closed = False
 
     async def take(self, *, fresh: bool) -> tuple[ClientConnection, bool]:
-        """Acquire a connection, and return whether it is a reused one. Waits while the pool is at its limit.
+        """Acquire a connection, waiting while the pool is at its limit. Returns it and whether it is a reused one.
+
+        With ``fresh``, a new connection is opened even if an idle one exists.
 
         Raises:
             TransportError: no connection can be made.

@@ -83,7 +83,11 @@ class Route:
 
     @classmethod
     def through(cls, url: str, origin: Origin, fields: Sequence[tuple[str, str]] = ()) -> Self:
-        """Return the route through the proxy at ``url``. Raises ValueError if it is not an HTTP or SOCKS5 proxy."""
+        """Return the route to ``origin`` through the proxy at ``url``, which may include credentials.
+
+        ``fields`` are extra headers for an HTTP proxy. Raises ValueError if the URL is not that of an HTTP or SOCKS5
+        proxy.
+        """
         parts = urlsplit(url if "://" in url else f"http://{url}")
         if parts.scheme in {"socks5", "socks5h"} and parts.hostname:
             login = (unquote(parts.username or ""), unquote(parts.password or ""))
@@ -100,7 +104,10 @@ class Route:
         return cls(origin, Origin.parse(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"), tuple(fields))
 
     def request_head(self, method: str, url: str, headers: Sequence[tuple[str, str]], length: int) -> bytes:
-        """Encode the request line and headers for ``url``. Raises ValueError if a header has invalid characters."""
+        """Encode the HTTP/1.1 request line and headers for ``url``, with ``length`` as the Content-Length.
+
+        Raises ValueError if a header has invalid characters.
+        """
         parts = urlsplit(url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         if self.is_absolute:
@@ -114,7 +121,11 @@ class Route:
     async def connect(
         self, tls: Callable[[], ssl.SSLContext], server_name: str, limits: ClientLimits
     ) -> ClientConnection:
-        """Open an HTTP connection to the origin over this route. ``tls`` is called only if the origin uses TLS."""
+        """Open an HTTP/1.1 connection to the origin over this route.
+
+        ``tls`` returns the SSL context, and is called only if the origin uses TLS. ``server_name``, unless empty,
+        replaces the host as the name that the certificate must have.
+        """
         context = tls() if self.origin.is_tls else None
         names = ClientTLS(server_name=server_name or None)
         return await self.dial(context, names, lambda: ClientConnection(limits, lambda _: None))
@@ -122,7 +133,11 @@ class Route:
     async def dial(
         self, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], ClientConnection]
     ) -> ClientConnection:
-        """Connect to the origin like ``pool.dial``, but through this route's proxy if it has one."""
+        """Connect to the origin, through this route's proxy if it has one, and enforce the egress policy, if any.
+
+        ``make`` creates the connection object. TLS with the origin is used if the SSL ``context`` is given, and ``tls``
+        may specify the server's expected identity.
+        """
         if self.proxy is None:
             if self.egress is not None:
                 return await dial_permitted(self.egress, self.origin, context, tls, make)

@@ -5,7 +5,10 @@ from email.utils import parsedate_to_datetime
 
 
 def retry_after_seconds(value: str, now: float) -> float | None:
-    """Return the delay that a number of seconds or an HTTP date asks for, or None if the value is neither."""
+    """Parse a ``Retry-After`` header, a number of seconds or an HTTP date, into a delay in seconds.
+
+    ``now`` is the current Unix time, from which a date is counted. Returns None if the value is invalid.
+    """
     text = value.strip()
     if text.isascii() and text.isdecimal():
         return float(text)

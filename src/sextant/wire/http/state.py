@@ -63,7 +63,7 @@ class Closable(Protocol):
     """The interface through which a server shuts down one of its connections."""
 
     def drain(self) -> None:
-        """Drain the server: finish the requests in flight and accept no new ones."""
+        """Shut this connection down gracefully: finish the requests in flight and accept no new ones."""
         ...
 
     def abort(self) -> None: ...
@@ -154,7 +154,10 @@ class ServerState:
             outbound.flush()
 
     def served(self, protocol: str, request: Request, status: int, since: float) -> None:
-        """Report a completed request to the observer."""
+        """Report a completed request to the server's observer, if any.
+
+        ``protocol`` is the HTTP version, and ``since`` the monotonic time at which the request began.
+        """
         if self.observer is not None:
             seconds = self.clock.monotonic() - since
             self.observe(

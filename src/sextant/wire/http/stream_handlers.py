@@ -15,7 +15,10 @@ class StreamSink(Protocol):
     """The callbacks of one stream. They run on the connection's read path, so they must be quick and must not raise."""
 
     def received(self, data: bytes, *, is_end: bool) -> None:
-        """Called with a chunk of the body. The receiver calls ``stream.consumed`` when it has room for more."""
+        """Called with a chunk of the body; ``is_end`` marks the last one.
+
+        The receiver calls ``stream.consumed`` when it has room for more.
+        """
         ...
 
     def trailers_received(self, fields: list[Field]) -> None:
@@ -23,7 +26,10 @@ class StreamSink(Protocol):
         ...
 
     def was_reset(self, code: int, message: str, *, is_unprocessed: bool) -> None:
-        """Called when the stream is reset or its connection is lost."""
+        """Called when the stream is reset with the HTTP/2 error ``code``, or its connection is lost.
+
+        ``is_unprocessed`` means that the peer certainly did not process the request, so it is safe to retry.
+        """
         ...
 
     def drained(self) -> None:
@@ -70,5 +76,8 @@ class StreamHandler(Protocol):
         ...
 
     def refuse_head(self, stream: Stream, fields: list[Field]) -> bool:
-        """Respond to a request whose header list is too large. Return False to leave that to the connection."""
+        """Respond to a request whose header list is too large; ``fields`` holds its first headers.
+
+        Returns True if it has responded, or False to leave the response to the connection.
+        """
         ...

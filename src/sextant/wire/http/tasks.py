@@ -56,7 +56,10 @@ class _Worker:
         self.task.add_done_callback(self._ended)
 
     def begin(self, work: Work) -> bool:
-        """Run ``work`` as this task until it first suspends; return whether it did."""
+        """Run the coroutine ``work`` as this task until it first suspends.
+
+        Returns True if the task must continue it, because it suspended or raised, and False if it has finished.
+        """
         self.work = work
         steps = work.__await__()
         try:

@@ -60,7 +60,9 @@ def check_request(method: str, headers: Headers) -> str:
 
 
 def check_reply(key: str, offered: Sequence[str], headers: Headers) -> str:
-    """Validate the server's WebSocket handshake response and return the chosen subprotocol.
+    """Validate the ``headers`` of a server's WebSocket handshake response, and return the chosen subprotocol.
+
+    ``key`` is the request's ``Sec-WebSocket-Key``, and ``offered`` the subprotocols that it offered.
 
     Raises:
         HandshakeError: the response does not match the request.
@@ -142,7 +144,7 @@ class WebSocketCore:
         return self._connection.send(Pong(payload=payload)) if self.may_send else b""
 
     def close(self, code: int, reason: str) -> bytes:
-        """Return the close frame, or nothing when one was sent before."""
+        """Return the close frame with the RFC 6455 ``code`` and ``reason``; ``b""`` if one was already sent."""
         if self._connection.state not in {ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING}:
             return b""
         return self._connection.send(CloseConnection(code=code, reason=_fit(reason)))
@@ -152,7 +154,7 @@ class WebSocketCore:
         return self.close(1000 if code in {1005, 1006} else code, "")
 
     def _collect(self, event: Message[Any], events: list[bytes | str | Closed]) -> None:
-        """Append a fragment to the current message.
+        """Append the fragment ``event`` to the current WebSocket message, and the message to ``events`` once complete.
 
         Memory use depends on the total size, not the number of fragments.
         """

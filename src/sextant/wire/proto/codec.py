@@ -214,7 +214,10 @@ _MORE: Final = [bytes([number | 0x80]) for number in range(0x80)]
 
 
 def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
-    """Decode the unsigned varint at offset ``at``. Returns its value and end offset."""
+    """Decode the unsigned varint at offset ``at``, reading no further than ``end``.
+
+    Returns its value and the offset after it.
+    """
     number = shift = 0
     while at < end:
         byte = data[at]
@@ -229,7 +232,10 @@ def decode_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
 
 
 def read_varint(data: bytes | memoryview, at: int) -> tuple[int, int]:
-    """Like ``decode_varint``, but also accepts a memoryview, which the compiled ``decode_varint`` does not."""
+    """Decode the unsigned varint at offset ``at``. Returns its value and the offset after it.
+
+    Unlike the compiled ``decode_varint``, it also accepts a memoryview.
+    """
     head = bytes(data[at : at + 10])
     number, size = decode_varint(head, 0, len(head))
     return number, at + size

@@ -24,10 +24,12 @@ _KINDS = {dict: "object", list: "array", str: "string", bool: "bool", int: "numb
 
 
 def from_json(message: Message, document: object, depth: int = 0) -> Fields:
-    """Convert a parsed JSON document to the fields of a protobuf ``message``.
+    """Convert a parsed JSON ``document`` to the fields of the protobuf type ``message``.
+
+    ``depth`` is the current nesting level, which is limited; callers leave it out.
 
     Raises:
-        ProtoError: it is not an object, or a field has the wrong type.
+        ProtoError: the document is not an object, or a field has the wrong type.
 
     """
     if not isinstance(document, Mapping):

@@ -70,7 +70,10 @@ def _check_and_remember(field: Field) -> None:
 
 
 def _split(fields: list[Field], allowed: frozenset[bytes]) -> tuple[dict[bytes, bytes], list[Field]]:
-    """Split a header list into its leading pseudo-headers and its regular headers, and validate the latter."""
+    """Split a header list into its leading pseudo-headers and its regular headers, and validate the latter.
+
+    ``allowed`` holds the pseudo-header names that this kind of message may have.
+    """
     pseudo: dict[bytes, bytes] = {}
     count = 0
     for field in fields:

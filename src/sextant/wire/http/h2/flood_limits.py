@@ -72,7 +72,10 @@ class FloodGuard:
             raise _calm("too many streams opened only to be reset", "rapid_reset")
 
     def idle_frame(self, now: float) -> None:
-        """Count a frame that makes no progress. ``progressed`` restores the allowance."""
+        """Count a frame that makes no progress, such as an empty or unknown one.
+
+        Raises ConnectionFailure if they exceed the rate limit. Useful frames restore some of the allowance.
+        """
         limits = self._limits
         if self._idle is None:
             self._idle = Bucket(limits.idle_frame_burst, limits.idle_frames_per_second, now)
@@ -80,7 +83,7 @@ class FloodGuard:
             raise _calm("too many frames that bring nothing forward", "idle_frames")
 
     def progressed(self) -> None:
-        """Record a request, response or data, which allows a few more idle frames."""
+        """Record a useful frame (request, response or data), which allows a few more frames without progress."""
         if self._idle is not None:
             self._idle.give(IDLE_FRAMES_PER_ACT)
 
@@ -92,7 +95,11 @@ class FloodGuard:
             raise _calm("too many SETTINGS", "settings_flood")
 
     def window_update(self, now: float, uses: int, *, is_small: bool) -> None:
-        """Count a WINDOW_UPDATE. ``uses`` is the number of frames sent, which justify updates that are not small."""
+        """Count a received WINDOW_UPDATE against the flood limit.
+
+        ``uses`` is the total number of frames sent to the peer. Each one earns the peer some free updates, but an
+        update with a tiny increment (``is_small``) is never free.
+        """
         if uses != self._uses_at_update:
             earned = (uses - self._uses_at_update) * UPDATES_PER_USE
             self._updates = min(self._updates + earned, _MAX_SAVED_UPDATES)
@@ -103,7 +110,11 @@ class FloodGuard:
             self.idle_frame(now)
 
     def ping(self, now: float, *, is_busy: bool, uses: int) -> None:
-        """Count a PING. One that follows our own output is free, since it may be a bandwidth probe."""
+        """Count a received PING, and raise ConnectionFailure if too many come sooner than the minimum interval.
+
+        ``is_busy``, whether streams are open, selects the interval. ``uses`` is the total number of frames sent to the
+        peer. A PING that follows new output is free, since it may be a bandwidth probe.
+        """
         limits = self._limits
         least = limits.busy_ping_seconds if is_busy else limits.idle_ping_seconds
         if uses != self._uses_at_ping:

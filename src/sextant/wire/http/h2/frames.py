@@ -122,7 +122,7 @@ def goaway(last_id: int, code: int, debug: bytes = b"") -> bytes:
 
 
 def headers(stream_id: int, block: bytes, *, end: bool) -> bytes:
-    """Encode a header block as a HEADERS frame, followed by CONTINUATION frames if needed."""
+    """Encode a header block as a HEADERS frame, followed by CONTINUATION frames if needed. ``end`` sets END_STREAM."""
     flags = END_STREAM if end else 0
     if len(block) <= FRAME_BYTES:
         return HEAD.pack(len(block) << 8 | HEADERS, flags | END_HEADERS, stream_id) + block

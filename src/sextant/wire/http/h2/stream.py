@@ -34,7 +34,10 @@ _LAST_HEADERS: Final = 0x5
 
 
 def keep(pieces: deque[bytes], data: bytes) -> None:
-    """Buffer body data for a slow reader. Small pieces are joined, so memory use stays close to the window size."""
+    """Append body ``data`` to the buffer ``pieces``, where it waits for a slow reader.
+
+    Small pieces are joined, so memory use stays close to the flow control window's size.
+    """
     if pieces and len(pieces[-1]) + len(data) <= JOINED_BYTES:
         pieces[-1] += data
     else:
@@ -136,7 +139,10 @@ class Stream(SendQueue):
         return self.state == CLOSED
 
     def send_headers(self, block: bytes, *, end: bool = False) -> None:
-        """Send an HPACK-encoded header block: a request's, a response's or an interim (1xx) response's."""
+        """Send an HPACK-encoded header block: a request's, a response's or an interim (1xx) response's.
+
+        ``end`` sets END_STREAM, for a message without a body.
+        """
         if self.can_send:
             self.has_answered = True
             self._owner.sender.headers(self.id, block, end=end)
@@ -144,7 +150,7 @@ class Stream(SendQueue):
                 self._sent_end_stream()
 
     def send_data(self, data: bytes, *, end: bool = False) -> None:
-        """Send body data, buffering whatever flow control does not allow yet."""
+        """Send body data, buffering whatever flow control does not allow yet. ``end`` marks the end of the body."""
         if not self.can_send:
             return
         size = len(data)
@@ -174,7 +180,10 @@ class Stream(SendQueue):
             self._sent_end_stream()
 
     def respond(self, head: bytes, body: bytes, trailers: bytes) -> None:
-        """Send a complete response, in a single write if flow control allows."""
+        """Send a complete response, in a single write if flow control allows.
+
+        ``head`` and ``trailers`` are HPACK-encoded header blocks.
+        """
         size = len(body)
         if not (self.can_send and self._fits(size) and len(head) < _HEAD_BYTES and len(trailers) < FRAME_BYTES):
             self.send_headers(head)

@@ -122,7 +122,11 @@ class Sender:
         self.wake()
 
     def headers(self, stream_id: int, block: bytes, *, end: bool) -> None:
-        """Queue a header block. It must have just been encoded by ``encoder``, or not use the HPACK dynamic table."""
+        """Queue a header block for a stream. ``end`` sets END_STREAM.
+
+        The block must have just been encoded by ``encoder``, or not use the HPACK dynamic table, because the peer must
+        decode blocks in the order in which they were encoded.
+        """
         self.put(frames.headers(stream_id, self.encoder.take_updates() + block, end=end))
 
     def ready(self, stream: SendQueue) -> None:
