@@ -19,10 +19,10 @@ from sextant.foundation.lifecycle import running
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.ca.identity import Authenticator
 from sextant.mesh.ca.issuer import Issuer
-from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.push_context import SERVICE_NAME, World
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import SERVICE_NAME, World
 from sextant.mesh.server.control import PushController
 from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire.grpc.server import GrpcServer

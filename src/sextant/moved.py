@@ -473,6 +473,9 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.mesh.xds.discovery": "sextant.mesh.xds.discovery_server",
     "sextant.store.disk.segmentlog": "sextant.store.disk.wal",
     "sextant.store.watch": "sextant.store.watchable_store",
+    "sextant.mesh.generate.snapshot": "sextant.mesh.generate.config_generator",
+    "sextant.mesh.model.world": "sextant.mesh.model.push_context",
+    "sextant.store.garbage": "sextant.store.compaction_queue",
 }
 """Old module path to new path, or to several if the module was split or removed.
 

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sextant.foundation import yamlio
 from sextant.mesh.inject.image import ImageError, find_envoy
 from sextant.mesh.model.kinds import KINDS
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of
 

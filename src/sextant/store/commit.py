@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from sextant.store.compaction_queue import Garbage
 from sextant.store.engine import StoreError
 from sextant.store.errors import LogFailedError, Reason, RefusedError
-from sextant.store.garbage import Garbage
 from sextant.store.log import Log, LogBatch, LogSize, rows_of
 from sextant.store.mvcc import Commit
 from sextant.store.stats import StoreStats

@@ -13,6 +13,7 @@ from heapq import merge
 from itertools import islice
 from typing import Final, NamedTuple
 
+from sextant.store.compaction_queue import Garbage
 from sextant.store.engine import (
     CompactedError,
     Event,
@@ -22,7 +23,6 @@ from sextant.store.engine import (
     RangeRequest,
     RangeResponse,
 )
-from sextant.store.garbage import Garbage
 from sextant.store.ranges import bounds, finish, is_in_range, wants_all
 
 EMPTY_REVISION: Final = 1

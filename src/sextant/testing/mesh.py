@@ -31,15 +31,15 @@ from sextant.mesh.ca.authority import DAY, Authority
 from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.debug.explain import Explanation, RequestToExplain, explain
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.envoy import address
-from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.inject.bootstrap import bootstrap
 from sextant.mesh.inject.image import find_envoy
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.push_context import SERVICE_NAME, Key, World
 from sextant.mesh.model.workloads import GATEWAY_NAME, LOOPBACK, ROUTER, SIDECAR
-from sextant.mesh.model.world import SERVICE_NAME, Key, World
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.sources.cluster import follow_settings

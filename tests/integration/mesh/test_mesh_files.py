@@ -11,7 +11,7 @@ import pytest
 from sextant.foundation import yamlio
 from sextant.mesh.generate.envoy import address
 from sextant.mesh.inject.bootstrap import bootstrap
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import DirectorySource, ManifestError
 from sextant.testing.ports import free_port
 from tests.support.clusters import until

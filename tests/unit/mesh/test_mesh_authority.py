@@ -12,8 +12,8 @@ from sextant.mesh.ca import storage
 from sextant.mesh.ca.authority import ROOT_SECONDS, Authority, AuthorityError
 from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.wire.grpc.framing import GrpcError
 from sextant.wire.http.messages import Peer
 

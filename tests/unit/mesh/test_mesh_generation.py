@@ -9,14 +9,14 @@ import pytest
 
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.debug.plan import plan
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.envoy import address
 from sextant.mesh.generate.secrets import authority_secret, certificate_secret
-from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.inject.bootstrap import bootstrap
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.kinds import definitions
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of, withdraw
 from sextant.mesh.validation.analyzers import analyze

@@ -3,7 +3,7 @@
 import pytest
 
 from sextant.mesh.debug.explain import RequestToExplain, explain
-from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.endpoints import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings

@@ -2,8 +2,8 @@
 
 import json
 
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.outbound import outbound_listeners
-from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import LISTENER

@@ -6,7 +6,7 @@ from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.inject.capture import InjectionError
 from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
 from sextant.mesh.kubernetes.status import wanted_status
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import DirectorySource, apply, configs_of
 from sextant.mesh.validation.analyzers import analyze
 from tests.support.meshes import obj, settings, world_of

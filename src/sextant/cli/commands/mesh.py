@@ -166,7 +166,7 @@ def analyze(
     connection: Connection,
 ) -> int:
     """Find invalid, missing or shadowed configuration in the cluster, as if FILES were applied."""
-    from sextant.mesh.model.world import World
+    from sextant.mesh.model.push_context import World
     from sextant.mesh.sources.cluster import follow_settings, read_cluster
     from sextant.mesh.sources.files import apply, configs_of
     from sextant.mesh.validation import analyzers
@@ -354,8 +354,8 @@ def explain(
 
 def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
     from sextant.mesh.debug import explain as explaining
-    from sextant.mesh.generate.snapshot import snapshot_for
-    from sextant.mesh.model.world import World
+    from sextant.mesh.generate.config_generator import snapshot_for
+    from sextant.mesh.model.push_context import World
     from sextant.mesh.sources.cluster import follow_settings
     from sextant.mesh.sources.files import apply, configs_of
 
@@ -402,7 +402,7 @@ def inject(files: Sequence[str], address: str, connection: Connection) -> None:
         injected = _ask(address, "inject", {"documents": documents, "namespace": namespace})
     except _AbsentError:
         from sextant.mesh.inject.pods import InjectionConfig, inject_manifest
-        from sextant.mesh.model.world import World
+        from sextant.mesh.model.push_context import World
 
         default = InjectionConfig()
         click.echo(

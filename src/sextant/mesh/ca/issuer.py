@@ -10,8 +10,8 @@ from sextant.mesh.ca.authority import DAY, Authority, AuthorityError
 from sextant.mesh.ca.identity import Authenticator
 from sextant.mesh.generate.secrets import authority_secret, certificate_secret
 from sextant.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.resources import Resource
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status

@@ -21,9 +21,9 @@ from sextant.mesh.generate.virtualhosts import service_domains
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import applying_to, hierarchy, own_ports
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.workloads import ANY_ADDRESS, GATEWAY_NAME, LOOPBACK, ROUTER, Workload, pod_workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, Snapshot
 

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.debug.dumps import public_document
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.envoy import origin_of
-from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, withdraw
 from sextant.mesh.validation.analyzers import analyze

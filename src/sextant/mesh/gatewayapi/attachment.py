@@ -10,8 +10,8 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import intersection
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, NETWORKING, ROUTE_KINDS
+from sextant.mesh.model.push_context import Key, World
 from sextant.mesh.model.services import Port, Service
-from sextant.mesh.model.world import Key, World
 
 _PARENT_KINDS: Final = {
     (GATEWAY_API, "Gateway"): KUBERNETES_GATEWAY,

@@ -11,10 +11,10 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import ca_bundle
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.model.world import World
 
 CONTROLLER: Final = "istio.io/gateway-controller"
 DEFAULT_CLASS: Final = "istio"

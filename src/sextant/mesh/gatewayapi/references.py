@@ -7,9 +7,9 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.kinds import GATEWAY_API, KINDS, NETWORKING
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.services import Service
-from sextant.mesh.model.world import World
 
 
 class Problem(NamedTuple):

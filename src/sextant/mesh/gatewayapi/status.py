@@ -18,8 +18,8 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import entrances
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, ROUTE_KINDS
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Service
-from sextant.mesh.model.world import World
 
 _FEATURES: Final = """
     BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway GatewayAddressEmpty

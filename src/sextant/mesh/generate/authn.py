@@ -16,8 +16,8 @@ from sextant.mesh.generate.schema.matcher import MetadataMatcher, StringMatcher,
 from sextant.mesh.generate.schema.security import JwtAuthentication, JwtProvider, JwtRequirement, RequirementRule
 from sextant.mesh.model.kinds import KEY_SET
 from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 _POINT: Final = base64.urlsafe_b64encode(sha256(b"no key set").digest()).decode().rstrip("=")

@@ -27,8 +27,8 @@ from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import PROXYLESS, Workload
-from sextant.mesh.model.world import World
 
 _FIELDS: Final = {
     "principals": "source.principal",

@@ -33,10 +33,10 @@ from sextant.mesh.generate.schema.tls import ProxyProtocolUpstreamTransport
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import endpoints_of, identities_of
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import destination_rule, subsets_of, traffic_policy, visible_services
 from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

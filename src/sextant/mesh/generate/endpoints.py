@@ -11,10 +11,10 @@ from sextant.mesh.generate.schema.core import Metadata
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import TOPOLOGY_LABELS, Endpoint, Locality, endpoints_of
 from sextant.mesh.model.policies import mtls_mode
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import subsets_of, traffic_policy
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 
 _MUTUAL: Final[Metadata] = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
 

@@ -6,8 +6,8 @@ from typing import Any, Final
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import ROUTER
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, message, resource
 from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, ROUTES, Resource
 

@@ -20,10 +20,10 @@ from sextant.mesh.generate.schema.route import RouteConfiguration
 from sextant.mesh.generate.telemetry import CLIENT, SERVER, access_logs, tracing
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress import topology
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Protocol
 from sextant.mesh.model.sidecar_scope import destination_rule, services_for, traffic_policy
 from sextant.mesh.model.workloads import ROUTER, Workload
-from sextant.mesh.model.world import World
 
 CONNECTION_MANAGER: Final = "filters.network.http_connection_manager.v3.HttpConnectionManager"
 FAULT_FILTER: Final = extension("filters.http.fault.v3.HTTPFault")

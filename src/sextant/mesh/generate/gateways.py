@@ -28,10 +28,10 @@ from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, intersection, specificity, split_scoped
 from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL, ingress_certificates, ingresses_of, topology
 from sextant.mesh.model.policies import own_ports
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import istio_port
 from sextant.mesh.model.sidecar_scope import hosts_of, virtual_services
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

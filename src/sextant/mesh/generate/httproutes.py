@@ -29,9 +29,9 @@ from sextant.mesh.generate.virtual_service_routes import (
     route_action,
 )
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.services import cluster_name
-from sextant.mesh.model.world import World
 
 HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")
 UNKNOWN_SERVICE: Final = "UnknownService"

@@ -32,10 +32,10 @@ from sextant.mesh.generate.telemetry import SERVER
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import hierarchy, mtls_mode, own_ports
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Protocol, istio_port
 from sextant.mesh.model.sidecar_scope import destination_rule, scope_of, sidecar_spec, traffic_policy
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

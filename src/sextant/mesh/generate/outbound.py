@@ -24,10 +24,10 @@ from sextant.mesh.generate.virtual_service_routes import RouteContext, forwardin
 from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import imports, sidecar_spec, virtual_services_for, visible_services
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

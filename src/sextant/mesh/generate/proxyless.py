@@ -12,10 +12,10 @@ from sextant.mesh.generate.virtual_service_routes import EVERY_PATH
 from sextant.mesh.generate.virtualhosts import routes_to, service_domains
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import mtls_mode, own_ports
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Service, cluster_name
 from sextant.mesh.model.sidecar_scope import scope_of, visible_services
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

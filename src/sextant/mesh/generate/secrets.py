@@ -10,8 +10,8 @@ from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import ingress_certificates
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import ROUTER, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 

@@ -23,10 +23,10 @@ from sextant.mesh.generate.schema.observability import (
     ZipkinConfig,
 )
 from sextant.mesh.model.policies import hierarchy
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.settings import log_labels
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.resources import PREFIX
 
 CLIENT: Final = "CLIENT"

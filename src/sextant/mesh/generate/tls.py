@@ -20,9 +20,9 @@ from sextant.mesh.generate.schema.tls import (
     UpstreamTlsContext,
 )
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.settings import CIPHER_SUITE, TLSSettings
 from sextant.mesh.model.workloads import PROXYLESS, Workload
-from sextant.mesh.model.world import World
 
 OWN_CERTIFICATE: Final = "default"
 ROOT_CERTIFICATE: Final = "ROOTCA"

@@ -32,6 +32,7 @@ from sextant.mesh.generate.schema.route import (
     VirtualHost,
 )
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import canonical_host
 from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.sidecar_scope import (
@@ -43,7 +44,6 @@ from sextant.mesh.model.sidecar_scope import (
     traffic_policy,
 )
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 
 REDIRECT_CODES: Final = {
     301: "MOVED_PERMANENTLY",

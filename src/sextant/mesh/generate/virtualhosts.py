@@ -19,6 +19,7 @@ from sextant.mesh.generate.virtual_service_routes import (
 )
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import aliases_of, canonical_host
 from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import (
@@ -33,7 +34,6 @@ from sextant.mesh.model.sidecar_scope import (
     visible_services,
 )
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, message, resource
 from sextant.mesh.xds.resources import Resource
 

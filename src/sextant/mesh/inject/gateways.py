@@ -10,8 +10,8 @@ from sextant.mesh.inject.pods import INJECT, InjectionConfig, inject
 from sextant.mesh.model.config import PROXY_CONTAINER, Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import GATEWAY_API
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import GATEWAY_NAME, TEMPLATES
-from sextant.mesh.model.world import World
 
 MANAGED: Final = "gateway.istio.io/managed"
 _RBAC: Final = "rbac.authorization.k8s.io"

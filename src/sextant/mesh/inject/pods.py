@@ -31,6 +31,7 @@ from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.ingress import Topology
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import hierarchy
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import (
     CANONICAL_NAME,
     CANONICAL_REVISION,
@@ -40,7 +41,6 @@ from sextant.mesh.model.workloads import (
     TEMPLATES,
     Workload,
 )
-from sextant.mesh.model.world import World
 
 INJECT: Final = "sidecar.istio.io/inject"
 NAMESPACE_LABEL: Final = "istio-injection"

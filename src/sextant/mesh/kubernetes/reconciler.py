@@ -25,8 +25,8 @@ from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER, ensure, f
 from sextant.mesh.kubernetes.status import wanted_status
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant.mesh.model.push_context import Key, World
 from sextant.mesh.model.workloads import GATEWAY_NAME
-from sextant.mesh.model.world import Key, World
 from sextant.mesh.sources.cluster import StoredObject
 
 RESYNC_SECONDS: Final = 60.0

@@ -10,7 +10,7 @@ from sextant.mesh.gatewayapi.status import condition, status_of
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.ingress import ingress_status
 from sextant.mesh.model.kinds import GATEWAY_KINDS
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.validation.analyzers import Finding, findings
 
 _ENTRY_KEYS: Final = {"listeners": "name", "parents": "parentRef", "ancestors": "ancestorRef"}

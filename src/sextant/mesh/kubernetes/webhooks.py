@@ -21,7 +21,7 @@ from sextant.mesh.inject.pods import (
 )
 from sextant.mesh.kubernetes.objects import FIELD_MANAGER, find, manifest
 from sextant.mesh.model.kinds import ISTIO_KINDS
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.checks import problems
 from sextant.wire.http.messages import Request, Response

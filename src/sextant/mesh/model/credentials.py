@@ -5,7 +5,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from sextant.mesh.model.graph import derived
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 
 
 @derived

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.services import Service
-from sextant.mesh.model.world import World
 
 TLS_MODE: Final = "security.istio.io/tlsMode"
 TOPOLOGY_LABELS: Final = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone", "topology.istio.io/subzone")

@@ -9,11 +9,11 @@ from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.settings import SettingsError
 from sextant.mesh.model.workloads import ROUTER, Workload
-from sextant.mesh.model.world import World
 
 LOCALHOST_NAMES_LABEL: Final = "sextant.dev/localhost-names"
 """A label for gateway pods that makes them also serve each Ingress under the host ``NAME.localhost``."""

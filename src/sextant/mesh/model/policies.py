@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.services import Port, Service
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
-from sextant.mesh.model.world import World
 
 
 @derived

@@ -7,8 +7,8 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model import service_entry
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import EXPORT_TO, PROTOCOLS, SERVER_FIRST_PORTS, Port, Protocol, Service
-from sextant.mesh.model.world import World
 
 _DISTRIBUTION: Final = "networking.istio.io/traffic-distribution"
 

@@ -12,10 +12,10 @@ from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, generalizations, intersection
 from sextant.mesh.model.policies import hierarchy
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import canonical_host, claimants, services_in, services_named
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.workloads import GATEWAY_NAME, NAME_LABELS, ROUTER, Workload
-from sextant.mesh.model.world import World
 
 MESH_GATEWAY: Final = "mesh"
 MAX_EXPANDED_BYTES: Final = 4 << 20

@@ -8,7 +8,7 @@ from typing import Final
 from sextant.foundation.errors import SextantError
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import Locality, pod_locality
-from sextant.mesh.model.world import World
+from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.messages import Node
 
 SIDECAR: Final = "sidecar"

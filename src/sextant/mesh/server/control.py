@@ -17,12 +17,12 @@ from sextant.foundation.instruments import Meter, exponential_buckets
 from sextant.mesh.ca.identity import Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.debug.plan import origins_of_change
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.secrets import user_secrets
-from sextant.mesh.generate.snapshot import snapshot_for
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import NodeError, Workload, proxy_name, with_pod, workload_of
-from sextant.mesh.model.world import World
 from sextant.mesh.server.debounce import debounce
 from sextant.mesh.xds.discovery_server import Caller, Discovery, Refusal, log_refusal
 from sextant.mesh.xds.messages import Node

@@ -24,14 +24,14 @@ from sextant.mesh.debug.dumps import VIEWS, public_document, sync_status
 from sextant.mesh.debug.explain import RequestToExplain, Step, explain
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
-from sextant.mesh.generate.snapshot import snapshot_for
+from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.inject.pods import InjectionConfig, inject_manifest, injection_inputs
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.workloads import Workload, proxy_name
-from sextant.mesh.model.world import World
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of

@@ -35,9 +35,9 @@ from sextant.mesh.kubernetes.definitions import define
 from sextant.mesh.kubernetes.reconciler import Reconciler
 from sextant.mesh.model.kinds import CORE_KINDS
 from sextant.mesh.model.patches import Patch
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.settings import MeshSettings, read_settings
 from sextant.mesh.model.workloads import LOOPBACK
-from sextant.mesh.model.world import World
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic

@@ -14,8 +14,8 @@ from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.model.config import Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, KINDS
+from sextant.mesh.model.push_context import Key, World
 from sextant.mesh.model.settings import SettingsError, read_settings
-from sextant.mesh.model.world import Key, World
 from sextant.mesh.sources.files import withdraw
 from sextant.mesh.validation.checks import admit
 

@@ -12,8 +12,8 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.mesh.model.config import Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, kind_of
+from sextant.mesh.model.push_context import Key, World
 from sextant.mesh.model.service_registry import declared_by
-from sextant.mesh.model.world import Key, World
 from sextant.mesh.validation.checks import admit
 from sextant.mesh.validation.schemas import schema_of
 

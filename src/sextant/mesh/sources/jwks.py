@@ -13,8 +13,8 @@ from sextant.foundation.component import Host
 from sextant.mesh.generate.authn import DISCOVERY_PATH, key_set_uri
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KEY_SET
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import declared_by
-from sextant.mesh.model.world import World
 from sextant.mesh.validation.checks import check_key_set
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client import HttpClient

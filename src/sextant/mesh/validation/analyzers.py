@@ -8,10 +8,10 @@ import orjson
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.status import status_of
+from sextant.mesh.generate.config_generator import filtered
 from sextant.mesh.generate.envoyfilters import is_addition
 from sextant.mesh.generate.gateways import admitted_hosts
 from sextant.mesh.generate.secrets import credential_names
-from sextant.mesh.generate.snapshot import filtered
 from sextant.mesh.generate.virtual_service_routes import delegated_matches, qualified
 from sextant.mesh.inject.pods import is_wanted
 from sextant.mesh.model.config import Config, walk
@@ -19,6 +19,7 @@ from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, split_scoped
 from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS, KUBERNETES_GATEWAY
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import canonical_host, declared_by, services_in, services_named
 from sextant.mesh.model.services import Protocol, istio_port
 from sextant.mesh.model.settings import CIPHER_SUITE, PROVIDER_TYPES
@@ -31,7 +32,6 @@ from sextant.mesh.model.sidecar_scope import (
     subsets_of,
 )
 from sextant.mesh.model.workloads import Workload, pod_workload
-from sextant.mesh.model.world import World
 from sextant.mesh.validation.schemas import fields_of, unknown_fields
 from sextant.mesh.xds.resources import CLUSTER, LISTENER, ROUTES
 

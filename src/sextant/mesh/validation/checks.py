@@ -22,10 +22,10 @@ from sextant.mesh.generate.virtual_service_routes import GRPC_CODES, REDIRECT_CO
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import PROTOCOLS
 from sextant.mesh.model.sidecar_scope import MAX_EXPANDED_BYTES, MESH_GATEWAY, expanded_bytes
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.validation.fail_closed import stand_in
 from sextant.mesh.validation.schemas import broken_rules, fields_of, schema_of, unknown_fields
 from sextant.mesh.xds.documents import message

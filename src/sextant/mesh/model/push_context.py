@@ -1,4 +1,4 @@
-"""The mesh's configuration store: the input objects from which all proxy configuration is computed."""
+"""The push context, ``World``: the configuration objects, and the cache of what is derived from them for proxies."""
 
 from collections.abc import Iterator, Sequence
 from operator import attrgetter

@@ -14,9 +14,9 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to, own_ports
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.sidecar_scope import scope_of
 from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
-from sextant.mesh.model.world import World
 from sextant.mesh.xds.documents import document_of, resource, resource_from
 from sextant.mesh.xds.resources import (
     CLUSTER,
