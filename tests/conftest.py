@@ -5,6 +5,7 @@ Property tests give the same examples every time, unless ``--hypothesis-profile 
 
 import gc
 import re
+import signal
 from functools import cache
 from pathlib import Path
 
@@ -20,6 +21,10 @@ from tests.support.stalls import steady_time
 __all__ = ["api_cluster", "kubectl", "latest_release", "node_cluster", "page", "pods", "release", "steady_time"]
 
 pytest_plugins = ["tests.support.skips"]
+
+# A shell's background job ignores SIGINT, and its children would inherit that. Tests send it to them as Ctrl-C.
+if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

@@ -199,7 +199,8 @@ def test_the_roles_of_the_systems_suffice_for_their_work(cluster):
         return {(target["labels"]["job"], target["health"]) for target in targets if target["scrapePool"] != "pods"}
 
     until(lambda: {("apiserver", "up"), ("kubelet", "up")} <= health(), 60, "the scrapes")
-    assert "down" not in {state for _, state in health()}
+    # a system may have been scraped once before it listened
+    until(lambda: "down" not in {state for _, state in health()}, 60, "no target is down")
     assert "kube_pod_info" in fetch(cluster, "9090/metrics/kube-state")
     logs = [(cluster.data_dir / f"logs/{name}.log").read_text() for name in CONFINED]
     assert [line for log in logs for line in log.splitlines() if "system:sextant:" in line] == []

@@ -126,7 +126,10 @@ async def _build_python(project: PythonProject, files: Snapshot, cache: BuildCac
 
 
 def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
-    """Return the sources, writable by the container's user so that they can be synced."""
+    """Return the image's file tree of the project's sources.
+
+    The container's user owns them, so that edits can be copied into the running container.
+    """
     tree, ignore = {_APP: Entry(owner=_NOBODY)}, DockerIgnore.load(project.directory)
     for file in (file for file in files if not ignore.excludes(file)):
         relative = file.relative_to(project.directory)

@@ -87,7 +87,7 @@ def partial(request: Request, data: bytes) -> Response:
 @pytest.fixture
 async def registry() -> AsyncIterator[FakeRegistry]:
     fake = FakeRegistry()
-    server = HttpServer(fake.handle, [TCPListener("127.0.0.1", 0, None)])
+    server = HttpServer(fake.handle, [TCPListener("127.0.0.1", 0, None)], guard=None)  # it also plays a proxy
     async with StandaloneHost("registry") as host:
         await server.start(host)
         address = server.addresses[0]

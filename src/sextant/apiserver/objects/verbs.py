@@ -101,7 +101,7 @@ class KindRules:
 
 
 class GenericStore:
-    """The ResourceStore implementation, backed by a ``ResourceStorage``."""
+    """Get, list, create, update and delete for one kind in one served version: kube-apiserver's ``registry.Store``."""
 
     def __init__(
         self, rules: KindRules, kind: ResourceStorage, view: VersionView, clock: Clock, rng: random.Random

@@ -45,7 +45,10 @@ class Verifiers:
     clock: Clock
 
     def __bool__(self) -> bool:
-        """Whether any verifier is active. If all are ``is_idle``, a repeated pull need not fetch the manifest."""
+        """Whether pulls need verification: a verifier failed to start, or a running one has something to enforce.
+
+        Otherwise a repeated pull need not fetch the manifest.
+        """
         return bool(self.failures) or not all(
             getattr(candidate, "is_idle", False) for candidate in self.running.values()
         )

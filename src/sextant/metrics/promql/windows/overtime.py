@@ -179,9 +179,9 @@ def _quantile_over_time(window: Window) -> float:
 
 
 def _integral(window: Window) -> float:
-    """Return the integral of a window's float samples over time.
+    """Return the integral of a window's float samples, in value times seconds.
 
-    The function's parameter selects the rule: left rectangles (0), right rectangles (1) or trapezoids (2, the default).
+    The optional PromQL argument selects left rectangles (0), right rectangles (1) or trapezoids (2, the default).
     """
     strategy = 2.0
     if window.parameters:

@@ -37,9 +37,9 @@ def _is_word(segment: str) -> bool:
 
 
 def sanitized_name(span: Any) -> str | None:
-    """Return an HTTP span's name with its path sanitized.
+    """Return an HTTP span's name without its query, and with ID-like path segments replaced by ``*``.
 
-    Return None for other spans, or if nothing of the name would remain.
+    Return None for other spans, if the name is unchanged, or if only ``*`` and ``/`` would remain.
     """
     if span.kind not in _SERVER_OR_CLIENT:
         return None
