@@ -85,10 +85,7 @@ class EmbeddedEngine:
     """The in-process key-value store with etcd's semantics: an ``Engine`` and ``Component`` on top of any ``Log``."""
 
     begin_put: Callable[[PutRequest, Settle], PutResponse]
-    """Evaluate and queue a put, and return the response that it will have once committed.
-
-    The callback is called in a later event loop iteration, with None if the put is durable, or else with the error.
-    """
+    """Evaluate and queue a put. The callback is called in a later loop iteration, once it has committed."""
 
     def __init__(self, log: Log, clock: Clock, options: EngineOptions | None = None, scratch: Path = Path()) -> None:
         self._log = log
@@ -175,7 +172,7 @@ class EmbeddedEngine:
         """Serve a range request synchronously, from memory.
 
         Raises:
-            HistoryInLogError: the requested revision is no longer in memory; await ``range``, which also reads the log.
+            HistoryInLogError: the revision is only in the log; use ``range``.
 
         """
         check_range(request)
@@ -328,7 +325,7 @@ class EmbeddedEngine:
         return tuple(sorted(self._alarms, key=lambda alarm: alarm.value))
 
     async def set_alarm(self, alarm: Alarm, *, is_on: bool) -> bool:
-        """Durably activate ``alarm`` if ``is_on``, or else clear it. Returns False if it was already in that state."""
+        """Activate or clear an alarm durably. Returns False if it was already in that state."""
         self._check_open()
         if (alarm in self._alarms) == is_on:
             return False
@@ -434,10 +431,9 @@ class EmbeddedEngine:
     # writing
 
     async def _submit(self, commit: Commit | None, *, size: int = 0) -> None:
-        """Queue ``commit`` and wait until it is durable and visible. ``size`` counts against the queue's byte limit.
+        """Queue ``commit`` and wait until it is durable and visible.
 
-        A ``commit`` of None stands for a request that changed nothing. It waits for the pending writes, since its
-        response may depend on them.
+        If it is None, wait for the pending writes that the request has read.
         """
         if commit is not None:
             self._pending.add(commit)
@@ -448,11 +444,7 @@ class EmbeddedEngine:
     def _enqueue(
         self, commit: Commit | None = None, changes: Changes | None = None, *, size: int = 0
     ) -> asyncio.Future[None]:
-        """Queue a write for group commit, and return a future that resolves once it is durable.
-
-        ``commit`` holds its key events, ``changes`` its lease and metadata changes, and ``size`` its size in bytes.
-        Without either, the future just waits for the earlier writes. Cancelling the future does not cancel the write.
-        """
+        """Queue a write. Cancelling the returned future does not cancel the write."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._writer.submit(Entry(settling(future), commit, size + ENTRY_BYTES, changes))
         return future

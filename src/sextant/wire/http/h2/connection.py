@@ -168,10 +168,7 @@ class Connection(FrameReader):
         return events
 
     def open(self, block: bytes, *, end: bool, now: float) -> Stream:
-        """Open a client stream by sending the header ``block``, which ``sender.encoder`` must have just encoded.
-
-        With ``end``, the request has no body. ``now`` is the current monotonic time.
-        """
+        """Open a client stream by sending the header ``block``, which ``sender.encoder`` must have just encoded."""
         assert self.is_client
         assert self.can_open
         stream = Stream(self, self._next_id, self.sender.initial_window, self._limits.stream_window, now)
@@ -185,29 +182,20 @@ class Connection(FrameReader):
         self.sender.put(frames.ping(payload))
 
     def announce_end(self) -> None:
-        """Begin a graceful shutdown by sending a first GOAWAY and a PING.
-
-        New streams are still accepted, since they may be in flight, until ``settle_end`` sends the final GOAWAY.
-        """
+        """Begin a graceful shutdown with GOAWAY. Streams already in flight are accepted until ``settle_end``."""
         if self.goaway_sent is None and self.failure is None:
             self.goaway_sent = LAST_ID
             self.sender.put(frames.goaway(LAST_ID, ErrorCode.NO_ERROR))
             self.ping(DRAIN_PING)
 
     def settle_end(self, code: ErrorCode = ErrorCode.NO_ERROR, debug: bytes = b"") -> None:
-        """Send the final GOAWAY, with the error ``code`` and ``debug`` data.
-
-        Only streams already open will be served.
-        """
+        """Send the final GOAWAY: only streams that are already open will be served."""
         if self.goaway_sent in {None, LAST_ID} and self.failure is None:
             self.goaway_sent = self._last_peer_id
             self.sender.put(frames.goaway(self._last_peer_id, code, debug))
 
     def fail(self, code: ErrorCode, message: str, abuse: str = "") -> None:
-        """Fail the connection with the HTTP/2 error ``code``: reset every stream, then send GOAWAY as the last frame.
-
-        ``message`` is sent as its debug data. ``abuse`` names the limit that the peer exceeded, if that was the cause.
-        """
+        """Fail the connection with a connection error: reset every stream, then send GOAWAY as the last frame."""
         if self.failure is not None:
             return
         self.failure = ConnectionFailed(code, message, abuse)
@@ -217,10 +205,7 @@ class Connection(FrameReader):
         self._rest, self._position = b"", 0
 
     def lose(self, message: str, code: int = ErrorCode.CANCEL) -> list[Event]:
-        """End all open streams after the connection is lost, and return the resulting events.
-
-        Each stream gets a ``StreamReset`` with ``message`` and the HTTP/2 error ``code``.
-        """
+        """End all streams after the connection is lost; return the resulting events."""
         for stream in list(self.streams.values()):
             if not stream.is_closed:
                 self._close(stream)
@@ -289,10 +274,7 @@ class Connection(FrameReader):
         self._events.append(DataReceived(stream, data, is_end))
 
     def _stray_data(self, number: int, size: int, stream: Stream | None) -> None:
-        """Discard a DATA frame of ``size`` bytes for the stream id ``number``, which is unknown or accepts no data.
-
-        The bytes are credited back to the connection's flow control window. ``stream`` is None if it is unknown.
-        """
+        """Discard a DATA frame that no stream accepts, charging and crediting back the connection window."""
         self._check_not_idle(number)
         self.credit(size)
         was_reset = self._was_reset_here(number)
@@ -303,10 +285,7 @@ class Connection(FrameReader):
         raise StreamFailure(number, ErrorCode.STREAM_CLOSED, "data on a stream that has ended")
 
     def _on_block(self, flags: int, number: int, block: bytes) -> None:
-        """Decode a header block and dispatch it to the stream with the id ``number``.
-
-        It is decoded even if the stream is refused, to keep the HPACK table in sync.
-        """
+        """Decode a header block, always, to keep the HPACK table in sync; then dispatch it to its stream."""
         try:
             fields = self._decoder.decode(block)
         except hpack.HpackError as error:
@@ -547,10 +526,7 @@ class Connection(FrameReader):
     # streams
 
     def _answer(self, data: bytes) -> None:
-        """Queue an encoded control frame in response to the peer, such as a PING acknowledgement.
-
-        It raises ConnectionFailure if the peer leaves too many unread, so call it only while processing input.
-        """
+        """Queue a control frame in response to the peer. Call it only while reading, since it may raise."""
         self.sender.answer(data)
         if self.sender.unsent_answers > self._limits.unsent_answers:
             raise ConnectionFailure(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read", "unsent_answers")
