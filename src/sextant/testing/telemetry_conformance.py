@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.registry import Registry
@@ -91,7 +92,7 @@ class Case:
                 await component.stop()
                 await component.stop()
             assert len(asyncio.all_tasks()) == tasks, f"tasks are left: {asyncio.all_tasks()}"
-            assert _open_files() <= files, "files or sockets are left open"
+            assert await _open_files_return_to(files), "files or sockets are left open"
         assert len(refusals) < len(ways), f"refused for every signal: {refusals}"
 
     def _arguments(self, extensions: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
@@ -137,6 +138,15 @@ def folder_of(factory: TelemetryFactory) -> Path:
     return Path(
         inspect.getfile(made_by if inspect.isclass(made_by) or inspect.isfunction(made_by) else factory.config)
     ).parent
+
+
+async def _open_files_return_to(count: int) -> bool:
+    """Whether at most ``count`` files are open, within five seconds: another thread may briefly hold one."""
+    for _ in range(100):
+        if _open_files() <= count:
+            return True
+        await SystemClock().sleep(0.05)
+    return False
 
 
 def _open_files() -> int:
