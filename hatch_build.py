@@ -23,7 +23,7 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-REQUIREMENTS = ["mypy>=1.14", "setuptools>=75", "types-PyYAML>=6.0"]
+REQUIREMENTS = ["mypy>=2.4", "setuptools>=75", "types-PyYAML>=6.0"]
 WORK = Path("build/mypyc")
 LIBRARY = "sextant"
 """What the compiled modules share is in the extension module ``sextant__mypyc``."""
