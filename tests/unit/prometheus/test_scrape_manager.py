@@ -277,6 +277,39 @@ async def test_a_reload_leaves_jobs_alone_that_have_not_changed(serve) -> None:
         assert sink.all("c")[-1].series == ()
 
 
+def ended(sink: RecordingSink) -> list[str]:
+    return [dict(labels)["__name__"] for batch in sink.all() for labels in batch.vanished]
+
+
+@pytest.mark.parametrize("reloads", [1, 3])
+async def test_a_discovered_target_keeps_its_staleness_over_reloads(serve, tmp_path: Path, reloads: int) -> None:
+    target, file = Exposition("x 1\ny 2\n"), tmp_path / "targets.json"
+    file.write_bytes(orjson.dumps([{"targets": [(await serve(target)).partition("//")[2]]}]))
+    text = f"{{job_name: a, scrape_interval: 3m, file_sd_configs: [{{files: ['{file}']}}], sample_limit: 10}}"
+    async with scraping(text) as (manager, sink):
+        await until(sink.all)
+        target.text = "x 1\n"
+        for number in range(reloads):
+            manager.apply(jobs(f"scrape_configs: [{text.replace('limit: 10', f'limit: 2{number}')}]"), {})
+        await until(lambda: "y" not in values(sink.all()[-1]))
+
+        assert ended(sink).count("y") == 1
+        assert len(sink.closed) == len(sink.targets) - 1
+
+
+async def test_a_target_that_is_removed_between_reloads_goes_stale(serve) -> None:
+    url = await serve(Exposition("x 1\n"))
+    async with scraping(job(url)) as (manager, sink):
+        await until(sink.all)
+        manager.apply(jobs(f"scrape_configs: [{job(url, ', sample_limit: 10')}]"), {})
+        await SystemClock().sleep(0)
+        for limit in (11, 12):
+            manager.apply(jobs(f"scrape_configs: [{{job_name: a, sample_limit: {limit}}}]"), {})
+        await until(lambda: len(sink.closed) == len(sink.targets))
+
+        assert ended(sink).count("x") == ended(sink).count("up") == 1
+
+
 async def test_dropped_targets_can_be_looked_at_and_too_many_fail(serve) -> None:
     url = await serve(Exposition("x 1\n"))
     rule = ", relabel_configs: [{source_labels: [__address__], regex: 'gone.*', action: drop}], target_limit: 1"

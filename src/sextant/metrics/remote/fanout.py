@@ -13,7 +13,7 @@ class Listener(Protocol):
     """A listener that is notified of samples right after they are stored. It must not block."""
 
     def hear_batch(self, source: Hashable, batch: Batch) -> None:
-        """Receive a scrape batch from ``source``."""
+        """Receive a scrape batch from ``source``, which stays equal for a target when a reload replaces its loop."""
         ...
 
     def hear_samples(self, samples: Sequence[Sample]) -> None:
@@ -35,7 +35,7 @@ class FanoutStorage:
         self.listeners: list[Listener] = []
 
     def target(self, labels: Labels) -> TargetSink:
-        return _HeardTarget(self._storage.target(labels), self.listeners)
+        return _HeardTarget(self._storage.target(labels), labels, self.listeners)
 
     def append(self, samples: Sequence[Sample]) -> list[tuple[Sample, Refusal]]:
         refused = self._storage.append(samples)
@@ -56,8 +56,9 @@ class FanoutStorage:
 
 
 class _HeardTarget:
-    def __init__(self, target: TargetSink, listeners: Sequence[Listener]) -> None:
+    def __init__(self, target: TargetSink, labels: Labels, listeners: Sequence[Listener]) -> None:
         self._target = target
+        self._labels = labels
         self._listeners = listeners
 
     def expect(self, series: Sequence[Labels]) -> None:
@@ -67,7 +68,7 @@ class _HeardTarget:
     def write(self, batch: Batch) -> int:
         new = self._target.write(batch)
         for listener in self._listeners:
-            listener.hear_batch(self, batch)
+            listener.hear_batch(self._labels, batch)
         return new
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:

@@ -87,6 +87,8 @@ class Shards:
                 load.parts.append(part)
                 shard.samples -= len(part)
                 size += len(part)
+            if shard.waiting:
+                break  # topping the request up would block another shard, which could be sent in parallel
         self.samples -= size
         return load if load.parts else None
 

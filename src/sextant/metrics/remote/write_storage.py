@@ -48,12 +48,16 @@ class WriteStorage:
         await self._end(writers)
 
     async def apply(self, settings: Sequence[RemoteWrite], external_labels: Mapping[str, str]) -> None:
-        """Apply a new ``remote_write`` configuration."""
+        """Apply a new ``remote_write`` configuration.
+
+        A queue that replaces one for the same URL sends only after that one is flushed, so samples stay in order.
+        """
         self._settings, self._external_labels = settings, dict(external_labels)
         if self._host is None:
             return
         self.problems = []
         old, self.writers = self.writers, []
+        new: list[QueueManager] = []
         for wanted in settings:
             known = next((w for w in old if w.settings == wanted and w.external_labels == external_labels), None)
             if known is not None:
@@ -66,10 +70,19 @@ class WriteStorage:
                 self.problems.append(str(error))
                 self._logger.error("%s", error)  # noqa: TRY400 - the configuration is the reason
                 continue
-            writer.start()
+            new.append(writer)
             self._storage.listeners.append(writer)
             self.writers.append(writer)
-        await self._end(old)
+        flushing = {writer.settings.url.reveal() for writer in old}
+        successors = [writer for writer in new if writer.settings.url.reveal() in flushing]
+        for writer in new:
+            if writer not in successors:
+                writer.start()
+        try:
+            await self._end(old)
+        finally:
+            for writer in successors:
+                writer.start()
 
     async def _end(self, writers: Sequence[QueueManager]) -> None:
         for writer in writers:

@@ -33,7 +33,11 @@ class BatchBuilder:
 
     def follow(self, previous: "BatchBuilder") -> None:
         """Take over staleness tracking from the previous scrape loop's builder."""
-        self._left = (*previous._ending, *previous._left, *previous._reports)  # noqa: SLF001 - its own class
+        self._left = list(dict.fromkeys((*self._left, *previous._live())))  # noqa: SLF001 - its own class
+
+    def _live(self) -> list[Labels]:
+        """Return the series that get a stale marker if the target is removed."""
+        return list(dict.fromkeys((*self._ending, *self._left, *self._reports)))
 
     def compare_anew(self) -> None:
         """Make the next staleness check compare label sets by value instead of by identity.
@@ -83,7 +87,7 @@ class BatchBuilder:
 
     def end(self, time: int) -> Batch:
         """Return a target's final batch, with a stale marker for each of its series."""
-        return Batch(time, (), np.zeros(0), [*self._ending, *self._reports])
+        return Batch(time, (), np.zeros(0), self._live())
 
     def written(self, columns: Columns | None) -> None:
         """Update staleness tracking after the sink accepted a batch.

@@ -147,16 +147,25 @@ class ScrapeLoop:
         self._is_stopping = True
 
     def follow(self, previous: "ScrapeLoop") -> None:
-        """Take over the state of the same target's previous scrape loop, after a configuration change."""
-        self.state = previous.state
-        self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
+        """Take over the state of the same target's previous scrape loop, which has stopped, and release that loop."""
+        if previous.state.last_scrape:
+            self.state = previous.state
+            self._batcher.follow(previous._batcher)  # noqa: SLF001 - its own class
+        previous.close()
+        previous.end(None)
 
     async def scrape(self, time: float) -> None:
         """Scrape the target once and append its samples, or report the failure."""
+        self._is_scraping = True
+        try:
+            await self._scrape(time)
+        finally:
+            self._is_scraping = False
+
+    async def _scrape(self, time: float) -> None:
         begin = self._clock.monotonic()
         outcome = report.Report()
         columns: Columns | None = None
-        self._is_scraping = True
         try:
             columns = await self._read(outcome)
         except SampleLimitError as error:
@@ -167,8 +176,6 @@ class ScrapeLoop:
             outcome.body_bytes = -1 if isinstance(error, BodyTooLargeError) else 0
             self._metrics.too_large_bodies += isinstance(error, BodyTooLargeError)
             self._metrics.beyond_label_limits += isinstance(error, LabelLimitError)
-        finally:
-            self._is_scraping = False
         outcome.duration = self._clock.monotonic() - begin
         if columns is not None:
             columns = await self._announce(columns, outcome)

@@ -16,6 +16,7 @@ from sextant.prometheus.discovery.target_group import TargetGroup
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
 from sextant.prometheus.model.batch import Sink
+from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.loop import Options, ScrapeLoop, TargetState
 from sextant.prometheus.scrape.scraper import Scraper
@@ -63,11 +64,21 @@ class _Built:
     dropped: list[Discovered]
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Scraped:
     loop: ScrapeLoop
     task: asyncio.Task[None]
     discovered: Discovered
+    predecessors: list["_Scraped"]
+    """The target's earlier scrape loops, until this one has taken over their state."""
+    ending: asyncio.Task[None] | None = None
+    """The task that writes the stale markers once the loop is stopped."""
+
+    def keep_series(self) -> None:
+        """Call off the stale markers, because another pool or scrape loop takes over."""
+        if self.ending is not None:
+            self.ending.cancel()
+            self.ending = None
 
 
 class ScrapePool:
@@ -89,8 +100,8 @@ class ScrapePool:
         self._is_over = False
         self._built: dict[tuple[str, str], _Built] = {}
         self._scraped: dict[Target, _Scraped] = {}
-        self._heirs: dict[tuple[tuple[str, str], ...], _Scraped] = {}
-        """The previous pool's scrape loops, by target labels."""
+        self._stopped: dict[Labels, list[_Scraped]] = {}
+        """Stopped scrape loops whose series are not stale yet, by target labels. A new loop takes them over."""
         self._given: list[_Scraped] = []
         self._changed = asyncio.Event()
 
@@ -119,7 +130,11 @@ class ScrapePool:
         state.
         """
         if previous is not None:
-            self._heirs = {target.labels: item for target, item in previous.give_away().items()}
+            for item in previous.give_away().values():
+                self._stop_loop(item)
+            for items in previous._stopped.values():  # noqa: SLF001 - its own class
+                for item in items:
+                    self._stop_loop(item)
         self._finder.start()
         self._sync()
         self._tasks.spawn(self._follow_changes(), name=f"{self.job.job_name} targets")
@@ -139,10 +154,10 @@ class ScrapePool:
         """Stop gracefully because the job was removed, and mark all its series stale."""
         self._is_over = True
         await self._finder.stop()
-        ending = [self._end(item) for item in self._scraped.values()]
-        self._scraped.clear()
+        while self._scraped:
+            self._stop_loop(self._scraped.popitem()[1])
         try:
-            await asyncio.gather(*ending)
+            await asyncio.gather(*(item.ending for items in self._stopped.values() for item in items if item.ending))
         finally:
             await self.stop()
 
@@ -155,7 +170,8 @@ class ScrapePool:
         given, self._scraped = self._scraped, {}
         for item in given.values():
             self._finish(item)
-        self._given = list(given.values())
+        self._given = [one for item in given.values() for one in (*item.predecessors, item)]
+        self._given += [item for items in self._stopped.values() for item in items]
         return given
 
     # its targets
@@ -211,16 +227,13 @@ class ScrapePool:
         dropped = [labels for built in self._built.values() for labels in built.dropped]
         self._dropped, self.dropped_count = dropped[:most], len(dropped)
         for target in [target for target in self._scraped if target not in wanted]:
-            self._tasks.spawn(self._end(self._scraped.pop(target)), name=f"end of {target.url}")
+            self._stop_loop(self._scraped.pop(target))
         for target, discovered in wanted.items():
             known = self._scraped.get(target)
             if known is None:
                 self._scraped[target] = self._begin(target, discovered)
             else:
                 known.discovered = discovered
-        heirs, self._heirs = self._heirs, {}
-        for item in heirs.values():
-            self._tasks.spawn(self._end(item), name=f"end of {item.loop.target.url}")
         limit = self.job.target_limit
         is_beyond = bool(limit) and len(wanted) > limit
         self._around.options.metrics.beyond_target_limit += is_beyond
@@ -239,15 +252,27 @@ class ScrapePool:
         )
         sink = around.sink.target(target.labels)
         loop = ScrapeLoop(target, self.job, fetcher, sink, around.clock, around.options, around.failed)
-        run = self._run(loop, self._heirs.pop(target.labels, None))
-        return _Scraped(loop, self._tasks.create(run, name=f"scrape {target.url}"), discovered)
+        predecessors = self._stopped.pop(target.labels, [])
+        for previous in predecessors:
+            previous.keep_series()
+        task = self._tasks.create(self._run(loop, predecessors), name=f"scrape {target.url}")
+        return _Scraped(loop, task, discovered, predecessors)
 
-    async def _run(self, loop: ScrapeLoop, previous: _Scraped | None) -> None:
-        if previous is not None:
-            await _wait_for(previous.task)
-            loop.follow(previous.loop)
-            previous.loop.close()
+    async def _run(self, loop: ScrapeLoop, predecessors: list[_Scraped]) -> None:
+        while predecessors:
+            await _wait_for(predecessors[0].task)
+            loop.follow(predecessors.pop(0).loop)
         await loop.run(self._around.seed)
+
+    def _stop_loop(self, item: _Scraped) -> None:
+        """Stop a scrape loop. Its series go stale unless a new loop takes them over in time."""
+        stopped = [*item.predecessors, item]
+        item.predecessors.clear()
+        for one in stopped:
+            self._finish(one)
+            one.keep_series()
+            one.ending = self._tasks.create(self._end(one), name=f"end of {one.loop.target.url}")
+        self._stopped.setdefault(item.loop.target.labels, []).extend(stopped)
 
     @staticmethod
     def _finish(item: _Scraped) -> None:
@@ -256,16 +281,19 @@ class ScrapePool:
             item.task.cancel()
 
     async def _end(self, item: _Scraped) -> None:
-        """Mark the series of a removed target stale, unless the target comes back right away."""
-        self._finish(item)
+        """Mark the series of a removed target stale, after the time in which it may come back."""
         await _wait_for(item.task)
         item.loop.close()
         clock, interval = self._around.clock, item.loop.target.interval
         await clock.sleep(interval)
         time = clock.now()
         await clock.sleep(interval * 1.1)
-        is_back = any(target.labels == item.loop.target.labels for target in self._scraped)
-        item.loop.end(None if is_back else time)
+        labels = item.loop.target.labels
+        self._stopped[labels].remove(item)
+        if not self._stopped[labels]:
+            del self._stopped[labels]
+        has_twin = any(target.labels == labels for target in self._scraped)
+        item.loop.end(None if has_twin else time)
 
     def _on_failure(self, error: BaseException) -> None:
         self._logger.error("%s: %s", self.job.job_name, one_sentence(error), exc_info=error)

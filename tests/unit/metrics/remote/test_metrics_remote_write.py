@@ -1,8 +1,10 @@
 """Remote write from end to end: what one storage takes in arrives in another, over both versions of the protocol."""
 
+import asyncio
 import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -15,6 +17,8 @@ from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote import queue_manager
 from sextant.metrics.remote.fanout import FanoutStorage
+from sextant.metrics.remote.shards import Shards
+from sextant.metrics.remote.write_batches import Part, UntemplatedSeries
 from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
@@ -179,7 +183,7 @@ async def test_samples_that_grow_too_old_between_retries_are_dropped() -> None:
 async def test_more_senders_work_while_there_is_much_to_send() -> None:
     text = "queue_config: {max_samples_per_send: 10, max_shards: 8, batch_send_deadline: 10ms}"
     async with writing(text) as (storage, receiver, writers, _):
-        targets = [storage.target(()) for _ in range(12)]
+        targets = [storage.target(series("target", n=str(n))) for n in range(12)]
         layouts = [tuple(series("x", t=str(t), s=str(s)) for s in range(25)) for t in range(len(targets))]
         for step in range(4):
             for target, layout in zip(targets, layouts, strict=True):
@@ -278,26 +282,64 @@ async def test_one_target_is_sent_over_several_shards_in_order_while_it_grows(mo
 
 
 async def test_a_small_target_that_falls_behind_is_resharded_and_the_senders_end_afterwards(monkeypatch) -> None:
-    receive, senders = Receiver.__call__, []
+    receive, opened, held = Receiver.__call__, asyncio.Event(), []
 
-    async def receive_slowly(self, request):
-        senders.append(writers.writers[0].senders)
-        await SystemClock().sleep(0.05)
+    async def hold_later_ones(self, request):
+        if len(self.storage.samples) >= 40 * 8:  # the first 3 and 5 scrapes have one and two shards
+            held.append(request)
+            await opened.wait()
         return await receive(self, request)
 
-    monkeypatch.setattr(Receiver, "__call__", receive_slowly)
+    monkeypatch.setattr(Receiver, "__call__", hold_later_ones)
     monkeypatch.setattr(queue_manager, "IDLE_SECONDS", 0.3)
     queue = "queue_config: {max_shards: 4, max_samples_per_send: 40, batch_send_deadline: 10ms}"
     async with writing(queue) as (storage, receiver, writers, _):
         target, layout = storage.target(()), tuple(series("x", n=str(n)) for n in range(40))
-        for step in range(30):
+        for step in range(50):
             target.write(Batch(NOW + step, layout, np.zeros(40)))
 
-        await until(lambda: len(receiver.storage.samples) == 1200)
-        assert 1 < max(senders) <= 4
+        await until(lambda: len(held) == 4)
+        opened.set()
+        await until(lambda: len(receiver.storage.samples) == 2000)
         await until(lambda: writers.writers[0].senders == 1)
     for labels in layout:
-        assert [one.time for one in receiver.storage.samples if labels[1] in one.labels] == [*range(NOW, NOW + 30)]
+        assert [one.time for one in receiver.storage.samples if labels[1] in one.labels] == [*range(NOW, NOW + 50)]
+
+
+def test_a_request_for_a_shard_with_a_backlog_blocks_no_other_shard() -> None:
+    shards, sample = Shards(), UntemplatedSeries(series("x"), NOW, 1.0)
+    parts = [Part(NOW, singles=[sample] * size, shard=n, shard_count=4) for n, size in enumerate([15, 7, 11, 7])]
+    for _ in range(10):
+        shards.add("target", parts, 0.0)
+
+    assert [len(shards.take(40) or ()) for _ in range(5)] == [30, 35, 33, 35, 0]
+
+
+@pytest.mark.parametrize("replaced", ["scrape loop", "queue"])
+async def test_samples_after_a_reload_do_not_overtake_those_before_it(monkeypatch, replaced: str) -> None:
+    receive = Receiver.__call__
+
+    async def receive_slowly(self, request):
+        await SystemClock().sleep(0.01)
+        return await receive(self, request)
+
+    monkeypatch.setattr(Receiver, "__call__", receive_slowly)
+    async with writing(QUICK.replace("}", ", max_samples_per_send: 1}")) as (storage, receiver, writers, _):
+        target, layout = storage.target(series("target")), (series("x"),)
+        for step in range(30):
+            target.write(Batch(NOW + step, layout, np.zeros(1)))
+        settings = writers.writers[0].settings
+        if replaced == "queue":
+            settings = replace(settings, send_exemplars=True)
+        else:
+            target = storage.target(series("target"))
+        reloading = asyncio.create_task(writers.apply([settings], {"cluster": "east"}))
+        await SystemClock().sleep(0)
+        target.write(Batch(NOW + 30, (series("y"),), np.zeros(1), layout))
+        await reloading
+        await until(lambda: len(receiver.storage.samples) == 32)
+
+    assert [one.time for one in receiver.storage.samples if layout[0][0] in one.labels] == [*range(NOW, NOW + 31)]
 
 
 async def test_no_senders_are_added_while_the_endpoint_fails() -> None:
@@ -308,7 +350,8 @@ async def test_no_senders_are_added_while_the_endpoint_fails() -> None:
         writer._begin_sender()  # an idle one, which would start the next
         storage.append([Sample(series("y", n=str(n)), NOW, 1.0) for n in range(20)])
         for number in range(20):
-            storage.target(()).write(Batch(NOW, (series("z", n=str(number)),), np.zeros(1)))
+            labels = series("z", n=str(number))
+            storage.target(labels).write(Batch(NOW, (labels,), np.zeros(1)))
         await until(lambda: writer.pending < 40)
         requests = len(receiver.requests)
         await until(lambda: len(receiver.requests) > requests + 10)
