@@ -485,6 +485,7 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 RENAMED: dict[str, str] = {
     "sextant.telemetry.ottl.functions.strptime:zone_named": "sextant.telemetry.ottl.functions.zones:zone_named",
     "sextant.telemetry.receivers.stanza.times:local_zone": "sextant.telemetry.ottl.functions.zones:local_zone",
+    "sextant.mesh.model.endpoints:TOPOLOGY_LABELS": "sextant.mesh.model.locality:TOPOLOGY_LABELS",
     "sextant.mesh.server.control:GATHER_SECONDS": "sextant.mesh.server.debounce:GATHER_SECONDS",
     "sextant.mesh.server.control:QUIET_SECONDS": "sextant.mesh.server.debounce:QUIET_SECONDS",
     "sextant.mesh.server.control:LONGEST_SECONDS": "sextant.mesh.server.debounce:LONGEST_SECONDS",

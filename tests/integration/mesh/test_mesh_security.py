@@ -60,8 +60,8 @@ async def test_a_workloads_mode_goes_before_the_meshs(mesh, mode, is_mutual, is_
         ("when: [{key: 'request.headers[X-Key]', values: ['*1']}]", {"headers": {"x-key": "01"}}, {}),
         ("from: [{source: {requestPrincipals: ['*']}}]", {"headers": ISSUER.bearer()}, {}),
         (
-            "from: [{source: {requestPrincipals: ['https://login.test/a/b']}}]",
-            {"headers": ISSUER.bearer(sub="a/b")},
+            "from: [{source: {requestPrincipals: ['https://login.test/a']}}]",
+            {"headers": ISSUER.bearer(sub="a")},
             {"headers": ISSUER.bearer()},
         ),
         (
@@ -77,6 +77,24 @@ async def test_a_rule_allows_or_denies_and_explain_agrees(mesh, spec, meets, mis
         requests = [{"url": "http://vault/", **one} for one in (meets, misses)]
         assert [(await mesh.get(**one)).status for one in requests] == statuses
         assert [mesh.explain(**one).status or 200 for one in requests] == statuses
+
+
+async def test_no_other_issuer_can_claim_a_request_principal(mesh):
+    issuers = ("https://id.test", "https://id.test/partners")
+    rules = ", ".join(f"{{issuer: '{issuer}', jwks: {json.dumps(ISSUER.jwks)}}}" for issuer in issuers)
+    tokens = [
+        ISSUER.bearer(iss=issuers[0], sub="ann"),
+        ISSUER.bearer(iss=issuers[1], sub="ann"),
+        ISSUER.bearer(iss=issuers[0], sub="partners/ann"),
+    ]
+    for action, principal, statuses in (
+        ("ALLOW", "https://id.test/*", [200, 403, 200]),
+        ("ALLOW", "https://id.test/partners/*", [403, 200, 403]),
+        ("DENY", "https://id.test/partners/ann", [200, 403, 403]),
+    ):
+        policy = f"action: {action}, rules: [{{from: [{{source: {{requestPrincipals: ['{principal}']}}}}]}}]"
+        await mesh.apply(obj("RequestAuthentication", f"jwtRules: [{rules}]"), obj("AuthorizationPolicy", policy))
+        assert [(await mesh.get("http://vault/", token)).status for token in tokens] == statuses
 
 
 async def test_an_external_name_reaches_its_target_by_mutual_tls(mesh):

@@ -5,7 +5,7 @@ import pytest
 from sextant.mesh.debug.explain import RequestToExplain, explain
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import walk
-from sextant.mesh.model.endpoints import Locality
+from sextant.mesh.model.locality import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.validation.analyzers import analyze

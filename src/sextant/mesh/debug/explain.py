@@ -16,11 +16,12 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.regex import Regex
 from sextant.mesh.debug.matching import ExplainError, SimulatedRequest, filter_chain, holds, mismatch, virtual_host
 from sextant.mesh.generate.envoy import origin_of
+from sextant.mesh.generate.gateways import target_ports
 from sextant.mesh.generate.virtual_service_routes import REDIRECT_CODES
 from sextant.mesh.generate.virtualhosts import service_domains
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
-from sextant.mesh.model.policies import applying_to, hierarchy, own_ports
+from sextant.mesh.model.policies import applying_to, hierarchy
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.workloads import ANY_ADDRESS, GATEWAY_NAME, LOOPBACK, ROUTER, Workload, pod_workload
@@ -153,8 +154,7 @@ class _Journey:
 
     def send(self, probe: SimulatedRequest) -> None:
         if self._source.type == ROUTER:
-            targets = {port.number: target for _, port, target in own_ports(self._world, self._source)}
-            probe = replace(probe, port=targets.get(probe.port, probe.port))
+            probe = replace(probe, port=target_ports(self._world, self._source).get(probe.port, probe.port))
         listener = self._first(
             self._source,
             LISTENER,

@@ -11,6 +11,7 @@ from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import intersection
 from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, NETWORKING, ROUTE_KINDS
 from sextant.mesh.model.push_context import Key, World
+from sextant.mesh.model.service_registry import declared_by
 from sextant.mesh.model.services import Port, Service
 
 _PARENT_KINDS: Final = {
@@ -46,12 +47,25 @@ def attachments(world: World, route: Config) -> Sequence[Attachment]:
         key = kind, ref.get("namespace", route.namespace), ref["name"]
         parent = world.get(*key)
         if kind.startswith("Service"):
-            missing = None if parent else Problem("NoMatchingParent", f"{kind} {key[1]}/{key[2]} not found")
-            found.append(Attachment(route, ref, key, (), missing))
+            missing = Problem("NoMatchingParent", f"{kind} {key[1]}/{key[2]} not found")
+            found.append(Attachment(route, ref, key, (), _mismatch(world, route, ref, parent) if parent else missing))
         elif parent and (gateway := gateway_above(world, parent)):
             own = [listener for listener in listeners_of(world, gateway) if listener.owner.key == key]
             found.append(Attachment(route, ref, key, *_select(world, route, ref, own)))
     return found
+
+
+def _mismatch(world: World, route: Config, ref: JSONMapping, parent: Config) -> Problem | None:
+    """Return why a route cannot direct the traffic to a Service or ServiceEntry, or None if it can."""
+    ports = [port for port in declared_by(world, parent)[0].ports if _names(ref, port.name, port.number)]
+    if not ports:
+        return Problem("NoMatchingParent", f"{parent.origin} has no port with this section name and number")
+    is_http = route.kind in ("HTTPRoute", "GRPCRoute")
+    if route.kind == "UDPRoute" or not any(
+        port.protocol.may_be_http if is_http else port.protocol.may_be_tcp for port in ports
+    ):
+        return Problem("UnsupportedValue", f"sidecars apply a {route.kind} to none of these ports of {parent.origin}")
+    return None
 
 
 def _select(

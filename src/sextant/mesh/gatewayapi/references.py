@@ -8,7 +8,7 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import ca_bundle, key_pair
 from sextant.mesh.model.kinds import GATEWAY_API, KINDS, NETWORKING
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.service_registry import services_named
+from sextant.mesh.model.service_registry import canonical_host, services_named
 from sextant.mesh.model.services import Service
 
 
@@ -33,22 +33,26 @@ def _denial(world: World, source: Config, kind: str, ref: JSONMapping) -> Proble
 
 
 def backend(world: World, route: Config, ref: JSONMapping) -> Service | Problem:
-    """Resolve a route's ``backendRef`` to a service: a Service, or a ServiceEntry host (kind ``Hostname``).
+    """Resolve a route's ``backendRef`` to a service: a Service, or any host of the mesh (kind ``Hostname``).
 
-    A route that applies only to sidecars needs no ReferenceGrant.
+    An ExternalName Service stands for its target. A route that applies only to sidecars needs no ReferenceGrant.
     """
     kind = ref.get("group", ""), ref.get("kind", "Service")
     if kind not in (("", "Service"), (NETWORKING, "Hostname")):
         return Problem("InvalidKind", f"backend {ref['name']} is a {kind[1]}, not a Service or a Hostname")
     hostname = world.hostname(ref["name"], ref.get("namespace", route.namespace))
+    # whatever the reference looks like, the grant is needed for the Service that it leads to
+    named = next(iter(world.all("Service", f"host:{hostname}")), None)
+    granted = {"namespace": named.namespace, "name": named.name} if named else ref
     parents = {parent_ref.get("kind") for parent_ref in route.spec.get("parentRefs", ())}
-    if parents - {"Service", "ServiceEntry"} and (denial := _denial(world, route, "Service", ref)):
+    if parents - {"Service", "ServiceEntry"} and (denial := _denial(world, route, "Service", granted)):
         return denial
-    for service in services_named(world, hostname, route.namespace):
-        is_meant = service.source.kind == "ServiceEntry" or service.namespace == ref.get("namespace", route.namespace)
-        if is_meant and service.port(ref.get("port", 0)):
+    target = canonical_host(world, hostname, route.namespace)
+    for service in services_named(world, target, route.namespace):
+        if not service.is_alias and service.port(ref.get("port", 0)):
             return service
-    return Problem("BackendNotFound", f"backend {hostname} with port {ref.get('port')} not found")
+    advice = f": it is an alias of {target}, which needs a ServiceEntry with that port" if target != hostname else ""
+    return Problem("BackendNotFound", f"backend {hostname} with port {ref.get('port')} not found{advice}")
 
 
 def unresolved(world: World, route: Config) -> Iterator[Problem]:
@@ -116,6 +120,14 @@ def authorities(world: World, owner: Config, refs: Iterable[JSONMapping]) -> str
         if not bundles[-1]:
             return Problem("InvalidCACertificateRef", f"{ref['kind']} {ref['name']} is missing or has no valid ca.crt")
     return "\n".join(bundles)
+
+
+def backend_authorities(world: World, policy: Config) -> str | Problem:
+    """Resolve a BackendTLSPolicy's CAs to a PEM bundle, to "" for the system's, or to a Problem."""
+    validation = policy.spec["validation"]
+    if (known := validation.get("wellKnownCACertificates", "System")) != "System":
+        return Problem("InvalidCACertificateRef", f"wellKnownCACertificates is {known}, and only System is supported")
+    return authorities(world, policy, validation.get("caCertificateRefs", ()))
 
 
 def backend_tls_policy(world: World, service: Config, port_name: str) -> Config | None:

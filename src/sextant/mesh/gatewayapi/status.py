@@ -8,8 +8,8 @@ from sextant.mesh.gatewayapi.attachment import attachments, listener_routes
 from sextant.mesh.gatewayapi.listeners import CONTROLLER, Listener, gateway_above, listeners_of, refusal, services_of
 from sextant.mesh.gatewayapi.references import (
     Problem,
-    authorities,
     backend,
+    backend_authorities,
     backend_tls_policy,
     client_certificate,
     unresolved,
@@ -146,7 +146,7 @@ def _addresses(service: Service) -> list[JSONObject]:
 
 
 def _ancestors(world: World, policy: Config) -> list[JSONObject]:
-    found = authorities(world, policy, policy.spec["validation"].get("caCertificateRefs", ()))
+    found = backend_authorities(world, policy)
     broken = found if isinstance(found, Problem) else None
     refused = Problem("NoValidCACertificate", broken.message) if broken else None
     users: set[tuple[str, str]] = set()

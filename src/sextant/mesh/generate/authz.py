@@ -211,7 +211,14 @@ def _terms(world: World, config: Config, conditions: Sequence[_Condition]) -> It
 def _principal(world: World, config: Config, conditions: Sequence[_Condition]) -> Principal:
     terms: list[Principal] = []
     for key, values, is_negated in _terms(world, config, conditions):
-        either: Principal = {"or_ids": {"ids": [_source_matcher(key, value, config.namespace) for value in values]}}
+        grants = (config.spec.get("action", "ALLOW") == "ALLOW") != is_negated
+        matchers = [
+            _request_principal(value, grants=grants)
+            if key == "request.auth.principal"
+            else _source_matcher(key, value, config.namespace)
+            for value in values
+        ]
+        either: Principal = {"or_ids": {"ids": matchers}}
         terms.append({"not_id": either} if is_negated else either)
     return {"and_ids": {"ids": terms or [{"any": True}]}}
 
@@ -269,8 +276,6 @@ def _source_matcher(key: str, value: str, namespace: str) -> Principal:
             return {"remote_ip": cidr(value)}
         case "source.principal" | "source.namespace" | "source.serviceAccount" | "source.trustDomain":
             return {"authenticated": {"principal_name": _peer(key, value, namespace)}}
-        case "request.auth.principal":
-            return _request_principal(value)
     return cast("Principal", _request_matcher(key, value))
 
 
@@ -326,21 +331,24 @@ def _peer(key: str, value: str, namespace: str) -> StringMatcher:
         if not re.fullmatch(r"([^/*]+/)?[^/*]+", value):
             raise ValueError(f"the service account {value!r} is not NAME or NAMESPACE/NAME, without wildcards")
         home, _, account = value.rpartition("/")
-        return {"suffix": f"/ns/{home or namespace}/sa/{account}"}
+        return regex(f"spiffe://.+/ns/{re.escape(home or namespace)}/(.+/)?sa/{re.escape(account)}(/.+)?")
     if key == "source.trustDomain" and "/" in value:
         raise ValueError(f"the trust domain {value!r} must not contain '/'")
     return regex(("spiffe://[^/]+/ns/" if key == "source.namespace" else "spiffe://") + glob(value, "[^/]*") + "/.*")
 
 
-def _request_principal(value: str) -> Principal:
+def _request_principal(value: str, *, grants: bool) -> Principal:
     """Convert a ``requestPrincipals`` value, ``ISSUER/SUBJECT``, to an Envoy RBAC principal that matches JWT claims.
 
-    Both parts may contain slashes, so every possible split is accepted.
+    Both parts may contain slashes. A value that ``grants`` access is split at its last one, as in Istio, so that no
+    other issuer can claim it. A value that restricts access matches at every possible split.
     """
     if value.count("/") > _MAX_SLASHES:
         raise ValueError(f"a request principal may have {_MAX_SLASHES} slashes, not {value.count('/')}")
     splits = [(value[: found.start()], value[found.end() :]) for found in re.finditer("/", value)]
-    if value.startswith("*"):
+    if grants and splits:
+        splits = splits[-1:]
+    elif value.startswith("*"):
         splits.append(("*", value))
     elif value.endswith("*") and not splits:  # with a slash, the issuer before it is exact, as in Istio
         splits.append((value, "*"))

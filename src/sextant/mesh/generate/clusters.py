@@ -76,8 +76,12 @@ def _views(world: World, scope: Workload) -> Sequence[tuple[Workload, Service, C
     anybody = _interned(world, Workload(scope.type, captures=scope.captures, has_agent=scope.has_agent))
     located = _interned(world, replace(anybody, locality=scope.locality, label_items=scope.label_items))
     plain = located if world.settings.locality_lb_setting else anybody
-    rules = ((service, destination_rule(world, scope, service)) for service in visible_services(world, scope))
-    return [(located if rule or service.prefers_zone else plain, service, rule) for service, rule in rules]
+    services = (service for service in visible_services(world, scope) if not service.is_alias)
+    rules = ((service, destination_rule(world, scope, service)) for service in services)
+    return [
+        (located if rule or service.prefers_zone or service.is_node_local else plain, service, rule)
+        for service, rule in rules
+    ]
 
 
 @derived

@@ -13,7 +13,7 @@ from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.patches import Patch
-from sextant.mesh.model.policies import applying_to, own_ports
+from sextant.mesh.model.policies import own_ports
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.sidecar_scope import scope_of
 from sextant.mesh.model.workloads import PROXYLESS, ROUTER, SIDECAR, Workload
@@ -71,23 +71,22 @@ def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[
 
     Also returns the patches that had an effect, as (EnvoyFilter, patch index) pairs.
     """
-    found, used = _generated(world, workload, type_url), set[tuple[Config, int]]()
+    found = _generated(world, workload, type_url)
     if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):
-        return found, used
-    for config in sorted(applying_to(world, "EnvoyFilter", workload), key=lambda one: one.spec.get("priority", 0)):
-        own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
-        results = [
-            envoyfilters.patched(
-                world, config, workload.type, resource, own if resource.name.startswith(("inbound|", "http.")) else ()
-            )
-            for resource in found
-        ]
-        found = [
-            *(resource for left, _ in results for resource in left),
-            *envoyfilters.additions(world, config, workload.type, type_url),
-        ]
-        used.update((config, index) for _, indexes in results for index in indexes)
-    return found, used
+        return found, set()
+    if not (refs := envoyfilters.patches_for(world, workload)):
+        return found, set()
+    config = envoyfilters.merged(world, refs)
+    own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
+    results = [
+        envoyfilters.patched(
+            world, config, workload.type, resource, own if resource.name.startswith(("inbound|", "http.")) else ()
+        )
+        for resource in found
+    ]
+    added = envoyfilters.additions(world, config, workload.type, type_url)
+    used = {refs[index] for _, indexes in results for index in indexes}
+    return [*(resource for left, _ in results for resource in left), *added], used
 
 
 @derived

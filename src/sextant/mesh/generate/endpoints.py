@@ -9,7 +9,8 @@ from sextant.mesh.generate.envoy import address
 from sextant.mesh.generate.schema.cluster import ClusterLoadAssignment, LbEndpoint, LocalityLbEndpoints
 from sextant.mesh.generate.schema.core import Metadata
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.endpoints import TOPOLOGY_LABELS, Endpoint, Locality, endpoints_of
+from sextant.mesh.model.endpoints import Endpoint, endpoints_of
+from sextant.mesh.model.locality import NODE_LABEL, TOPOLOGY_LABELS, Locality
 from sextant.mesh.model.policies import mtls_mode
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Port, Service, cluster_name
@@ -29,10 +30,10 @@ def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -
 def locality_setting(world: World, service: Service, policy: JSONMapping) -> JSONMapping | None:
     """Return the locality load balancing setting that applies, if any.
 
-    Failover requires outlier detection, unless the Service's traffic distribution prefers the same zone.
+    Failover requires outlier detection, unless the Service's traffic distribution prefers the same zone or node.
     """
     if service.prefers_zone and "localityLbSetting" not in policy.get("loadBalancer", {}):
-        return {"failoverPriority": TOPOLOGY_LABELS[:2]}
+        return {"failoverPriority": (*TOPOLOGY_LABELS, NODE_LABEL) if service.prefers_node else TOPOLOGY_LABELS[:2]}
     setting: JSONMapping = policy.get("loadBalancer", {}).get("localityLbSetting", world.settings.locality_lb_setting)
     return (
         setting if setting.get("enabled", True) and ("distribute" in setting or "outlierDetection" in policy) else None
@@ -43,6 +44,8 @@ def load_assignment(
     world: World, client: Workload, service: Service, rule: Config | None, port: Port, subset: str
 ) -> ClusterLoadAssignment:
     labels = subsets_of(rule)[subset].get("labels", {}).items()
+    if service.is_node_local:
+        labels |= {(NODE_LABEL, client.labels.get(NODE_LABEL))}
     setting = locality_setting(world, service, traffic_policy(rule, port.number, subset))
     groups: dict[tuple[tuple[int, int], Locality], dict[tuple[str, int], LbEndpoint]] = {}
     for endpoint in endpoints_of(world, service):

@@ -1,13 +1,17 @@
 """EnvoyFilter: patches of the generated configuration."""
 
 from collections.abc import Callable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.regex import Regex
+from sextant.mesh.generate.anchors import add_anchors, class_position, is_anchor, remove_anchors
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import ROUTER
+from sextant.mesh.model.workloads import ROUTER, Workload
 from sextant.mesh.xds.documents import document_of, message, resource
 from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, ROUTES, Resource
 
@@ -26,10 +30,66 @@ MESSAGES: Final = {
 _WHOLE: Final = {"CLUSTER": CLUSTER, "LISTENER": LISTENER, "EXTENSION_CONFIG": EXTENSION}
 _OF_ROUTES: Final = ("ROUTE_CONFIGURATION", "VIRTUAL_HOST", "HTTP_ROUTE")
 _FILTERS: Final = ("LISTENER_FILTER", "NETWORK_FILTER", "HTTP_FILTER")
+ISTIO_VERSION: Final = "1.32.0"
+"""The release of Istio that has this version of Envoy: a proxy's version, unless its node metadata names another."""
+_LEVELS: Final = (*_OF_ROUTES, "LISTENER", "LISTENER_FILTER", "FILTER_CHAIN", "NETWORK_FILTER", "HTTP_FILTER")
+_VIRTUAL_LISTENERS: Final = ("virtualInbound", "virtualOutbound")
+PatchRef = tuple[Config, int]
+"""An EnvoyFilter, and the index of one of its ``configPatches``."""
 OwnPorts = tuple[tuple[str, int, int], ...]
 """The host, port and target port of the services that select a proxy."""
 _Place = tuple[list[JSONObject], Callable[[JSONObject], bool]]
 """A list that a patch modifies, and a predicate for the items that it matches."""
+
+
+@derived
+def patches_for(world: World, proxy: Workload) -> tuple[PatchRef, ...]:
+    """Return the patches that apply to a proxy, in the order in which Istio applies them."""
+    configs = sorted(applying_to(world, "EnvoyFilter", proxy), key=lambda config: config.spec.get("priority", 0))
+    found = [
+        (_phase(patch), (config, index))
+        for config in configs
+        for index, patch in enumerate(config.spec.get("configPatches", ()))
+        if _is_for(world, proxy, patch.get("match", {}).get("proxy", {}))
+    ]
+    return tuple(ref for _, ref in sorted(found, key=itemgetter(0)))
+
+
+@derived
+def merged(_world: World, refs: tuple[PatchRef, ...]) -> Config:
+    """Return one EnvoyFilter with these patches. Proxies with equal patches get the same object, and share results."""
+    patches = [config.spec["configPatches"][index] for config, index in refs]
+    return Config("EnvoyFilter", "", str(hash(refs)), {"configPatches": patches})
+
+
+def _is_for(world: World, proxy: Workload, wanted: JSONMapping) -> bool:
+    if not wanted:
+        return True
+    metadata = {
+        "CLUSTER_ID": "Kubernetes",
+        "ISTIO_VERSION": ISTIO_VERSION,
+        "MESH_ID": world.settings.trust_domain,
+        **dict(proxy.metadata_items),
+        "NAMESPACE": proxy.namespace,
+        "SERVICE_ACCOUNT": proxy.service_account,
+    }
+    is_version = Regex(wanted.get("proxyVersion", "")).search(metadata["ISTIO_VERSION"])
+    return is_version and wanted.get("metadata", {}).items() <= metadata.items()
+
+
+def _phase(patch: JSONMapping) -> tuple[int, int]:
+    """Sort key: containers are patched before their contents, and what is added to a container is left as it is.
+
+    Filters are merged into after all insertions, and routes before.
+    """
+    level, operation = patch["applyTo"], _operation(patch)
+    if (level, operation) == ("VIRTUAL_HOST", "ADD"):
+        return _LEVELS.index("HTTP_ROUTE"), 2
+    if level not in _LEVELS or (level, operation) == ("FILTER_CHAIN", "ADD"):
+        return len(_LEVELS), 0
+    if level == "HTTP_ROUTE":
+        return _LEVELS.index(level), operation.startswith(("ADD", "INSERT"))
+    return _LEVELS.index(level), level in ("NETWORK_FILTER", "HTTP_FILTER") and operation.startswith("MERGE")
 
 
 @derived
@@ -61,12 +121,18 @@ def patched(
     documents, used = [document_of(original)], set[int]()
     is_inbound = original.name.lower().startswith("inbound") or documents[0].get("traffic_direction") == "INBOUND"
     context = "GATEWAY" if proxy_type == ROUTER else "SIDECAR_INBOUND" if is_inbound else "SIDECAR_OUTBOUND"
+    if original.type_url == LISTENER:
+        add_anchors(documents[0], is_inbound=is_inbound)
     for index, patch in patches:
         if documents and _context(patch) in ("ANY", context):
             places = _PLACES[original.type_url](
                 documents, patch["applyTo"], _localized(patch.get("match", {}), original.name, own)
             )
             used.update(index for place in places if _apply(patch, *place))
+    if not used:
+        return [original], frozenset()
+    for document in documents if original.type_url == LISTENER else ():
+        remove_anchors(document)
     return [resource(original.kind, document) for document in documents], frozenset(used)
 
 
@@ -127,9 +193,11 @@ def _in_cluster(documents: list[JSONObject], _level: str, match: JSONMapping) ->
 def _in_routes(documents: list[JSONObject], level: str, match: JSONMapping) -> Iterator[_Place]:
     wanted, name = match.get("routeConfiguration", {}), documents[0].get("name", "")
     parts = name.replace("|", ".").replace(":", ".").split(".")
-    port = next((int(part) for part in parts if part.isdecimal()), 0)
+    port = next((int(part) for part in (reversed(parts) if ":" in name else parts) if part.isdecimal()), 0)
     port_name, gateway = (parts[2], f"{parts[4]}/{parts[3]}") if parts[0] == "https" and len(parts) > 4 else ("", "")
-    if not _agrees(wanted, name=name, portNumber=port, portName=port_name, gateway=gateway):
+    # Istio joins the parts of a generated Gateway's name with tildes, and used to with dashes
+    spelled = {key: wanted[key].replace("~", "-") for key in wanted.keys() & {"name", "gateway"}}
+    if not _agrees(wanted | spelled, name=name, portNumber=port, portName=port_name, gateway=gateway):
         return
     host, hosts = wanted.get("vhost", {}), documents[0].setdefault("virtual_hosts", [])
     route = host.get("route", {})
@@ -154,8 +222,8 @@ def _in_listener(documents: list[JSONObject], level: str, match: JSONMapping) ->
         wanted.get("filterChain", {}),
     )
     # the application's ports are chains of one listener
-    if listener["name"] == "virtualInbound" and wanted.get("portNumber", port) != port and level != "LISTENER":
-        port, of_chain = wanted["portNumber"], {**of_chain, "destinationPort": wanted["portNumber"]}
+    if listener["name"] in _VIRTUAL_LISTENERS and wanted.get("portNumber") and level != "LISTENER":
+        port, of_chain = wanted["portNumber"], {**of_chain, "portNumber": wanted["portNumber"]}
     if not _agrees(wanted, name=listener["name"], portNumber=port):
         return
     chains = listener.setdefault("filter_chains", [])
@@ -183,6 +251,7 @@ def _is_chain(wanted: JSONMapping, chain: JSONMapping) -> bool:
             name=chain.get("name"),
             transportProtocol=match.get("transport_protocol"),
             destinationPort=match.get("destination_port"),
+            portNumber=match.get("destination_port"),
         )
         and wanted.get("sni") in (None, *match.get("server_names", ()))
         and set(wanted.get("applicationProtocols", "").split(",")) <= {"", *match.get("application_protocols", ())}
@@ -210,16 +279,17 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
     kind, operation = MESSAGES[patch["applyTo"]], _operation(patch)
     value = message(kind, patch["patch"].get("value", {}))
     meant = [index for index, item in enumerate(items) if is_meant(item)]
-    if operation.startswith("MERGE") and patch["applyTo"] in _FILTERS and (type_url := value.typed_config.type_url):
-        # a filter of another type would be replaced, not changed
-        meant = [index for index in meant if items[index].get("typed_config", {}).get("@type", type_url) == type_url]
+    if operation.startswith("MERGE") and patch["applyTo"] in _FILTERS:
+        meant = [index for index in meant if _takes_merge(items[index], value.typed_config.type_url)]
     is_unspecific = patch["applyTo"] in (*_FILTERS, "HTTP_ROUTE") and is_meant({})
     if is_unspecific and patch["applyTo"] in _FILTERS and operation in ("REMOVE", "REPLACE"):
         # it would take every filter, those of policies too
         return False
     if operation == "ADD":
         # the router and the TCP proxy end their lists
-        items.insert(len(items) - (patch["applyTo"] in ("HTTP_FILTER", "NETWORK_FILTER")), document_of(value))
+        is_terminated = patch["applyTo"] in ("HTTP_FILTER", "NETWORK_FILTER")
+        place = class_position(items, patch["patch"].get("filterClass", "")) if is_terminated else len(items)
+        items.insert(place, document_of(value))
     elif operation == "INSERT_FIRST" and (meant or is_unspecific or patch["applyTo"] in _FILTERS):
         items.insert(0, document_of(value))
     elif operation.startswith("INSERT") and is_unspecific:
@@ -235,6 +305,11 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
             else:
                 items[index : index + 1] = [document_of(value)] if operation == "REPLACE" else []
     return True
+
+
+def _takes_merge(item: JSONMapping, type_url: str) -> bool:
+    """Whether a filter can be merged with a value of this type. One of another type would be replaced, not changed."""
+    return not is_anchor(item) and type_url in ("", item.get("typed_config", {}).get("@type", type_url))
 
 
 def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:

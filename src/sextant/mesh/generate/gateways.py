@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby
+from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.attachment import hostnames, listener_routes
@@ -29,11 +30,14 @@ from sextant.mesh.model.hosts import covers, intersection, specificity, split_sc
 from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL, ingress_certificates, ingresses_of, topology
 from sextant.mesh.model.policies import own_ports
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.services import istio_port
+from sextant.mesh.model.services import Protocol, istio_port
 from sextant.mesh.model.sidecar_scope import hosts_of, virtual_services
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
+
+_NO_TRANSLATION: Final = "experimental.istio.io/disable-gateway-port-translation"
+_GATEWAY_SERVICE: Final = "internal.istio.io/gateway-service"
 
 
 class _Layout:
@@ -43,13 +47,19 @@ class _Layout:
         self.world = world
         self.proxy = proxy
         self.datagram_listeners: list[EnvoyListener] = []
-        self._targets = {port.number: target for _, port, target in own_ports(world, proxy)}
+        self._targets = target_ports(world, proxy)
+        self._owners: dict[tuple[str, int], Protocol] = {}
         self._chains: dict[tuple[str, int], list[FilterChain]] = {}
         self._hosts: dict[str, dict[str, VirtualHost]] = {}
 
     def socket(self, port: int, bind: str = "") -> tuple[str, int]:
         """Return the address to listen on. A Gateway names its Service's port, and the proxy binds the target port."""
         return bind or self.proxy.bind, self._targets.get(port, port)
+
+    def claim(self, socket: tuple[str, int], protocol: Protocol) -> bool:
+        """Reserve a socket for an Istio Gateway's server. Only HTTP servers, or only TLS servers, can share one."""
+        is_free = socket not in self._owners
+        return self._owners.setdefault(socket, protocol) is protocol and (is_free or protocol is not Protocol.TCP)
 
     def add_http(self, socket: tuple[str, int], routes: str, fields: FilterChain, *, is_grpc_web: bool = False) -> None:
         self._hosts.setdefault(routes, {})
@@ -113,7 +123,9 @@ def gateway_resources(world: World, proxy: Workload) -> Sequence[Resource]:
             )
     for gateway in world.all("Gateway"):
         for index, server in enumerate(gateway.spec["servers"] if gateway.selects(proxy.labels) else ()):
-            _add_server(layout, gateway, server, f"spec.servers[{index}]")
+            for socket in _server_sockets(layout, gateway, server):
+                if layout.claim(socket, server_protocol(server)):
+                    _add_server(layout, gateway, server, socket, f"spec.servers[{index}]")
     if ingresses := ingresses_of(world, proxy):
         _add_ingresses(layout, ingresses)
     return list(layout.resources())
@@ -129,9 +141,36 @@ def admitted_hosts(gateway: Config, server: JSONMapping, namespace: str, hosts: 
     return list(dict.fromkeys(filter(None, found)))
 
 
-def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, field: str) -> None:
+def target_ports(world: World, proxy: Workload) -> dict[int, int]:
+    """Map the ports of a gateway's Services to those that it binds. The oldest Service decides."""
+    own = reversed(own_ports(world, proxy))
+    return {port.number: target for service, port, target in own if _NO_TRANSLATION not in service.source.labels}
+
+
+def server_protocol(server: JSONMapping) -> Protocol:
+    """Return ``HTTP``, ``TLS`` or ``TCP``: what decides whether an Istio Gateway's server can share its port."""
+    protocol = istio_port(server["port"]).protocol
+    return Protocol.HTTP if protocol.may_be_http else protocol
+
+
+def _server_sockets(layout: _Layout, gateway: Config, server: JSONMapping) -> list[tuple[str, int]]:
+    """Return where a server listens. A Gateway that names its Services binds only their target ports."""
+    socket = layout.socket(server["port"]["number"], server.get("bind", ""))
+    if _GATEWAY_SERVICE not in gateway.annotations:
+        return [socket]
+    hosts = gateway.annotations[_GATEWAY_SERVICE].split(",")
+    targets = {
+        target
+        for service, port, target in own_ports(layout.world, layout.proxy)
+        if service.hostname in hosts
+        and (service.namespace, port.number) == (gateway.namespace, server["port"]["number"])
+    }
+    return [(socket[0], target) for target in sorted(targets)]
+
+
+def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, socket: tuple[str, int], field: str) -> None:
     world, proxy, port = layout.world, layout.proxy, istio_port(server["port"])
-    socket, protocol = layout.socket(port.number, server.get("bind", "")), server["port"]["protocol"].upper()
+    protocol = server["port"]["protocol"].upper()
     mode = server.get("tls", {}).get("mode", "PASSTHROUGH")
     names = tuple(split_scoped(text, "")[1] for text in server["hosts"])
     terminates = "PASSTHROUGH" not in mode

@@ -30,7 +30,7 @@ from sextant.mesh.generate.virtual_service_routes import (
 )
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.service_registry import services_named
+from sextant.mesh.model.service_registry import canonical_host, services_in, services_named
 from sextant.mesh.model.services import cluster_name
 
 HTTP_KINDS: Final = ("HTTPRoute", "GRPCRoute")
@@ -116,15 +116,17 @@ def _ingress_match(entry: JSONMapping) -> RouteMatch:
 
 
 def _ingress_route(context: RouteContext, config: Config, field: str, match: RouteMatch, to: JSONMapping) -> Route:
-    ref = to.get("service", {})
-    hostname, wanted = context.world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {}).values()
-    clusters = (
-        cluster_name(hostname, port.number)
-        for service in services_named(context.world, hostname, context.proxy.namespace)
+    world, ref, home = context.world, to.get("service", {}), context.proxy.namespace
+    hostname, wanted = world.hostname(ref.get("name", ""), config.namespace), ref.get("port", {})
+    named = (
+        port.number
+        for service in services_named(world, hostname, home)
         for port in service.ports
-        if port.number in wanted or port.name in wanted
+        if port.name == wanted.get("name")
     )
-    action = route_action(context, [{"name": next(clusters, UNKNOWN_SERVICE), "weight": 1}])
+    number = wanted.get("number") or next(named, 0)
+    cluster = cluster_name(canonical_host(world, hostname, home), number) if number else UNKNOWN_SERVICE
+    action = route_action(context, [{"name": cluster, "weight": 1}])
     return {"match": match, "metadata": provenance(config, field), "route": action}
 
 
@@ -203,7 +205,12 @@ def _header_changes(holder: JSONMapping) -> HeaderChanges:
 
 def _cluster(world: World, route: Config, ref: JSONMapping) -> str:
     service = backend(world, route, ref)
-    return UNKNOWN_SERVICE if isinstance(service, Problem) else cluster_name(service.hostname, ref["port"])
+    if not isinstance(service, Problem):
+        return cluster_name(service.hostname, ref["port"])
+    # as in Istio, an unknown host keeps its name: an EnvoyFilter may add the cluster
+    is_named = ref.get("kind") == "Hostname" and not services_in(world, f"host:{ref['name']}") and "." in ref["name"]
+    is_missing = service.reason == "BackendNotFound" and "port" in ref
+    return cluster_name(ref["name"], ref["port"]) if is_named and is_missing else UNKNOWN_SERVICE
 
 
 def _targets(world: World, route: Config, rule: JSONMapping) -> list[ClusterWeight]:

@@ -45,7 +45,8 @@ _PASSTHROUGH: Final = "InboundPassthroughCluster"
 class _Inlet(NamedTuple):
     """An inbound port of a sidecar's workload; port 0 is the catch-all.
 
-    ``spec`` has the form of an ingress listener in a Sidecar resource.
+    ``spec`` has the form of an ingress listener in a Sidecar resource. ``declared_port`` is the port's number in the
+    Service or Sidecar resource that declares it, and 0 for a port whose traffic is passed through.
     """
 
     port: int
@@ -53,10 +54,16 @@ class _Inlet(NamedTuple):
     spec: JSONMapping
     is_bound: bool = False
     is_grpc_web: bool = False
+    declared_port: int = 0
 
     @property
     def cluster(self) -> str:
-        return f"inbound|{self.port}||" if self.port else _PASSTHROUGH
+        return f"inbound|{self.port}||" if self.declared_port else _PASSTHROUGH
+
+    def chain_name(self, *, is_http: bool) -> str:
+        if self.declared_port:
+            return f"{self.spec.get('bind', ANY_ADDRESS)}_{self.port}"
+        return "virtualInbound-catchall-http" if is_http else "virtualInbound"
 
 
 @derived
@@ -74,13 +81,15 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
             shared | spec,
             spec.get("captureMode") == "NONE" or not workload.captures,
             port.is_grpc_web,
+            port.number,
         )
     if workload.captures:
         for service, port, target in own_ports(world, workload) if not found else ():
             if port.protocol is not Protocol.UDP:
                 policy = traffic_policy(destination_rule(world, scope_of(world, workload), service), port.number, "")
                 pool = {"connectionPool": policy.get("connectionPool", {})} | shared
-                found.setdefault(target, _Inlet(target, port.protocol, pool, is_grpc_web=port.is_grpc_web))
+                inlet = _Inlet(target, port.protocol, pool, is_grpc_web=port.is_grpc_web, declared_port=port.number)
+                found.setdefault(target, inlet)
         special = (
             int(key)
             for policy in hierarchy(world, "PeerAuthentication", workload)
@@ -94,7 +103,7 @@ def _inlets(world: World, workload: Workload) -> Sequence[_Inlet]:
 @derived
 def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
     found = []
-    for inlet in _inlets(world, workload):
+    for inlet in {inlet.cluster: inlet for inlet in _inlets(world, workload)}.values():
         pool = inlet.spec.get("connectionPool", {})
         # an upgrade is between proxies; the application speaks what its port says
         pool = {**pool, "http": {**pool.get("http", {}), "h2UpgradePolicy": "DEFAULT"}}
@@ -144,7 +153,8 @@ def _listener(world: World, workload: Workload, host: str, port: int, inlets: Se
     The TLS and HTTP inspectors wait for the client's first bytes, so they are disabled on ports that do not need them.
     """
     declared = [inlet.port for inlet in inlets if inlet.protocol is not Protocol.AUTO]
-    plain = [number for number in declared if mtls_mode(world, workload, number) == "DISABLE"]
+    terminating = {inlet.port for inlet in inlets if "tls" in inlet.spec}
+    plain = [one for one in declared if one not in terminating and mtls_mode(world, workload, one) == "DISABLE"]
     return {
         "name": f"{host}_{port}",
         "address": address(host, port),
@@ -167,19 +177,19 @@ def _except_on(ports: Sequence[int], inspector: ListenerFilter) -> ListenerFilte
 
 def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterChain]:
     mode, protocol = mtls_mode(world, workload, inlet.port), inlet.protocol
-    name = f"{ANY_ADDRESS}_{inlet.port}" if inlet.port else "virtualInbound"
+    prefix = f"inbound_{ANY_ADDRESS}_{inlet.port}" if inlet.port else "inbound_virtualInbound"
     action: RouteAction = {
         "cluster": inlet.cluster,
         "timeout": "0s",
         "retry_policy": {"retry_on": "reset-before-request", "num_retries": 2},
     }
     host: VirtualHost = {
-        "name": f"inbound|http|{inlet.port}",
+        "name": f"inbound|http|{inlet.declared_port}",
         "domains": ["*"],
         "routes": [{"name": "default", "match": EVERY_PATH, "route": action}],
     }
     routes: RouteConfiguration = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
-    http = [http_manager(world, workload, f"inbound_{name}", routes, SERVER, is_grpc_web=inlet.is_grpc_web)]
+    http = [http_manager(world, workload, prefix, routes, SERVER, is_grpc_web=inlet.is_grpc_web)]
     tcp = tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER)["filters"]
     usual = tcp if protocol.may_be_tcp else http
 
@@ -191,10 +201,11 @@ def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterC
             "transport_protocol": transport,
             "application_protocols": alpn,
         }
+        name = inlet.chain_name(is_http=filters is http)
         return {"name": name, "filter_chain_match": match, "filters": filters, "transport_socket": socket}
 
     if mode == "DISABLE" and "tls" in inlet.spec:
-        yield chain("", (), usual, tls.terminating(world, workload, inlet.spec["tls"], is_http=usual is http))
+        yield chain("tls", (), usual, tls.terminating(world, workload, inlet.spec["tls"], is_http=usual is http))
         return
     if mode != "DISABLE":
         mutual = tls.downstream(

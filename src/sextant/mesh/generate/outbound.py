@@ -21,12 +21,25 @@ from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tc
 from sextant.mesh.generate.httproutes import forwarding
 from sextant.mesh.generate.schema.listener import FilterChain, Listener
 from sextant.mesh.generate.virtual_service_routes import RouteContext, forwardings
-from sextant.mesh.generate.virtualhosts import HTTP_PROXY, hosts_by_port, sidecar_routes, unknown_destination
+from sextant.mesh.generate.virtualhosts import (
+    HTTP_PROXY,
+    hosts_by_port,
+    service_domains,
+    sidecar_routes,
+    unknown_destination,
+)
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.services import Port, Protocol, Service, cluster_name
-from sextant.mesh.model.sidecar_scope import imports, sidecar_spec, virtual_services_for, visible_services
+from sextant.mesh.model.services import Port, Protocol, Service, cluster_name, istio_port
+from sextant.mesh.model.sidecar_scope import (
+    egress_listener_on,
+    imported_aliases,
+    imports,
+    sidecar_spec,
+    virtual_services_for,
+    visible_services,
+)
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
@@ -71,10 +84,10 @@ def _http_proxies(world: World, scope: Workload) -> Iterator[_Socket]:
 
 
 def _sockets(world: World, scope: Workload, service: Service, port: Port) -> list[_Socket]:
-    for egress_listener in sidecar_spec(world, scope).get("egress", ()):
-        is_bound = egress_listener.get("captureMode") == "NONE" or not scope.captures
-        if egress_listener.get("port", {}).get("number") == port.number and (is_bound or "bind" in egress_listener):
-            return [_Socket(egress_listener.get("bind", LOOPBACK), port.number, is_bound)]
+    egress = egress_listener_on(world, scope, port.number)
+    is_bound = egress.get("captureMode") == "NONE" or not scope.captures
+    if egress and (is_bound or "bind" in egress):
+        return [_Socket(egress.get("bind", LOOPBACK), port.number, is_bound)]
     if not scope.captures:
         return [] if scope.http_proxy_port else [_Socket(LOOPBACK, port.number, is_bound=True)]
     hosts: Sequence[str] = [ANY_ADDRESS]
@@ -89,12 +102,25 @@ def _sockets(world: World, scope: Workload, service: Service, port: Port) -> lis
     ]
 
 
+def _ports(world: World, scope: Workload, service: Service) -> Iterator[Port]:
+    """Yield the ports of a service that get listeners. An egress listener's protocol overrides the service's."""
+    for port in () if service.is_alias else service.ports:
+        if imports(world, scope, service.namespace, service.hostname, port.number):
+            declared = egress_listener_on(world, scope, port.number).get("port", {})
+            is_overridden = declared.get("protocol") and port.protocol is not Protocol.UDP
+            yield port._replace(protocol=istio_port(declared).protocol) if is_overridden else port
+
+
+def _server_names(world: World, scope: Workload, service: Service) -> tuple[str, ...]:
+    aliases = imported_aliases(world, scope, service)
+    names = (name for alias in aliases for name in service_domains(world, scope.namespace, alias))
+    return service.hostname, *(name for name in names if not name.endswith("."))
+
+
 @derived
 def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]:
     found: list[_Claim] = []
-    for port in service.ports:
-        if not imports(world, scope, service.namespace, service.hostname, port.number):
-            continue
+    for port in _ports(world, scope, service):
         for socket in _sockets(world, scope, service, port):
             is_shared = socket.is_bound or socket.host == ANY_ADDRESS
             if port.protocol.may_be_http:
@@ -106,14 +132,13 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
                         else f"{service.hostname}:{port.number}",
                     )
                 )
-            # an alias has no address of its own, and must not take the port's connections to everybody else
-            if port.protocol.may_be_tcp and (socket.is_bound or "externalName" not in service.source.spec):
+            if port.protocol.may_be_tcp:
                 subnets = tuple(
                     address for address in service.addresses if "/" in address and socket.host == ANY_ADDRESS
                 )
                 by_name = port.protocol is Protocol.TLS and is_shared and (subnets or not service.addresses)
                 for forwarding in _forwardings(world, scope, service, port):
-                    names = forwarding.server_names or ((service.hostname,) if by_name else ())
+                    names = forwarding.server_names or (_server_names(world, scope, service) if by_name else ())
                     found.append(
                         (socket, forwarding._replace(subnets=forwarding.subnets or subnets, server_names=names))
                     )
@@ -123,13 +148,12 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
 def _forwardings(world: World, scope: Workload, service: Service, port: Port) -> Iterator[Forwarding]:
     for route in service_routes(world, scope.namespace, service, port, ("TLSRoute", "TCPRoute")):
         yield forwarding(world, route, route.spec.get("hostnames", ()))
-    context = RouteContext(world, scope, port.number)
-    for section in ("tls", "tcp"):
-        configs = virtual_services_for(world, scope, service.hostname, section)
-        routes = [route for config in configs for route in forwardings(context, config, section)]
-        yield from routes
-        if routes and section == "tls" and port.protocol is Protocol.TLS:
-            return  # as in Istio, server names that no rule lists do not reach the service
+    context, section = RouteContext(world, scope, port.number), "tls" if port.protocol is Protocol.TLS else "tcp"
+    configs = virtual_services_for(world, scope, service.hostname, section)
+    routes = [route for config in configs for route in forwardings(context, config, section)]
+    yield from routes
+    if routes and section == "tls":
+        return  # as in Istio, server names that no rule lists do not reach the service
     yield Forwarding(((cluster_name(service.hostname, port.number), 1),))
 
 

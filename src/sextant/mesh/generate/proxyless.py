@@ -14,7 +14,7 @@ from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import mtls_mode, own_ports
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Service, cluster_name
-from sextant.mesh.model.sidecar_scope import scope_of, visible_services
+from sextant.mesh.model.sidecar_scope import imported_aliases, scope_of, visible_services
 from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
@@ -35,8 +35,10 @@ def proxyless_resources(world: World, workload: Workload) -> Sequence[Resource]:
 def _targets(world: World, scope: Workload, service: Service) -> Sequence[Resource]:
     """Return a service's API listeners. A channel to ``xds:///HOST:PORT`` requests the listener of that name."""
     found = []
-    for port in service.ports:
-        name, domains = cluster_name(service.hostname, port.number), service_domains(world, scope.namespace, service)
+    named = (service, *imported_aliases(world, scope, service))
+    domains = [domain for one in named for domain in service_domains(world, scope.namespace, one)]
+    for port in () if service.is_alias else service.ports:
+        name = cluster_name(service.hostname, port.number)
         targets = [f"{domain}:{port.number}" for domain in domains]
         routes = [_for_grpc(route) for route in routes_to(world, scope, service, port)]
         host: VirtualHost = {"name": targets[0], "domains": [*domains, *targets], "routes": routes}

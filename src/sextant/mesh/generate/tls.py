@@ -5,7 +5,7 @@ from ipaddress import ip_address
 from typing import Final, Literal, Unpack
 
 from sextant.foundation.jsonio import JSONMapping
-from sextant.mesh.gatewayapi.references import Problem, authorities
+from sextant.mesh.gatewayapi.references import Problem, backend_authorities
 from sextant.mesh.generate.envoy import ADS, extension
 from sextant.mesh.generate.schema.core import ConfigSource, Extension
 from sextant.mesh.generate.schema.matcher import StringMatcher
@@ -171,7 +171,7 @@ def to_backend(world: World, policy: Config, certificate: str, alpn: Sequence[st
         for subject_alt_name in validation.get("subjectAltNames", ())
     ]
     checks = alternative_names(names or [validation["hostname"]])
-    roots = authorities(world, policy, validation.get("caCertificateRefs", ()))
+    roots = backend_authorities(world, policy)
     common: CommonTlsContext
     if isinstance(roots, Problem):
         common = {"validation_context": {"verify_certificate_hash": ["0" * 64]}}

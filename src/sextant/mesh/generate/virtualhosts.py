@@ -20,12 +20,12 @@ from sextant.mesh.generate.virtual_service_routes import (
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.service_registry import aliases_of, canonical_host
 from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import (
     MESH_GATEWAY,
     allows_any,
     hosts_of,
+    imported_aliases,
     imports,
     services_for,
     sidecar_spec,
@@ -63,11 +63,15 @@ def service_domains(world: World, namespace: str, service: Service) -> list[str]
 
 
 def routes_to(world: World, scope: Workload, service: Service, port: Port) -> list[Route]:
+    """Return the routes of a service's port. An alias has only those that are written for it."""
     context = RouteContext(world, scope, port.number)
     if attached := service_routes(world, scope.namespace, service, port, HTTP_KINDS):
         return ranked_routes(context, attached)
     found = (http_routes(context, config) for config in virtual_services_for(world, scope, service.hostname, "http"))
-    return next(filter(None, found), None) or [default_route(context, cluster_name(service.hostname, port.number))]
+    routes = next(filter(None, found), [])
+    return (
+        routes if routes or service.is_alias else [default_route(context, cluster_name(service.hostname, port.number))]
+    )
 
 
 def _host(hostname: str, port: int, domains: Sequence[str], routes: list[Route], *, with_port: bool) -> VirtualHost:
@@ -84,18 +88,13 @@ def _host(hostname: str, port: int, domains: Sequence[str], routes: list[Route],
 
 @derived
 def _service_hosts(world: World, scope: Workload, service: Service, with_port: bool) -> Mapping[int, VirtualHost]:
-    if service.source.external_name and canonical_host(world, service.hostname, scope.namespace) != service.hostname:
-        return {}
-    named = (service, *aliases_of(world, service, scope.namespace))
-    domains = list(
-        dict.fromkeys(domain for service in named for domain in service_domains(world, scope.namespace, service))
-    )
+    named = (service, *imported_aliases(world, scope, service))
+    domains = list(dict.fromkeys(domain for one in named for domain in service_domains(world, scope.namespace, one)))
     return {
-        port.number: _host(
-            service.hostname, port.number, domains, routes_to(world, scope, service, port), with_port=with_port
-        )
+        port.number: _host(service.hostname, port.number, domains, routes, with_port=with_port)
         for port in service.ports
         if port.protocol.may_be_http and imports(world, scope, service.namespace, service.hostname, port.number)
+        if (routes := routes_to(world, scope, service, port))
     }
 
 
@@ -103,25 +102,23 @@ def _service_hosts(world: World, scope: Workload, service: Service, with_port: b
 def _serviceless_hosts(world: World, scope: Workload, with_port: bool) -> Sequence[tuple[int, VirtualHost]]:
     """Return (port, virtual host) pairs for VirtualService hosts that are not in the service registry.
 
-    They are served on port 80 and on the ports of the VirtualService's other hosts. As in Istio, a service without port
-    80 counts as unknown on that port.
+    They are served on port 80 and on the ports of the VirtualService's other hosts. As in Istio, a service counts as
+    unknown on a port that it lacks, or on which the proxy's Sidecar resource does not import it.
     """
     found = []
     for config in virtual_services(world, scope, MESH_GATEWAY):
         services = {host: _covered(world, scope, host) for host in hosts_of(world, config)}
         ports = {
-            port.number
-            for service in services.values()
-            for candidate in service
-            for port in candidate.ports
-            if port.protocol.may_be_http
-        }
-        for port in sorted({80, *ports}):
-            hosts = [
-                host
-                for host, each in services.items()
-                if not any(port != 80 or candidate.port(80) for candidate in each)
+            host: [
+                port
+                for service in found_for_host
+                for port in service.ports
+                if imports(world, scope, service.namespace, service.hostname, port.number)
             ]
+            for host, found_for_host in services.items()
+        }
+        for port in sorted({80, *(one.number for own in ports.values() for one in own if one.protocol.may_be_http)}):
+            hosts = [host for host, own in ports.items() if all(one.number != port for one in own)]
             if hosts and (routes := http_routes(RouteContext(world, scope, port), config)):
                 found += [(port, _host(host, port, [host], routes, with_port=with_port)) for host in hosts]
     return found
@@ -136,7 +133,8 @@ def _covered(world: World, scope: Workload, host: str) -> Sequence[Service]:
 @derived
 def hosts_by_port(world: World, scope: Workload, with_port: bool) -> Mapping[int, Sequence[VirtualHost]]:
     found: dict[int, list[VirtualHost]] = {}
-    for service in visible_services(world, scope):
+    # routes that are written for an alias take its names from its target
+    for service in sorted(visible_services(world, scope), key=lambda service: not service.is_alias):
         for port, host in _service_hosts(world, scope, service, with_port).items():
             found.setdefault(port, []).append(host)
     for port, host in _serviceless_hosts(world, scope, with_port):
@@ -152,14 +150,18 @@ def _hosts(world: World, scope: Workload, name: str) -> Sequence[VirtualHost]:
 
 
 def _without_overlaps(hosts: Sequence[VirtualHost]) -> Iterator[Message | EnvoyVirtualHost]:
-    """Deduplicate domains in favour of the first virtual host, as Envoy rejects duplicates."""
-    taken = {"*"}
+    """Deduplicate domains, as Envoy rejects duplicates. A full name goes before a short one, else the first wins."""
+    owners: dict[str, Message | None] = {"*": None}
     for domains, host in hosts:
-        if taken.isdisjoint(domains):
+        owners.setdefault(domains[0], host)
+        if domains[0].removesuffix(":80") in domains:
+            owners.setdefault(domains[0].removesuffix(":80"), host)
+    for domains, host in hosts:
+        left = [domain for domain in domains if owners.setdefault(domain, host) is host]
+        if len(left) == len(domains):
             yield host
-        elif left := [domain for domain in domains if domain not in taken]:
+        elif left:
             yield cast("EnvoyVirtualHost", document_of(host)) | {"domains": left}
-        taken.update(domains)
 
 
 @derived

@@ -2,7 +2,7 @@
 
 import base64
 import binascii
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -10,6 +10,7 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.kinds import KINDS
 
 PROXY_CONTAINER: Final = "istio-proxy"
+_METADATA_PREFIX: Final = "ISTIO_META_"
 _LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _CREDENTIAL_KEYS: Final = frozenset({"tls.crt", "tls.key", "ca.crt", "ca.crl", "cert", "key", "cacert", "crl"})
 
@@ -91,7 +92,8 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
                 "serviceAccountName": spec.get("serviceAccountName") or "default",
                 "nodeName": spec.get("nodeName", ""),
                 "ports": {port["name"]: port["containerPort"] for port in ports if "name" in port},
-                "hasProxy": any(container["name"] == PROXY_CONTAINER for container in containers),
+                "hasProxy": any(container.get("name") == PROXY_CONTAINER for container in containers),
+                "proxyMetadata": _proxy_metadata(containers),
                 "address": status.get("podIP", ""),
                 "isReady": any(
                     (condition["type"], condition["status"]) == ("Ready", "True")
@@ -117,6 +119,17 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
         case "Node":
             return {}
     return dict(spec)
+
+
+def _proxy_metadata(containers: Sequence[JSONMapping]) -> dict[str, str]:
+    """Return the node metadata that Istio derives from the proxy's ``ISTIO_META_`` variables."""
+    return {
+        variable["name"].removeprefix(_METADATA_PREFIX): variable["value"]
+        for container in containers
+        if container.get("name") == PROXY_CONTAINER
+        for variable in container.get("env") or ()
+        if variable["name"].startswith(_METADATA_PREFIX) and isinstance(variable.get("value"), str)
+    }
 
 
 def _text(encoded: str) -> str:

@@ -7,18 +7,12 @@ from typing import Final, NamedTuple
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.locality import Locality, augmented, pod_locality
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.services import Service
 
 TLS_MODE: Final = "security.istio.io/tlsMode"
-TOPOLOGY_LABELS: Final = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone", "topology.istio.io/subzone")
-
-
-class Locality(NamedTuple):
-    region: str = ""
-    zone: str = ""
-    sub_zone: str = ""
 
 
 class Endpoint(NamedTuple):
@@ -31,13 +25,6 @@ class Endpoint(NamedTuple):
     account: str = ""
     has_proxy: bool = False
     weight: int = 1
-
-
-def pod_locality(world: World, pod: Config) -> Locality:
-    if label := pod.labels.get("topology.istio.io/locality") or pod.labels.get("istio-locality"):
-        return Locality(*label.split(".")[:3])
-    node = world.get("Node", "", pod.spec["nodeName"])
-    return Locality(*(node.labels.get(key, "") for key in TOPOLOGY_LABELS)) if node else Locality()
 
 
 @derived
@@ -65,7 +52,7 @@ def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
     if service.source.kind == "Service":
         found = list(_from_slices(world, service))
     else:
-        found = [_from_entry(service, endpoint, {}) for endpoint in spec.get("endpoints", ())]
+        found = [_from_entry(world, service, endpoint, {}) for endpoint in spec.get("endpoints", ())]
         for pod in world.all("Pod", service.namespace) if service.selector else ():
             if pod.spec["isReady"] and service.selects(pod.labels):
                 found.append(_from_pod(world, pod, pod.spec["address"], _target_ports(service, {})))
@@ -73,9 +60,9 @@ def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
         if _is_usable(service, entry.spec.get("address", "")) and service.selects(
             {**entry.spec.get("labels", {}), **entry.labels}
         ):
-            found.append(_from_entry(service, entry.spec, entry.labels))
+            found.append(_from_entry(world, service, entry.spec, entry.labels))
     if not found and not service.selector and service.resolution.startswith("DNS"):
-        return [Endpoint(spec.get("externalName", service.hostname), _target_ports(service, {}), {})]
+        return [Endpoint(service.hostname, _target_ports(service, {}), {})]
     return found
 
 
@@ -105,7 +92,8 @@ def _from_slices(world: World, service: Service) -> Iterator[Endpoint]:
                 continue
             target, address = endpoint.get("targetRef") or {}, endpoint["addresses"][0]
             if target.get("kind") != "Pod":
-                yield Endpoint(address, ports, {}, Locality(zone=endpoint.get("zone") or ""))
+                locality = Locality(zone=endpoint.get("zone") or "")
+                yield Endpoint(address, ports, augmented(world, {}, locality, endpoint.get("nodeName") or ""), locality)
             # until its pod is known, nobody can tell whether an endpoint needs mutual TLS
             elif pod := world.get("Pod", service.namespace, target.get("name", "")):
                 yield _from_pod(world, pod, address, ports)
@@ -113,16 +101,19 @@ def _from_slices(world: World, service: Service) -> Iterator[Endpoint]:
 
 def _from_pod(world: World, pod: Config, address: str, ports: Mapping[str, int]) -> Endpoint:
     has_proxy = pod.labels.get(TLS_MODE) == "istio"
-    return Endpoint(address, ports, pod.labels, pod_locality(world, pod), pod.spec["serviceAccountName"], has_proxy)
+    locality = pod_locality(world, pod)
+    labels = augmented(world, pod.labels, locality, pod.spec["nodeName"])
+    return Endpoint(address, ports, labels, locality, pod.spec["serviceAccountName"], has_proxy)
 
 
-def _from_entry(service: Service, spec: JSONMapping, own_labels: Mapping[str, str]) -> Endpoint:
+def _from_entry(world: World, service: Service, spec: JSONMapping, own_labels: Mapping[str, str]) -> Endpoint:
     labels, account = {**spec.get("labels", {}), **own_labels}, spec.get("serviceAccount", "")
+    locality = Locality(*spec.get("locality", "").split("/")[:3])
     return Endpoint(
         address=spec["address"],
         ports=_target_ports(service, spec.get("ports", {})),
-        labels=labels,
-        locality=Locality(*spec.get("locality", "").split("/")[:3]),
+        labels=augmented(world, labels, locality),
+        locality=locality,
         account=account,
         has_proxy=labels.get(TLS_MODE, "istio" if account else "") == "istio",
         weight=spec.get("weight") or 1,

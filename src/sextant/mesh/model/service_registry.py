@@ -1,6 +1,7 @@
 """The service registry: all services of the mesh, and the resolution of host names to them."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping
@@ -8,9 +9,9 @@ from sextant.mesh.model import service_entry
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.services import EXPORT_TO, PROTOCOLS, SERVER_FIRST_PORTS, Port, Protocol, Service
+from sextant.mesh.model.services import ALIAS, EXPORT_TO, PROTOCOLS, SERVER_FIRST_PORTS, Port, Protocol, Service
 
-_DISTRIBUTION: Final = "networking.istio.io/traffic-distribution"
+DISTRIBUTION: Final = "networking.istio.io/traffic-distribution"
 
 
 def _kubernetes_port(port: JSONMapping) -> Port:
@@ -23,13 +24,22 @@ def _kubernetes_port(port: JSONMapping) -> Port:
 
 
 @derived
+def _default_distribution(world: World, namespace: str) -> str:
+    found = world.get("Namespace", "", namespace)
+    return found.annotations.get(DISTRIBUTION, "") if found else ""
+
+
+@derived
 def declared_by(world: World, config: Config) -> Sequence[Service]:
     """Return the services of a Service or a ServiceEntry."""
     spec, default_export = config.spec, world.settings.default_service_export_to or ("*",)
-    distribution = str(spec.get("trafficDistribution") or config.annotations.get(_DISTRIBUTION)).lower()
+    asked = spec.get("trafficDistribution") or config.annotations.get(DISTRIBUTION)
+    distribution = str(asked or _default_distribution(world, config.namespace)).lower()
     prefers_zone = distribution in ("preferclose", "prefersamezone", "prefersamenode")
+    prefers_node = distribution == "prefersamenode"
     if config.kind == "ServiceEntry":
-        return service_entry.services_of(config, default_export, prefers_zone=prefers_zone)
+        entries = service_entry.services_of(config, default_export, prefers_zone=prefers_zone)
+        return [replace(entry, prefers_node=prefers_node) for entry in entries]
     is_alias = spec.get("type") == "ExternalName"
     service = Service(
         hostname=world.hostname(config.name, config.namespace),
@@ -42,10 +52,11 @@ def declared_by(world: World, config: Config) -> Sequence[Service]:
             if cluster_ip and cluster_ip != "None"
         ],
         export_to=config.annotations.get(EXPORT_TO, "").replace(",", " ").split() or default_export,
-        resolution="DNS" if is_alias else "STATIC",
+        resolution=ALIAS if is_alias else "STATIC",
         selector=spec.get("selector") or {},
         is_external=is_alias,
         prefers_zone=prefers_zone,
+        prefers_node=prefers_node,
     )
     return [service]
 
@@ -84,22 +95,22 @@ def claimants(world: World, hostname: str, namespace: str) -> list[Service]:
 
 
 def canonical_host(world: World, hostname: str, namespace: str) -> str:
-    """Resolve a chain of ExternalName Services to the host name of a mesh service.
+    """Resolve a chain of ExternalName Services to its last host name, which may be unknown to the mesh.
 
-    If the chain leaves the mesh or forms a cycle, the name is returned unchanged.
+    If the chain forms a cycle, the name is returned unchanged.
     """
     host, seen = hostname, set[str]()
-    while host not in seen and (found := services_named(world, host, namespace)):
-        if not found[0].source.external_name:
-            return host
+    while (found := services_named(world, host, namespace)) and found[0].is_alias:
+        if host in seen:
+            return hostname
         seen.add(host)
         host = found[0].source.external_name
-    return hostname
+    return host
 
 
 def aliases_of(world: World, service: Service, namespace: str) -> list[Service]:
     """Return the ExternalName Services that resolve to ``service``, directly or indirectly."""
-    found, pending = [], [service] if not service.source.external_name else []
+    found, pending = [], [] if service.is_alias else [service]
     while pending:
         for config in world.all("Service", f"alias:{pending.pop().hostname}"):
             new = [

@@ -9,6 +9,8 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config, is_exported
 
 EXPORT_TO: Final = "networking.istio.io/exportTo"
+ALIAS: Final = "ALIAS"
+"""The resolution of an ExternalName Service: another name for a host, with no cluster or listener of its own."""
 SERVER_FIRST_PORTS: Final = frozenset({25, 53, 3306, 27017})
 """Well-known ports of server-first protocols, on which protocol sniffing would hang."""
 
@@ -67,6 +69,7 @@ class Service:
     selector: Mapping[str, str] = field(default_factory=dict)
     is_external: bool = False
     prefers_zone: bool = False
+    prefers_node: bool = False
 
     @property
     def namespace(self) -> str:
@@ -75,6 +78,15 @@ class Service:
     @property
     def is_headless(self) -> bool:
         return self.source.spec.get("clusterIP") == "None"
+
+    @property
+    def is_alias(self) -> bool:
+        return self.resolution == ALIAS
+
+    @property
+    def is_node_local(self) -> bool:
+        """Whether clients may use only the endpoints on their own node."""
+        return self.source.spec.get("internalTrafficPolicy") == "Local"
 
     def is_visible(self, namespace: str) -> bool:
         return is_exported(self.export_to, self.namespace, namespace)

@@ -11,9 +11,18 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import covers, generalizations, intersection
+from sextant.mesh.model.kinds import ROUTE_KINDS
+from sextant.mesh.model.locality import NODE_LABEL
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.service_registry import canonical_host, claimants, services_in, services_named
+from sextant.mesh.model.service_registry import (
+    aliases_of,
+    canonical_host,
+    claimants,
+    declared_by,
+    services_in,
+    services_named,
+)
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.workloads import GATEWAY_NAME, NAME_LABELS, ROUTER, Workload
 
@@ -62,13 +71,14 @@ def _source_label_keys(_world: World, config: Config) -> set[str]:
 @derived
 def scope_of(world: World, workload: Workload) -> Workload:
     """Strip a workload to what affects its clusters and routes, so that many workloads can share them."""
-    keys = _outbound_label_keys(world, workload.namespace) | {GATEWAY_NAME}
+    keys = _outbound_label_keys(world, workload.namespace) | {GATEWAY_NAME, NODE_LABEL}
     labels = frozenset(item for item in workload.label_items if item[0] in keys)
     return replace(
         workload,
         label_items=labels,
         service_account="",
         named_ports=frozenset(),
+        metadata_items=frozenset(),
         is_authenticated=False,
         may_read_secrets=False,
     )
@@ -127,7 +137,7 @@ def services_for(world: World, scope: Workload, hostname: str) -> Sequence[Servi
 def visible_services(world: World, scope: Workload) -> Sequence[Service]:
     """Return the services that a proxy gets clusters for.
 
-    These are the ones its Sidecar resource imports, plus the destinations of imported VirtualServices.
+    These are the ones its Sidecar resource imports, plus the destinations of imported VirtualServices and routes.
     """
     if not sidecar_spec(world, scope).get("egress"):
         return _exported_services(world, scope.namespace)
@@ -141,6 +151,7 @@ def visible_services(world: World, scope: Workload) -> Sequence[Service]:
         for _, name, value in walk(config.spec)
         if name in ("destination", "mirror") and isinstance(value, Mapping) and "host" in value
     }
+    needed.update(canonical_host(world, host, scope.namespace) for host in _route_backends(world, scope))
     providers = walk(list(world.settings.extension_providers))
     needed.update(str(value).rpartition("/")[2] for _, name, value in providers if name == "service")
     wanted = (
@@ -149,6 +160,37 @@ def visible_services(world: World, scope: Workload) -> Sequence[Service]:
         if service.hostname in needed or imports(world, scope, service.namespace, service.hostname)
     )
     return [service for service in wanted if service in services_for(world, scope, service.hostname)]
+
+
+def _route_backends(world: World, scope: Workload) -> Iterator[str]:
+    """Yield the backend hosts of the Gateway API routes that are attached to a service that the sidecar imports."""
+    for route in (route for kind in ROUTE_KINDS for route in world.all(kind)):
+        parents = (
+            world.get(ref.get("kind", ""), ref.get("namespace", route.namespace), ref["name"])
+            for ref in route.spec.get("parentRefs", ())
+            if ref.get("kind") in ("Service", "ServiceEntry")
+        )
+        if any(
+            route.namespace in (scope.namespace, service.namespace)
+            and imports(world, scope, service.namespace, service.hostname)
+            for parent in filter(None, parents)
+            for service in declared_by(world, parent)
+        ):
+            for _, name, value in walk(route.spec):
+                for ref in value if name == "backendRefs" else [value] if name == "backendRef" else ():
+                    yield world.hostname(ref["name"], ref.get("namespace", route.namespace))
+
+
+def imported_aliases(world: World, scope: Workload, service: Service) -> list[Service]:
+    """Return the ExternalName Services that lead to ``service`` and that the proxy's Sidecar resource imports."""
+    aliases = aliases_of(world, service, scope.namespace)
+    return [alias for alias in aliases if imports(world, scope, alias.namespace, alias.hostname)]
+
+
+def egress_listener_on(world: World, scope: Workload, port: int) -> JSONMapping:
+    """Return the egress listener of the proxy's Sidecar resource that names a port; empty if there is none."""
+    listeners = sidecar_spec(world, scope).get("egress", ())
+    return next((listener for listener in listeners if listener.get("port", {}).get("number") == port), {})
 
 
 @derived

@@ -7,7 +7,7 @@ from typing import Final
 
 from sextant.foundation.errors import SextantError
 from sextant.mesh.model.config import Config
-from sextant.mesh.model.endpoints import Locality, pod_locality
+from sextant.mesh.model.locality import Locality, augmented, pod_locality
 from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.messages import Node
 
@@ -20,6 +20,8 @@ CANONICAL_REVISION: Final = "service.istio.io/canonical-revision"
 NAME_LABELS: Final = (CANONICAL_NAME, "app.kubernetes.io/name", "app")
 TEMPLATES: Final = "inject.istio.io/templates"
 PROXY_CONFIG: Final = "proxy.istio.io/config"
+INSTANCE_METADATA: Final = frozenset({"INSTANCE_IPS", "NAME", "NODE_NAME", "POD_NAME"})
+"""The node metadata that differs between replicas, and so is no part of a workload."""
 LOOPBACK: Final = "127.0.0.1"
 ANY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - inside a pod's own network
 
@@ -55,6 +57,8 @@ class Workload:
     """Whether the service account may list the Secrets of its namespace."""
     proxy_config: str = ""
     """The value of a gateway pod's proxy configuration annotation (``PROXY_CONFIG``)."""
+    metadata_items: frozenset[tuple[str, str]] = frozenset()
+    """The node metadata that EnvoyFilters can match."""
 
     def __hash__(self) -> int:
         """Hash only the namespace and labels, for speed: a workload is part of most memoization keys."""
@@ -114,9 +118,16 @@ def workload_of(world: World, node: Node) -> Workload:
         bind=str(metadata.get("BIND_ADDRESS") or ANY_ADDRESS),
         has_agent="ENVOY_STATUS_PORT" in metadata,
         reports_metrics="STANDARD_METRICS" in metadata,
+        metadata_items=_shared_metadata(metadata),
     )
     pod = world.peek("Pod", namespace, name)
     return claimed if pod is None else with_pod(world, claimed, pod)
+
+
+def _shared_metadata(metadata: Mapping[str, object]) -> frozenset[tuple[str, str]]:
+    return frozenset(
+        (key, value) for key, value in metadata.items() if isinstance(value, str) and key not in INSTANCE_METADATA
+    )
 
 
 def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
@@ -124,7 +135,8 @@ def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
     return replace(
         workload,
         namespace=pod.namespace,
-        label_items=frozenset(pod.labels.items()),
+        label_items=frozenset(augmented(world, pod.labels, locality, pod.spec["nodeName"]).items()),
+        metadata_items=_shared_metadata(dict(workload.metadata_items) | pod.spec["proxyMetadata"]),
         service_account=pod.spec["serviceAccountName"],
         named_ports=frozenset(pod.spec["ports"].items()),
         locality=locality if any(locality) else workload.locality,
