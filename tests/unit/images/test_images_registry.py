@@ -32,6 +32,8 @@ async def test_a_blob_in_chunks_ranges_and_mounts(served):
     place = (await ask(served, "POST", "/v2/a/blobs/blobs/uploads/")).headers.get("location")
     assert (await ask(served, "PATCH", place, b"01234", content_range="0-4")).status == 202
     assert (await ask(served, "PATCH", place, b"789", content_range="7-9")).status == 416
+    for wrong in ("5-99", "5-6", "5-0"):
+        assert (await ask(served, "PATCH", place, b"567", content_range=wrong)).status == 416
     assert (await ask(served, "GET", place)).headers.get("range") == "0-4"
     blob = (await ask(served, "PUT", f"{place}?digest={DIGEST}", b"56789")).headers.get("location")
     for span, expected in {"2-3": b"23", "8-": b"89", "-3": b"789", "9-99": b"9"}.items():

@@ -24,35 +24,16 @@ from sextant.images.oci.manifest import OCI_LAYER, Descriptor
 from sextant.images.signing.attach import append_layer
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
+from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 
 EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
-TASK = {"steps": [{"image": "localhost/unused", "script": "true"}]}
 
 
 @pytest.fixture
 async def cluster():
     async with Cluster(ClusterOptions((), scheduler=False)) as started:
         yield started
-
-
-def controller(cluster):
-    return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig())})
-
-
-async def create(cluster, resource, name, **fields):
-    document = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name}, **fields}
-    return await cluster.client().create(resource, document, "default")
-
-
-async def reaches(cluster, resource, name, text):
-    client = cluster.client()
-    while text not in "{reason}: {message}".format_map(
-        {"message": ""} | condition_of(run := await client.get(resource, name, "default"))
-    ):
-        assert condition_of(run)["status"] == "Unknown", run["status"]
-        await client.clock.sleep(0.02)
-    return run
 
 
 async def test_a_bundled_task_with_an_entrypoint_and_credentials(cluster, tmp_path):

@@ -20,3 +20,5 @@ def test_only_old_finished_runs_without_an_owner_are_pruned():
         run("elsewhere", 0, namespace="b"),
     ]
     assert [found["metadata"]["name"] for found in prunable(runs, 1, 10_000)] == ["old", "failed"]
+    assert [found["metadata"]["name"] for found in prunable(runs, 0, 10_000, max_age=9998.5)] == ["old", "elsewhere"]
+    assert not prunable(runs, 0, 10_000)

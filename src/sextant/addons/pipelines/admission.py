@@ -1,18 +1,34 @@
 """Admission for Tekton objects: rejects invalid ones, and updates to a run that would falsify its provenance."""
 
+from sextant.addons.pipelines.model import v1beta1
 from sextant.addons.pipelines.model.kinds import MANAGED_BY, MANAGER, PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
-from sextant.addons.pipelines.model.runs import RunError, is_same_work
-from sextant.addons.pipelines.model.validation import check_pipeline, check_run, check_task
+from sextant.addons.pipelines.model.runs import RunError, by_name, is_same_work
+from sextant.addons.pipelines.model.validation import check_pipeline, check_run, check_task, undeclared_params
+from sextant.addons.pipelines.pruner import check_limit
 from sextant.apimachinery.admission import DeniedError, Review, admission_rule
 
+_RESOURCES = [resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)]
 
-@admission_rule(
-    *(resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)), name="pipelines"
-)
+
+async def is_ours(review: Review[object]) -> bool:
+    """Whether Sextant's controller, and not Tekton's, has defined the kind under review."""
+    defined = await review.objects.find("apiextensions.k8s.io", "customresourcedefinitions", "", review.resource)
+    return defined is not None and (defined["metadata"].get("labels") or {}).get(MANAGED_BY) == MANAGER
+
+
+@admission_rule(*_RESOURCES, name="pipelines-v1beta1", mutating=True)
+async def convert(review: Review[object]) -> None:
+    """Give the fields of a ``v1beta1`` object their ``v1`` names."""
+    spec = review.object.get("spec")
+    if review.object["apiVersion"].endswith(v1beta1.VERSION) and isinstance(spec, dict) and await is_ours(review):
+        for warning in v1beta1.convert(review.object["kind"], spec):
+            review.warn(warning)
+
+
+@admission_rule(*_RESOURCES, name="pipelines")
 async def validate(review: Review[object]) -> None:
     """Validate a Tekton object, unless Tekton itself installed the CRD and validates it."""
-    defined = await review.objects.find("apiextensions.k8s.io", "customresourcedefinitions", "", review.resource)
-    if defined is None or (defined["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER:
+    if not await is_ours(review):
         return
     spec, old = review.object["spec"], review.old
     if old and old.get("status", {}).get("startTime"):
@@ -22,9 +38,12 @@ async def validate(review: Review[object]) -> None:
     try:
         if review.resource == TASKS.group_resource:
             check_task(spec)
+            for name in dict.fromkeys(undeclared_params(spec, by_name(spec.get("params")))):
+                review.warn(f"$({name}) is not declared: it stays as it is unless a run gives that parameter")
         elif review.resource == PIPELINES.group_resource:
             check_pipeline(spec)
         else:
             check_run(review.object)
+            check_limit(review.object)
     except RunError as problem:
         raise DeniedError(str(problem)) from problem

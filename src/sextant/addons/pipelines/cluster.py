@@ -3,8 +3,10 @@
 Each write waits until the cache shows it, so that the next reconcile does not repeat it.
 """
 
+import base64
 import copy
 import math
+import re
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from functools import partial
@@ -24,8 +26,10 @@ from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
 from sextant.images.remote.access import Access, parse_docker_config
+from sextant.wire.egress import EgressPolicy
 
 BY_OWNER = "owner"
+OBJECT_NAME = re.compile(r"[a-z0-9][-a-z0-9.]*")
 _RETRY_SECONDS = 2.0
 # refusals that pass by themselves
 _TRANSIENT = ("exceeded quota", "status unknown for quota", 'serviceaccount "default" not found')
@@ -124,8 +128,18 @@ class Cluster:
         """Return registry access with the same credentials as the run's steps."""
         files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
         credentials = parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets")
-        egress = egress_policy(self.client, run["metadata"], partial(self.events.warning, run))
-        return Access(credentials, clock=self.client.clock, egress=egress)
+        return Access(credentials, clock=self.client.clock, egress=self.egress_of(run))
+
+    def egress_of(self, obj: JSONObject) -> EgressPolicy:
+        """Return the egress policy for connections that are made on behalf of ``obj``."""
+        return egress_policy(self.client, obj["metadata"], partial(self.events.warning, obj))
+
+    async def secret_value(self, namespace: str, name: str, key: str) -> bytes:
+        """Return one value of a Secret. Raise ``RunError`` if it is missing or empty."""
+        secret = await self.find(SECRETS, name, namespace) if OBJECT_NAME.fullmatch(name) else None
+        if not (value := base64.b64decode(((secret or {}).get("data") or {}).get(key, ""))):
+            raise RunError(f"the secret {namespace}/{name} does not exist, or has no value for the key {key!r}")
+        return value
 
     async def advance(
         self, resource: ResourceType, key: str, step: Callable[[JSONObject], Awaitable[float]]

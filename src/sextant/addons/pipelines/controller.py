@@ -1,6 +1,7 @@
 """The pipelines controller component: its configuration, informers and work queues."""
 
 import asyncio
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated
@@ -29,6 +30,7 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory
 
 _WORKERS = 4
+_DAY_SECONDS = 86400
 
 
 class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -52,6 +54,9 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     leader_elect: Annotated[
         bool, Meta(description="Run tasks only while holding the Lease kube-system/sextant-pipelines.")
     ] = False
+    keep_days: Annotated[
+        float, Meta(description="Days after which a finished run is deleted; 0, the default, for never.", ge=0)
+    ] = 0
 
 
 class Pipelines:
@@ -90,8 +95,8 @@ class Pipelines:
             spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
         spawn(cluster.events.run(), name="pipelines.events")
-        if self._config.keep_runs:
-            spawn(prune(cluster, self._config.keep_runs), name="pipelines.pruner")
+        max_age = self._config.keep_days * _DAY_SECONDS or math.inf
+        spawn(prune(cluster, self._config.keep_runs, max_age), name="pipelines.pruner")
         for runner in self._runners():
             spawn(runner.run(), name=f"pipelines.{runner.name}")
 

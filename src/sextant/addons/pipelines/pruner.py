@@ -1,13 +1,15 @@
-"""Deletes old finished runs with their pods and child runs, like the Tekton operator's pruner."""
+"""Deletes old finished runs with their pods, claims and child runs, like the Tekton operator's pruner."""
 
 import logging
+import math
+import re
 from collections import defaultdict
 from collections.abc import Iterable
 
 from sextant.addons.pipelines.chains.signer import PATIENCE_SECONDS
 from sextant.addons.pipelines.cluster import Cluster
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
-from sextant.addons.pipelines.model.runs import is_done
+from sextant.addons.pipelines.model.runs import RunError, is_done, source_of
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.rest import DeleteOptions
@@ -15,33 +17,48 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 PERIOD_SECONDS = 60.0
+KEEP = "sextant.dev/keep-runs"
 
 logger = logging.getLogger("sextant.pipelines.pruner")
 
 
-def prunable(runs: Iterable[JSONObject], keep: int, now: float) -> list[JSONObject]:
-    """Return the finished runs to delete: all but the newest ``keep`` in each namespace.
+def prunable(runs: Iterable[JSONObject], keep: int, now: float, max_age: float = math.inf) -> list[JSONObject]:
+    """Return the finished runs to delete: all but the newest ``keep`` in each namespace, and those past ``max_age``.
 
-    Runs that have an owner, or whose provenance may not be signed yet, are never returned.
+    A ``keep`` of 0 is no limit. Runs with the annotation ``KEEP`` are counted by their pipeline or task instead. Runs
+    that have an owner, or whose provenance may not be signed yet, are never returned.
     """
-    finished: dict[str, list[tuple[float, JSONObject]]] = defaultdict(list)
+    finished: dict[tuple[str, str, int], list[tuple[float, JSONObject]]] = defaultdict(list)
     for run in runs:
         if is_done(run) and not run["metadata"].get("ownerReferences") and "deletionTimestamp" not in run["metadata"]:
             ended = run["status"].get("completionTime") or run["metadata"]["creationTimestamp"]
-            finished[run["metadata"]["namespace"]].append((parse_rfc3339(ended), run))
+            own = own_limit(run)
+            group = (source_of(run).get("entryPoint", "embedded"), own) if own is not None else ("", keep)
+            finished[run["metadata"]["namespace"], *group].append((parse_rfc3339(ended), run))
     return [
         run
-        for group in finished.values()
-        for ended, run in sorted(group, key=lambda entry: entry[0])[:-keep]
-        if now - ended > PATIENCE_SECONDS
+        for (_, _, limit), group in finished.items()
+        for position, (ended, run) in enumerate(sorted(group, key=lambda entry: entry[0]))
+        if now - ended > PATIENCE_SECONDS and (0 < limit < len(group) - position or now - ended > max_age)
     ]
 
 
-async def prune(cluster: Cluster, keep: int) -> None:
+def own_limit(run: JSONObject) -> int | None:
+    """Return the value of a run's annotation ``KEEP``; None if it has none, or that is not a count."""
+    text = (run["metadata"].get("annotations") or {}).get(KEEP, "")
+    return int(text) if re.fullmatch(r"[0-9]{1,9}", text) else None
+
+
+def check_limit(run: JSONObject) -> None:
+    if KEEP in (run["metadata"].get("annotations") or {}) and own_limit(run) is None:
+        raise RunError(f"the annotation {KEEP} must be a number of runs")
+
+
+async def prune(cluster: Cluster, keep: int, max_age: float = math.inf) -> None:
     while True:
         await cluster.client.clock.sleep(PERIOD_SECONDS)
         for resource in (PIPELINERUNS, TASKRUNS):
-            for run in prunable(cluster.caches[resource].lister.list(), keep, cluster.now()):
+            for run in prunable(cluster.caches[resource].lister.list(), keep, cluster.now(), max_age):
                 name, namespace, uid = (run["metadata"][key] for key in ("name", "namespace", "uid"))
                 try:
                     await cluster.client.delete(resource, name, namespace, options=DeleteOptions(uid=uid))

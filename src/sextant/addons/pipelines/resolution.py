@@ -1,14 +1,15 @@
-"""Resolves references to Tasks, Pipelines and StepActions: by name, or with the ``cluster`` or ``bundles`` resolver."""
+"""Resolves references to Tasks, Pipelines and StepActions: by name, or by ``cluster``, ``bundles`` or ``git``."""
 
 import hashlib
 import io
-import re
 import tarfile
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 import orjson
 
-from sextant.addons.pipelines.cluster import Cluster
+from sextant.addons.pipelines.cluster import OBJECT_NAME, Cluster
+from sextant.addons.pipelines.git import GitError, GitRemote
+from sextant.addons.pipelines.model import v1beta1
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.model.runs import RunError, child_metadata, child_name
 from sextant.apimachinery.status import StatusError
@@ -17,12 +18,17 @@ from sextant.client.rest import WriteOptions
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError, ImageError
+from sextant.images.oci.documents import as_utf8
 from sextant.images.oci.manifest import Manifest, parse_manifest
 from sextant.images.oci.reference import parse_reference
 
 MAX_BUNDLED_BYTES = 1 << 20
-_NAME = re.compile(r"[a-z0-9][-a-z0-9.]*")
-_RESOLVERS = {"": set(), "cluster": {"name", "kind", "namespace"}, "bundles": {"name", "kind", "bundle"}}
+_RESOLVERS = {
+    "": set(),
+    "cluster": {"name", "kind", "namespace"},
+    "bundles": {"name", "kind", "bundle"},
+    "git": {"url", "revision", "pathInRepo", "gitToken", "gitTokenKey"},
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +37,8 @@ class Resolved:
 
     document: JSONObject
     uri: str
+    source: JSONObject = field(default_factory=dict)
+    """The ``entryPoint`` and ``digest`` for the provenance, if they are not the name and the digest of the spec."""
 
     def record_in(self, run: JSONObject) -> JSONObject:
         """Copy the resolved object's labels, annotations and source to ``run``, and return the object's spec."""
@@ -39,7 +47,8 @@ class Resolved:
         inherited = child_metadata(run, "", metadata, run["metadata"], label)
         run["metadata"] |= {key: (run["metadata"].get(key) or {}) | inherited[key] for key in ("labels", "annotations")}
         digest = {"sha256": hashlib.sha256(orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)).hexdigest()}
-        run["status"]["provenance"] = {"refSource": {"uri": self.uri, "entryPoint": metadata["name"], "digest": digest}}
+        source = {"uri": self.uri, "entryPoint": metadata["name"], "digest": digest} | self.source
+        run["status"]["provenance"] = {"refSource": source}
         return spec
 
 
@@ -55,7 +64,7 @@ async def resolve(
     name = params.get("name") or str(reference.get("name", ""))
     kind = params.get("kind") or reference.get("kind") or resource.kind
     if resolver not in _RESOLVERS:
-        raise RunError(f"resolver {resolver!r} is not supported (valid values: bundles, cluster)", reason)
+        raise RunError(f"resolver {resolver!r} is not supported (valid values: bundles, cluster, git)", reason)
     if unknown := sorted(params.keys() - _RESOLVERS[resolver]):
         raise RunError(f"resolver {resolver!r} takes no param {unknown[0]!r}", reason)
     if kind.lower() != resource.kind.lower() or not (reference.get("apiVersion") or "tekton.dev/").startswith(
@@ -65,14 +74,19 @@ async def resolve(
     if resolver == "bundles":
         try:
             return await _from_bundle(cluster, run, resource, params.get("bundle", ""), name)
-        except (CodedError, StatusError, tarfile.TarError, yamlio.YAMLError) as problem:
+        except (CodedError, RunError, StatusError, tarfile.TarError, yamlio.YAMLError) as problem:
             raise RunError(
                 f"{resource.kind} {name!r} of bundle {params.get('bundle')!r}: {problem}", reason
             ) from problem
+    if resolver == "git":
+        try:
+            return await _from_git(cluster, run, resource, params)
+        except (CodedError, GitError, RunError, StatusError, yamlio.YAMLError) as problem:
+            raise RunError(f"{resource.kind} {params.get('pathInRepo', '')!r} from git: {problem}", reason) from problem
     namespace = params.get("namespace") or run["metadata"]["namespace"]
     if resolver == "cluster" and (refusal := cluster.resolver_namespaces.refusal(namespace)):
         raise RunError(refusal, reason)
-    is_name = all(_NAME.fullmatch(part) for part in (name, namespace))
+    is_name = all(OBJECT_NAME.fullmatch(part) for part in (name, namespace))
     if not is_name or (found := await cluster.find(resource, name, namespace)) is None:
         raise RunError(f'{resource.group_resource} "{name}" not found in namespace "{namespace}"', reason)
     return Resolved(found, resource.path(namespace, name))
@@ -91,16 +105,35 @@ async def _from_bundle(cluster: Cluster, run: JSONObject, resource: ResourceType
         member = archive.next()
         file = archive.extractfile(member) if member and member.size <= MAX_BUNDLED_BYTES else None
         document = yamlio.load(file.read()) if file else None
-    if not isinstance(document, dict):
-        raise ImageError(f"its layer holds no object of at most {MAX_BUNDLED_BYTES} bytes")
-    # the server checks it as if it were applied
-    trial = {
-        "apiVersion": resource.api_version,
-        "kind": resource.kind,
-        "metadata": {"generateName": "bundled-"},
-        "spec": document.get("spec"),
-    }
-    checked = await cluster.client.create(
+    checked = await _validated(cluster, run, resource, document)
+    return Resolved(checked | {"metadata": {"name": name}}, f"oci://{repository.reference.with_digest(top.digest)}")
+
+
+async def _from_git(cluster: Cluster, run: JSONObject, resource: ResourceType, params: dict[str, str]) -> Resolved:
+    if missing := sorted({"url", "pathInRepo"} - params.keys()):
+        raise GitError(f"missing required git resolver params: {', '.join(missing)}")
+    login = ""
+    if secret := params.get("gitToken"):
+        token = await cluster.secret_value(run["metadata"]["namespace"], secret, params.get("gitTokenKey", "token"))
+        login = f"git:{token.decode(errors='replace').strip()}"
+    remote, path = GitRemote(params["url"], cluster.egress_of(run), login), params["pathInRepo"]
+    data, commit = await remote.read(params.get("revision") or "main", path, MAX_BUNDLED_BYTES)
+    document = yamlio.load(as_utf8(data))
+    checked = await _validated(cluster, run, resource, document)
+    name = document["metadata"].get("name") if isinstance(document.get("metadata"), dict) else ""
+    if not isinstance(name, str) or not OBJECT_NAME.fullmatch(name):
+        raise GitError(f"{path} has no valid metadata.name")
+    source = {"entryPoint": path, "digest": {"sha1": commit}}
+    return Resolved(checked | {"metadata": {"name": name}}, f"git+{remote.url}", source)
+
+
+async def _validated(cluster: Cluster, run: JSONObject, resource: ResourceType, document: object) -> JSONObject:
+    """Return a fetched object as the API server would store it, by a dry run."""
+    if not isinstance(document, dict) or document.get("kind", resource.kind) != resource.kind:
+        raise RunError(f"it holds no {resource.kind} of at most {MAX_BUNDLED_BYTES} bytes")
+    if document.get("apiVersion") == f"{resource.group}/{v1beta1.VERSION}":
+        resource = replace(resource, version=v1beta1.VERSION)
+    trial = {"metadata": {"generateName": "resolved-"}, "spec": document.get("spec")}
+    return await cluster.client.create(
         resource, trial, run["metadata"]["namespace"], options=WriteOptions(field_validation="Strict", dry_run=True)
     )
-    return Resolved(checked | {"metadata": {"name": name}}, f"oci://{repository.reference.with_digest(top.digest)}")

@@ -36,16 +36,25 @@ class Upload:
         ]
 
     async def receive(self, request: Request) -> None:
-        if text := request.headers.get("content-range"):
+        """Append the request's body. With a ``Content-Range``, it must be exactly those bytes, both ends included."""
+        end, text = None, request.headers.get("content-range")
+        if text:
             span = _RANGE.match(text)
             if span is None or int(span[1]) != self._ingest.offset:
-                message = f"Content-Range {text!r} does not begin at byte {self._ingest.offset}"
-                raise ProtocolError(416, "BLOB_UPLOAD_INVALID", message, *self.headers)
+                raise self._bad_range(f"Content-Range {text!r} does not begin at byte {self._ingest.offset}")
+            end, length = int(span[2]) + 1, request.headers.get("content-length")
+            if length and self._ingest.offset + int(length) != end:
+                raise self._bad_range(f"Content-Range {text!r} does not describe a chunk of {length} bytes")
         async for piece in request.body_stream:
             if self._ingest.offset + len(piece) > self._max_bytes:
                 self._ingest.restart()
                 raise ProtocolError(413, "SIZE_INVALID", f"a blob may have {self._max_bytes} bytes")
             self._ingest.write(piece)
+        if end not in (None, self._ingest.offset):  # a body without a length: the client goes on from the Range header
+            raise self._bad_range(f"Content-Range {text!r} does not end at byte {self._ingest.offset - 1}")
+
+    def _bad_range(self, message: str) -> ProtocolError:
+        return ProtocolError(416, "BLOB_UPLOAD_INVALID", message, *self.headers)
 
     async def commit(self, digest: str) -> None:
         try:

@@ -1,4 +1,4 @@
-"""Bills of materials as CycloneDX 1.6 and SPDX 2.3, both in JSON."""
+"""Bills of materials as CycloneDX 1.6 and SPDX 2.3, both in JSON and with the NTIA's minimum elements."""
 
 import uuid
 from collections.abc import Sequence
@@ -22,6 +22,12 @@ class SBOM:
     digest: str
     packages: Sequence[Package]
     made: float
+    supplier: str = ""
+    """Who supplies the subject and is the author of this bill. By default it is the owner in ``name``."""
+
+    @property
+    def _supplier(self) -> str:
+        return self.supplier or self.name.rpartition("/")[0] or self.name
 
     @property
     def _time(self) -> str:
@@ -41,13 +47,15 @@ class SBOM:
             "metadata": {
                 "timestamp": self._time,
                 "tools": {"components": [{"type": "application", "name": "sextant", "version": __version__}]},
-                "component": {"bom-ref": "subject", "name": self.name, **subject},
+                "authors": [{"name": self._supplier}],
+                "component": {"bom-ref": "subject", "name": self.name, "supplier": {"name": self._supplier}, **subject},
             },
             "components": [_component(package) for package in self.packages],
+            "dependencies": [{"ref": "subject", "dependsOn": [package.purl for package in self.packages]}],
         }
 
     def spdx(self) -> JSONObject:
-        subject = _spdx_entry("Subject", self.name, self.digest)
+        subject = _spdx_entry("Subject", self.name, self.digest, self._supplier)
         subject["primaryPackagePurpose"] = "CONTAINER" if self.digest else "SOURCE"
         packages = [_spdx_package(number, one) for number, one in enumerate(self.packages, 1)]
         relations = [
@@ -60,13 +68,24 @@ class SBOM:
             "SPDXID": "SPDXRef-DOCUMENT",
             "name": self.name,
             "documentNamespace": self._serial,
-            "creationInfo": {"created": self._time, "creators": [f"Tool: sextant-{__version__}"]},
+            "creationInfo": {
+                "created": self._time,
+                "creators": [f"Tool: sextant-{__version__}", f"Organization: {self._supplier}"],
+            },
             "packages": [subject, *packages],
             "relationships": [
                 {"spdxElementId": one, "relationshipType": kind, "relatedSpdxElement": other["SPDXID"]}
                 for one, kind, other in relations
             ],
         }
+
+
+def is_empty_bill(document: JSONObject) -> bool:
+    """Whether ``document`` is a CycloneDX or SPDX bill that lists nothing besides its own subject."""
+    if document.get("bomFormat") == "CycloneDX":
+        return not any(document.get(key) for key in ("components", "services", "vulnerabilities"))
+    packages = document.get("packages") or []
+    return "spdxVersion" in document and not document.get("files") and isinstance(packages, list) and len(packages) < 2
 
 
 def _expression(terms: str) -> str:
@@ -79,6 +98,7 @@ def _expression(terms: str) -> str:
 
 def _component(package: Package) -> JSONObject:
     component: JSONObject = {"bom-ref": package.purl, "type": "library", "name": package.name, "purl": package.purl}
+    component["supplier"] = {"name": package.supplier}
     if package.version:
         component["version"] = package.version
     if package.license:
@@ -87,13 +107,13 @@ def _component(package: Package) -> JSONObject:
     return component | {"evidence": {"occurrences": [{"location": package.location}]}}
 
 
-def _spdx_entry(identifier: str, name: str, version: str) -> JSONObject:
+def _spdx_entry(identifier: str, name: str, version: str, supplier: str) -> JSONObject:
     entry = {"SPDXID": f"SPDXRef-{identifier}", "name": name, "downloadLocation": _UNKNOWN, "filesAnalyzed": False}
-    return entry | ({"versionInfo": version} if version else {})
+    return entry | {"supplier": f"Organization: {supplier}"} | ({"versionInfo": version} if version else {})
 
 
 def _spdx_package(number: int, package: Package) -> JSONObject:
-    return _spdx_entry(f"Package-{number}", package.name, package.version) | {
+    return _spdx_entry(f"Package-{number}", package.name, package.version, package.supplier) | {
         "licenseDeclared": _expression(package.license) or _UNKNOWN,
         "sourceInfo": f"listed in {package.location}",
         "externalRefs": [

@@ -15,6 +15,7 @@ from sextant.images.errors import ImageError
 from sextant.images.oci.documents import as_utf8
 
 _OS_RELEASE = ("etc/os-release", "usr/lib/os-release")
+_DISTRIBUTORS = {"pypi": "Python Package Index", "npm": "npm registry", "cargo": "crates.io"}
 _REQUIREMENT = re.compile(r"([A-Za-z0-9][\w.-]*+)\s*+(?:\[[^\]]*+\])?\s*+(?:===?\s*+([\w.!+-]++)(?!\*)|[<>~!=;@#]|$)")
 
 
@@ -28,6 +29,18 @@ class Package:
     license: str = field(default="", compare=False)
     namespace: str = ""
     location: str = field(default="", compare=False)
+    author: str = field(default="", compare=False)
+    """The author or maintainer that the package's metadata names."""
+
+    @property
+    def supplier(self) -> str:
+        """The package's author, else the owner of its Go module path, else the registry that distributes it."""
+        if self.author:
+            return self.author
+        if self.type == "golang":
+            host, *path = self.name.split("/")
+            return "The Go Authors" if host in ("stdlib", "golang.org") else "/".join([host, *path[:-1][:1]])
+        return _DISTRIBUTORS.get(self.type) or self.namespace
 
     @property
     def purl(self) -> str:
@@ -39,9 +52,17 @@ def _python_metadata(text: str) -> Iterator[Package]:
     fields = HeaderParser().parsestr(text.partition("\n\n")[0])
     terms = str(fields["License-Expression"] or fields["License"] or "")
     if fields["Name"]:
-        yield Package(
-            "pypi", fields["Name"], fields["Version"] or "", "" if "\n" in terms or terms == "UNKNOWN" else terms
+        terms = "" if "\n" in terms or terms == "UNKNOWN" else terms
+        people = (
+            _name_of(str(fields[key] or "")) for key in ("Author", "Author-email", "Maintainer", "Maintainer-email")
         )
+        yield Package("pypi", fields["Name"], fields["Version"] or "", terms, author=next(filter(None, people), ""))
+
+
+def _name_of(contact: str) -> str:
+    """Return the first name in ``NAME <ADDRESS>, ...``; "" if there is only an address."""
+    name = " ".join(re.split(r"[<(]", contact)[0].replace('"', "").split())
+    return "" if name == "UNKNOWN" or "@" in name else name
 
 
 def _requirements(text: str) -> Iterator[Package]:
@@ -90,12 +111,20 @@ def _paragraphs(text: str) -> Iterator[dict[str, str]]:
 def _dpkg(text: str) -> Iterator[Package]:
     for paragraph in _paragraphs(text):
         if "Package" in paragraph and paragraph.get("Status", " installed").endswith(" installed"):
-            yield Package("deb", paragraph["Package"], paragraph.get("Version", ""), namespace="debian")
+            author = _name_of(paragraph.get("Maintainer", ""))
+            yield Package("deb", paragraph["Package"], paragraph.get("Version", ""), namespace="debian", author=author)
 
 
 def _apk(text: str) -> Iterator[Package]:
     return (
-        Package("apk", paragraph["P"], paragraph.get("V", ""), paragraph.get("L", ""), "alpine")
+        Package(
+            "apk",
+            paragraph["P"],
+            paragraph.get("V", ""),
+            paragraph.get("L", ""),
+            "alpine",
+            author=_name_of(paragraph.get("m", "")),
+        )
         for paragraph in _paragraphs(text)
         if "P" in paragraph
     )

@@ -1,5 +1,7 @@
 """Tekton's resource types and their CRDs. The schemas validate every field that the controller reads."""
 
+from sextant.addons.pipelines.model import schemas, v1beta1
+from sextant.addons.pipelines.model.schemas import ANY, OPEN, TEXT, list_of, named, object_of, one_of
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
 
@@ -10,142 +12,115 @@ PIPELINES = ResourceType(GROUP, "v1", "pipelines", "Pipeline")
 PIPELINERUNS = ResourceType(GROUP, "v1", "pipelineruns", "PipelineRun")
 STEPACTIONS = ResourceType(GROUP, "v1beta1", "stepactions", "StepAction")
 KINDS = {resource_type.kind: resource_type for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS, STEPACTIONS)}
-MANAGED_BY, MANAGER = "app.kubernetes.io/managed-by", "sextant-pipelines"
+MANAGED_BY, MANAGER = schemas.MANAGED_BY, schemas.MANAGER
 VOLUME_SOURCES = ("configMap", "csi", "emptyDir", "persistentVolumeClaim", "projected", "secret", "volumeClaimTemplate")
 
-_TEXT: JSONObject = {"type": "string"}
 _FLAG = {"type": "boolean"}
-_ANY: JSONObject = {"x-kubernetes-preserve-unknown-fields": True}
-_OPEN = {"type": "object", **_ANY}
 _COUNT = {"type": "integer", "minimum": 0, "maximum": 100}
 _DURATION = {"x-kubernetes-int-or-string": True}
-
-
-def _object(texts: str = "", /, **fields: JSONObject) -> JSONObject:
-    """Return an object schema.
-
-    ``texts`` lists string fields, separated by spaces; ``name!`` marks any field required.
-    """
-    required = [name[:-1] for name in texts.split() if name.endswith("!")]
-    properties = dict.fromkeys(texts.replace("!", "").split(), _TEXT) | fields
-    return {"type": "object", "properties": properties} | ({"required": required} if required else {})
-
-
-def _list(items: JSONObject) -> JSONObject:
-    return {"type": "array", "items": items, "maxItems": 1024}
-
-
-def _named(texts: str = "", /, **fields: JSONObject) -> JSONObject:
-    return _list(_object(f"name! {texts}", **fields))
-
-
-def _one_of(*values: str) -> JSONObject:
-    return _TEXT | {"enum": list(values)}
-
-
-_TEXTS = _list(_TEXT)
-_TYPE = _one_of("string", "array", "object")
-_LABELS = {"type": "object", "additionalProperties": _TEXT}
-_METADATA = _object(labels=_LABELS, annotations=_LABELS)
-_PARAMS = _list(_object("name! value!", value=_ANY))
-_DECLARED = _named("description", type=_TYPE, properties=_OPEN, default=_ANY, enum=_TEXTS)
-_RESULTS = _named("description", type=_TYPE, properties=_OPEN, value=_ANY)
-_REFERENCE = _object("name kind apiVersion resolver", params=_PARAMS)
-_WHEN = _list(_object("input cel", operator=_one_of("in", "notin"), values=_TEXTS))
-_ENV = _named("value", valueFrom=_OPEN)
-_VOLUMES = _list(_object("name!") | _ANY)
+_TEXTS = list_of(TEXT)
+_TYPE = one_of("string", "array", "object")
+_LABELS = {"type": "object", "additionalProperties": TEXT}
+_METADATA = object_of(labels=_LABELS, annotations=_LABELS)
+_PARAMS = list_of(object_of("name! value!", value=ANY))
+_DECLARED = named("description", type=_TYPE, properties=OPEN, default=ANY, enum=_TEXTS)
+_RESULTS = named("description", type=_TYPE, properties=OPEN, value=ANY)
+_REFERENCE = object_of("name kind apiVersion resolver", params=_PARAMS)
+_WHEN = list_of(object_of("input cel", operator=one_of("in", "notin"), values=_TEXTS))
+_ENV = named("value", valueFrom=OPEN)
+_VOLUMES = list_of(object_of("name!") | ANY)
 _PROCESS = {
-    **dict.fromkeys(("image", "workingDir"), _TEXT),
+    **dict.fromkeys(("image", "workingDir"), TEXT),
     **dict.fromkeys(("command", "args"), _TEXTS),
     "env": _ENV,
-    "securityContext": _OPEN,
-    "volumeMounts": _list(_object("name! mountPath!") | _ANY),
+    "securityContext": OPEN,
+    "volumeMounts": list_of(object_of("name! mountPath!") | ANY),
 }
 _CONTAINER = _PROCESS | {
-    "imagePullPolicy": _TEXT,
-    "computeResources": _OPEN,
-    "envFrom": _list(_OPEN),
-    "volumeDevices": _list(_OPEN),
+    "imagePullPolicy": TEXT,
+    "computeResources": OPEN,
+    "envFrom": list_of(OPEN),
+    "volumeDevices": list_of(OPEN),
 }
 _STEP = _CONTAINER | {"timeout": _DURATION, "ref": _REFERENCE, "params": _PARAMS, "results": _RESULTS, "when": _WHEN}
-_STEP |= {"workspaces": _named("mountPath"), "stdoutConfig": _object("path!"), "stderrConfig": _object("path!")}
+_STEP |= {"workspaces": named("mountPath"), "stdoutConfig": object_of("path!"), "stderrConfig": object_of("path!")}
 _TASK = {
-    **dict.fromkeys(("displayName", "description"), _TEXT),
+    **dict.fromkeys(("displayName", "description"), TEXT),
     "params": _DECLARED,
     "results": _RESULTS,
-    "workspaces": _named("description mountPath", readOnly=_FLAG, optional=_FLAG),
-    "steps": _list(_object("name displayName script onError", **_STEP)),
-    "sidecars": _list(
-        _object("name script", workspaces=_named("mountPath"), readinessProbe=_OPEN, **_CONTAINER) | _ANY
+    "workspaces": named("description mountPath", readOnly=_FLAG, optional=_FLAG),
+    "steps": list_of(object_of("name displayName script onError", **_STEP)),
+    "sidecars": list_of(
+        object_of("name script", workspaces=named("mountPath"), readinessProbe=OPEN, **_CONTAINER) | ANY
     ),
-    "stepTemplate": _object(**_CONTAINER),
+    "stepTemplate": object_of(**_CONTAINER),
     "volumes": _VOLUMES,
 }
-_PIPELINE_TASKS = _named(
+_PIPELINE_TASKS = named(
     "displayName description onError",
     taskRef=_REFERENCE,
-    taskSpec=_object(metadata=_METADATA, **_TASK),
+    taskSpec=object_of(metadata=_METADATA, **_TASK),
     pipelineRef=_REFERENCE,
-    pipelineSpec=_OPEN,
+    pipelineSpec=OPEN,
     params=_PARAMS,
-    matrix=_object(params=_PARAMS, include=_list(_object("name", params=_PARAMS))),
-    workspaces=_named("workspace subPath"),
+    matrix=object_of(params=_PARAMS, include=list_of(object_of("name", params=_PARAMS))),
+    workspaces=named("workspace subPath"),
     when=_WHEN,
     runAfter=_TEXTS,
     retries=_COUNT,
     timeout=_DURATION,
 )
-_PIPELINE = _object(
+_PIPELINE = object_of(
     "displayName description",
     params=_DECLARED,
     results=_RESULTS,
-    workspaces=_named("description", optional=_FLAG),
+    workspaces=named("description", optional=_FLAG),
     **dict.fromkeys(("tasks", "finally"), _PIPELINE_TASKS),
 )
-_BINDINGS = _named(
+_BINDINGS = named(
     "subPath",
-    **dict.fromkeys(VOLUME_SOURCES, _OPEN)
-    | {"volumeClaimTemplate": _object("spec!", spec=_OPEN, metadata=_METADATA | _ANY) | _ANY},
+    **dict.fromkeys(VOLUME_SOURCES, OPEN)
+    | {"volumeClaimTemplate": object_of("spec!", spec=OPEN, metadata=_METADATA | ANY) | ANY},
 )
-_POD_TEMPLATE = _object(
+_POD_TEMPLATE = object_of(
     "dnsPolicy priorityClassName runtimeClassName schedulerName",
     env=_ENV,
     volumes=_VOLUMES,
-    imagePullSecrets=_named(),
-    **dict.fromkeys(("affinity", "dnsConfig", "nodeSelector", "securityContext"), _OPEN),
-    **dict.fromkeys(("hostAliases", "tolerations", "topologySpreadConstraints"), _list(_OPEN)),
+    imagePullSecrets=named(),
+    **dict.fromkeys(("affinity", "dnsConfig", "nodeSelector", "securityContext"), OPEN),
+    **dict.fromkeys(("hostAliases", "tolerations", "topologySpreadConstraints"), list_of(OPEN)),
     **dict.fromkeys(("automountServiceAccountToken", "enableServiceLinks", "hostNetwork", "hostUsers"), _FLAG),
 )
 _EXECUTION = {
-    "serviceAccountName": _TEXT,
+    "serviceAccountName": TEXT,
     "podTemplate": _POD_TEMPLATE,
     "timeout": _DURATION,
-    "computeResources": _OPEN,
-    **dict.fromkeys(("stepSpecs", "sidecarSpecs"), _named(computeResources=_OPEN)),
+    "computeResources": OPEN,
+    **dict.fromkeys(("stepSpecs", "sidecarSpecs"), named(computeResources=OPEN)),
 }
 _SPECS = {
-    TASKS: _object(**_TASK),
+    TASKS: object_of(**_TASK),
     PIPELINES: _PIPELINE,
-    STEPACTIONS: _object("description script", params=_DECLARED, results=_RESULTS, **_PROCESS),
-    TASKRUNS: _object(
+    STEPACTIONS: object_of("description script", params=_DECLARED, results=_RESULTS, **_PROCESS),
+    TASKRUNS: object_of(
         "statusMessage",
         taskRef=_REFERENCE,
-        taskSpec=_object(**_TASK),
+        taskSpec=object_of(**_TASK),
         params=_PARAMS,
         workspaces=_BINDINGS,
         retries=_COUNT,
-        status=_one_of("", "TaskRunCancelled", "TaskRunPending"),
+        status=one_of("", "TaskRunCancelled", "TaskRunPending"),
         **_EXECUTION,
     ),
-    PIPELINERUNS: _object(
+    PIPELINERUNS: object_of(
         pipelineRef=_REFERENCE,
         pipelineSpec=_PIPELINE,
         params=_PARAMS,
         workspaces=_BINDINGS,
-        status=_one_of("", "Cancelled", "CancelledRunFinally", "StoppedRunFinally", "PipelineRunPending"),
-        timeouts=_object(**dict.fromkeys(("pipeline", "tasks", "finally"), _DURATION)),
-        taskRunTemplate=_object("serviceAccountName", podTemplate=_POD_TEMPLATE),
-        taskRunSpecs=_list(_object("pipelineTaskName!", metadata=_METADATA, **_EXECUTION)),
+        status=one_of("", "Cancelled", "CancelledRunFinally", "StoppedRunFinally", "PipelineRunPending"),
+        timeouts=object_of(**dict.fromkeys(("pipeline", "tasks", "finally"), _DURATION)),
+        taskRunTemplate=object_of("serviceAccountName", podTemplate=_POD_TEMPLATE),
+        taskRunSpecs=list_of(object_of("pipelineTaskName!", metadata=_METADATA, **_EXECUTION)),
     ),
 }
 _SHORT_NAMES = {TASKRUNS: ["tr", "trs"], PIPELINERUNS: ["pr", "prs"]}
@@ -158,16 +133,9 @@ _COLUMNS = [
 
 
 def definition(resource: ResourceType) -> JSONObject:
-    schema = _object("spec!", spec=_SPECS[resource], status=_OPEN)
-    version = {"name": resource.version, "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
-    names = {"kind": resource.kind, "plural": resource.plural, "categories": ["tekton", "tekton-pipelines"]}
-    if resource in _SHORT_NAMES:
-        version |= {"subresources": {"status": {}}, "additionalPrinterColumns": _COLUMNS}
+    spec, names = _SPECS[resource], {"categories": ["tekton", "tekton-pipelines"]}
+    older = {"v1alpha1": spec} if resource == STEPACTIONS else {v1beta1.VERSION: v1beta1.widen(spec)}
+    if is_run := resource in _SHORT_NAMES:
         names["shortNames"] = _SHORT_NAMES[resource]
-    older = [version | {"name": "v1alpha1", "storage": False}] if resource == STEPACTIONS else []
-    return {
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": {"name": resource.group_resource, "labels": {MANAGED_BY: MANAGER}},
-        "spec": {"group": GROUP, "scope": "Namespaced", "names": names, "versions": [version, *older]},
-    }
+    columns: list[JSONObject] = _COLUMNS if is_run else []
+    return schemas.custom_resource_definition(resource, {resource.version: spec, **older}, names, columns)

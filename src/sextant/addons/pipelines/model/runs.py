@@ -160,4 +160,8 @@ def source_of(run: JSONObject) -> JSONObject:
 
 
 def definition_name(run: JSONObject) -> str:
-    return str(source_of(run).get("entryPoint") or run["metadata"]["name"])
+    """Return the name of the task or pipeline that a run refers to, or the run's own if that is embedded."""
+    source, label = source_of(run), f"{GROUP}/{run.get('kind', '').removesuffix('Run').lower()}"
+    is_path = source.get("uri", "").startswith("git+")
+    name = (run["metadata"].get("labels") or {}).get(label) if is_path else source.get("entryPoint")
+    return str(name or run["metadata"]["name"])

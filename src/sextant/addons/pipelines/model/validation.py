@@ -27,11 +27,23 @@ def check_task(spec: JSONObject, inherited: Collection[str] = ()) -> None:
     if not 0 < len(steps) <= MAX_STEPS:
         raise RunError(f"steps: expected 1 to {MAX_STEPS}, got {len(steps)}")
     _check_declarations(spec)
-    _check_params_known(spec, [*by_name(spec.get("params")), *inherited])
+    _check_params_known([*map(_checked_fields, steps)], [*by_name(spec.get("params")), *inherited])
     for group, containers in (("steps", steps), ("sidecars", sidecars)):
         _check_names((container for container in containers if container.get("name")), group, _LABEL)
         for index, one in enumerate(containers):
             _check_step(one, f"{group}[{index}]", spec.get("stepTemplate", {}) if group == "steps" else {})
+
+
+def _checked_fields(step: JSONObject) -> list[Any]:
+    """Return the parts of a step in which Tekton refuses an undeclared parameter."""
+    fields = ("name", "image", "workingDir", "script", "command", "args", "volumeMounts", "onError")
+    return [*map(step.get, fields), *(variable.get("value") for variable in step.get("env", ()))]
+
+
+def undeclared_params(document: Any, params: Iterable[str]) -> list[str]:
+    """Return the ``params.*`` variables in ``document`` that are not among ``params``."""
+    known = {f"params.{name}" for name in params}
+    return [name for name in names_in(document, "params.") if known.isdisjoint((name, name.rpartition(".")[0]))]
 
 
 def _check_step(step: JSONObject, place: str, template: JSONObject) -> None:
@@ -149,6 +161,8 @@ def in_order(tasks: list[JSONObject]) -> list[JSONObject]:
 
 
 def _check_declarations(spec: JSONObject) -> None:
+    if spec.get("resources"):
+        raise RunError("resources: Tekton has removed PipelineResources; use workspaces, params and results")
     for group in ("params", "results", "workspaces"):
         _check_names(spec.get(group, ()), group)
 
@@ -167,7 +181,5 @@ def _check_one_of(part: JSONObject, keys: tuple[str, ...], place: str) -> None:
 
 
 def _check_params_known(document: Any, params: Iterable[str]) -> None:
-    known = {f"params.{name}" for name in params}
-    for name in names_in(document, "params."):
-        if name not in known and name.rpartition(".")[0] not in known:
-            raise RunError(f"non-existent variable $({name})")
+    if names := undeclared_params(document, params):
+        raise RunError(f"non-existent variable $({names[0]})")

@@ -125,8 +125,11 @@ async def push(source: Path, name: str, artifact_type: str | None, access: "Acce
     show_default=True,
     help="CycloneDX 1.6 or SPDX 2.3, as JSON.",
 )
+@click.option(
+    "--supplier", default="", metavar="NAME", help="Who supplies it; by default the owner in the image's name."
+)
 @with_access
-async def sbom(source: str, form: str, access: "Access") -> None:
+async def sbom(source: str, form: str, access: "Access", supplier: str = "") -> None:
     """Print the bill of materials of a directory, an image archive, or an image in a registry."""
     from sextant.images.local import load_image, pull_image
     from sextant.images.oci.platform import host_platform
@@ -137,12 +140,14 @@ async def sbom(source: str, form: str, access: "Access") -> None:
     path, now = Path(source).resolve(), access.clock.now()
     with scratch_content() as content:
         if path.is_dir() and not (path / "oci-layout").exists():
-            bill = SBOM(path.name, "", scan_directory(path), now)
+            bill = SBOM(path.name, "", scan_directory(path), now, supplier)
         elif path.exists() or source.startswith((".", "/")) or source.endswith(".tar"):
             image = load_image(path, content)
-            bill = SBOM(path.name, image.top.digest, scan_image(image), now)
+            bill = SBOM(path.name, image.top.digest, scan_image(image), now, supplier)
         else:
             async with access.open(parse_reference(source)) as repository:
                 image = await pull_image(repository, content, host_platform())
-            bill = SBOM(repository.reference.repository, image.top.digest, scan_image(image), now)
+            bill = SBOM(repository.reference.repository, image.top.digest, scan_image(image), now, supplier)
+    if not bill.packages:
+        click.echo(f"Warning: no packages were found in {source}", err=True)
     click.echo(json.dumps(bill.spdx() if form == "spdx" else bill.cyclonedx(), indent=2))

@@ -64,12 +64,16 @@ async def sign(name: str, key: Path, form: "Form", access: "Access") -> None:
 @_key_option
 @click.option("--predicate", type=FILE, required=True, help="The JSON object that is attested.")
 @click.option("--type", "kind", required=True, help="Its type: a URI, or cyclonedx, spdxjson, slsaprovenance1, …")
+@click.option("--allow-empty", is_flag=True, help="Attest a bill of materials even if it lists nothing.")
 @_form_option
 @with_access
-async def attest(name: str, key: Path, predicate: Path, kind: str, form: "Form", access: "Access") -> None:
+async def attest(
+    name: str, key: Path, predicate: Path, kind: str, form: "Form", access: "Access", allow_empty: bool = False
+) -> None:
     """Store a signed in-toto statement beside an image; prints NAME@DIGEST."""
     from sextant.images.oci.documents import decode
     from sextant.images.oci.reference import parse_reference
+    from sextant.images.sbom.formats import is_empty_bill
     from sextant.images.signing import attach
     from sextant.images.signing.dsse import Statement, Subject, predicate_uri
 
@@ -78,6 +82,11 @@ async def attest(name: str, key: Path, predicate: Path, kind: str, form: "Form",
     except ValueError as problem:
         raise click.UsageError(str(problem)) from problem
     said, signer = decode(predicate.read_bytes(), dict[str, Any], str(predicate)), _private_key(key)
+    if is_empty_bill(said) and not allow_empty:
+        raise click.ClickException(
+            f"the bill of materials of {name} lists no components, so it is not attested: describe the sources "
+            "instead, or give --allow-empty"
+        )
     async with access.open(parse_reference(name)) as repository:
         top = await repository.resolve()
         image = repository.reference.with_digest(top.digest)

@@ -1,0 +1,150 @@
+"""Where definitions come from: objects in ``v1beta1``, and the git resolver. And where finished runs go."""
+
+import pytest
+
+from sextant.addons.pipelines import pruner
+from sextant.addons.pipelines.chains.provenance import builder_id
+from sextant.addons.pipelines.git import GitError, parse_url
+from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.model.runs import definition_name
+from sextant.apimachinery.status import StatusError
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SECRETS, ResourceType
+from sextant.foundation import yamlio
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.egress import allow
+from tests.support.git_servers import git, serving_git
+from tests.support.pipelines import TASK, controller, create, reaches
+from tests.support.waits import becomes
+
+LIMITS = {"limits": {"memory": "1Gi"}}
+OLD_STEP = TASK["steps"][0] | {"resources": LIMITS, "tty": True}
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster(ClusterOptions((), scheduler=False)) as started, controller(started):
+        yield started
+
+
+def old(resource):
+    return ResourceType(resource.group, "v1beta1", resource.plural, resource.kind)
+
+
+async def test_v1beta1_is_stored_under_the_names_of_v1(cluster):
+    client, new_step = cluster.client(), TASK["steps"][0] | {"computeResources": LIMITS}
+    document = {"apiVersion": "tekton.dev/v1beta1", "kind": "Task", "metadata": {"name": "t", "namespace": "default"}}
+    for _ in range(2):
+        await client.apply(old(TASKS), document | {"spec": {"steps": [OLD_STEP]}}, field_manager="test")
+        assert (await client.get(TASKS, "t", "default"))["spec"] == {"steps": [new_step]}
+    tasks = [{"name": "a", "taskSpec": {"steps": [OLD_STEP]}}, {"name": "b", "taskRef": {"name": "b", "bundle": "x/y"}}]
+    override = {
+        "pipelineTaskName": "a",
+        "taskServiceAccountName": "b",
+        "stepOverrides": [{"name": "s", "resources": LIMITS}],
+    }
+    spec = {"pipelineSpec": {"tasks": tasks}, "serviceAccountName": "a", "timeout": "5m", "taskRunSpecs": [override]}
+    await create(cluster, old(PIPELINERUNS), "r", spec=spec | {"status": "PipelineRunPending"})
+    bundled = {"resolver": "bundles", "params": as_pairs({"bundle": "x/y", "name": "b", "kind": "task"})}
+    assert (await client.get(PIPELINERUNS, "r", "default"))["spec"] == {
+        "pipelineSpec": {
+            "tasks": [{"name": "a", "taskSpec": {"steps": [new_step]}}, {"name": "b", "taskRef": bundled}]
+        },
+        "taskRunTemplate": {"serviceAccountName": "a"},
+        "timeouts": {"pipeline": "5m"},
+        "taskRunSpecs": [
+            {
+                "pipelineTaskName": "a",
+                "serviceAccountName": "b",
+                "stepSpecs": [{"name": "s", "computeResources": LIMITS}],
+            }
+        ],
+        "status": "PipelineRunPending",
+    }
+    with pytest.raises(StatusError, match="Tekton has removed PipelineResources"):
+        await create(cluster, old(TASKS), "u", spec=TASK | {"resources": {"inputs": [{"name": "source"}]}})
+    with pytest.raises(StatusError, match=r"spec\.steps"):
+        await create(cluster, old(TASKS), "u", spec={"steps": [7]})
+
+
+async def test_an_undeclared_parameter_is_refused_only_where_tekton_refuses_it(cluster):
+    step, use = TASK["steps"][0], "$(params.other)"
+    secret = {"name": "A", "valueFrom": {"secretKeyRef": {"name": use, "key": "k"}}}
+    await create(cluster, TASKS, "a", spec=TASK | {"params": [{"name": "target", "default": use}]})
+    await create(cluster, TASKS, "b", spec={"steps": [step | {"env": [secret]}]})
+    for field in ({"script": use}, {"args": [use]}, {"env": [{"name": "A", "value": use}]}):
+        with pytest.raises(StatusError, match="non-existent variable"):
+            await create(cluster, TASKS, "c", spec={"steps": [step | field]})
+
+
+async def test_the_git_resolver(cluster, tmp_path):
+    async def run(name, outcome, **params):
+        reference = {"resolver": "git", "params": as_pairs({"url": repository.url, "pathInRepo": "ci/t.yaml"} | params)}
+        await create(cluster, TASKRUNS, name, spec={"taskRef": reference})
+        return await reaches(cluster, TASKRUNS, name, outcome)
+
+    task = {
+        "apiVersion": "tekton.dev/v1beta1",
+        "kind": "Task",
+        "metadata": {"name": "t"},
+        "spec": {"steps": [OLD_STEP]},
+    }
+    resolved = 'serviceaccount "default" not found'
+    with serving_git(tmp_path / "repository") as repository:
+        commit = repository.commit({"ci/t.yaml": yamlio.dump(task), "p.yaml": "kind: Pipeline", "big": "x" * (2 << 20)})
+        await run("denied", "is a loopback address, which the egress policy denies")
+        await allow(cluster.client(), repository.address)
+        first = await run("first", resolved)
+        source = {"uri": f"git+{repository.url}", "entryPoint": "ci/t.yaml", "digest": {"sha1": commit}}
+        assert first["status"]["provenance"]["refSource"] == source
+        assert first["status"]["taskSpec"]["steps"][0]["computeResources"] == LIMITS
+        assert (definition_name(first), builder_id(first)) == ("t", "urn:tekton:taskrun:default/first")
+        await run("moved", "302", url=f"http://{repository.address}/moved")
+        await run("absent", "does not exist", pathInRepo="absent")
+        await run("big", "larger than", pathInRepo="big")
+        await run("kind", "holds no Task", pathInRepo="p.yaml")
+        await run("option", "is not a branch", revision="--upload-pack=true")
+        git(repository.directory, "rm", "ci/t.yaml")
+        repository.commit({})
+        repository.password = "sesame"
+        await run("anonymous", "could not read Username", revision=commit)
+        await create(cluster, SECRETS, "token", stringData={"token": "sesame\n"})
+        await run("private", resolved, revision=commit, gitToken="token")
+
+
+@pytest.mark.parametrize(
+    "url", ["/srv/r", "file:///r", "ssh://h/r", "h:r", "https://u:secret@h/r", "http://h\\@i/r", "http://h:99999/r"]
+)
+def test_only_plain_network_urls_are_read(url):
+    with pytest.raises(GitError) as refusal:
+        parse_url(url)
+    assert "secret" not in str(refusal.value)
+
+
+async def test_a_pruned_run_takes_its_children_pods_and_claims(monkeypatch):
+    async def names(resource):
+        return [one["metadata"]["name"] for one in (await client.list(resource, "default"))["items"]]
+
+    monkeypatch.setattr(pruner, "PERIOD_SECONDS", 0.05)
+    monkeypatch.setattr(pruner, "PATIENCE_SECONDS", 0)
+    claim = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}
+    spec = {"pipelineRef": {"name": "p"}, "workspaces": [{"name": "w", "volumeClaimTemplate": claim}]}
+    async with Cluster(ClusterOptions(scheduler=False)) as cluster, controller(cluster):
+        client = cluster.client()
+        await create(cluster, PIPELINES, "p", spec={"tasks": [{"name": "a", "taskSpec": TASK}]})
+        for name in ("a", "b"):
+            await create(
+                cluster, PIPELINERUNS, "", metadata={"name": name, "annotations": {pruner.KEEP: "1"}}, spec=spec
+            )
+            await becomes(lambda: names(PODS), ["a-a-pod", "b-a-pod"][: 1 + (name == "b")])
+        assert len(await names(PERSISTENTVOLUMECLAIMS)) == 2
+        for name in ("a", "b"):
+            await client.patch(PIPELINERUNS, name, {"spec": {"status": "Cancelled"}}, "default")
+        await becomes(lambda: names(PIPELINERUNS), ["b"])
+        await becomes(lambda: names(TASKRUNS), ["b-a"])
+
+        async def owners():
+            claims = (await client.list(PERSISTENTVOLUMECLAIMS))["items"]
+            return [one["metadata"]["ownerReferences"][0]["name"] for one in claims]
+
+        await becomes(owners, ["b"])
