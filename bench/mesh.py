@@ -1,35 +1,34 @@
-"""The mesh's control plane: many proxies, and many services. ``SEXTANT_BENCH_PROXIES`` sets the number of proxies.
+"""The mesh's control plane with 20,000 sidecars and 1,000 services. ``SEXTANT_BENCH_PROXIES`` sets fewer sidecars.
 
-istiod is not run. The peer's figure is the one that Istio has published: 1.5 GB for 2,000 sidecars and 1,000 services.
+The server is ``pilot-discovery`` in a process of its own, which reads the objects from a directory. istiod is not run.
 """
 
-import asyncio
+import contextlib
 import os
 import statistics
+import subprocess
 import sys
 import time
-from collections.abc import Iterator
+import urllib.request
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import uvloop
+import orjson
 
 from bench import Result, Scenario
-from bench._machine import CLOCK
-from sextant.foundation.lifecycle import running
+from bench._machine import CLOCK, cpu_of, scratch
+from bench._mesh_objects import NAMESPACES, STRICT, Pod, objects_of
+from sextant.foundation.files import write_atomic
 from sextant.mesh.ca.authority import Authority
-from sextant.mesh.ca.identity import Authenticator
-from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.push_context import SERVICE_NAME, World
+from sextant.mesh.model.settings import MeshSettings
 from sextant.mesh.model.workloads import Workload
-from sextant.mesh.server.control import PushController
-from sextant.mesh.xds.discovery_server import server_limits
-from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.accept import TCPListener
+from sextant.testing.ports import free_port
 from sextant.wire.limits import RESERVED_FILES, raise_open_files
 
-PUBLISHED_KB_PER_SIDECAR = 1.5e6 / 2000
+SERVICES = 1000
 
 
 def service(number: int, turn: int = 0) -> Config:
@@ -67,60 +66,122 @@ def generation() -> Iterator[Result]:
         yield Result(name, statistics.median(computing(world, change(7, turn)) for turn in range(1, 8)), "ms", how)
 
 
-def resident_kb() -> float:
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1000
+def peak_megabytes(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
 
 
-async def fan_out() -> list[Result]:
-    count = min(int(os.environ.get("SEXTANT_BENCH_PROXIES", "20000")), raise_open_files() - 2 * RESERVED_FILES)
-    world, how = world_of(20), f"{count} delta proxies of one workload, 20 services, plain text"
-    control = PushController(world, Issuer(world, Authority.create("bench", CLOCK.now()), Authenticator()))
-    control.is_synced = True
-    server = GrpcServer(control.discovery.services(), [TCPListener()], server_limits())
-    computing(world)
-    async with running({"control": control, "server": server}):
-        empty = resident_kb()
-        proxies = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "bench._mesh_proxies", str(server.addresses[0][1]), str(count)
-        )
+def write_workload(directory: Path, workload: int, pods: int, *, is_first_ready: bool = True) -> None:
+    items = list(objects_of(workload, pods, SERVICES, is_first_ready=is_first_ready))
+    write_atomic(directory / "objects" / f"{workload}.json", orjson.dumps({"kind": "List", "items": items}))
+
+
+def prepare(directory: Path, pods: int) -> None:
+    """Write the mesh's objects, its CA, and a certificate for each workload."""
+    authority = Authority.create(MeshSettings().trust_domain, CLOCK.now())
+    for folder in ("objects", "ca"):
+        (directory / folder).mkdir()
+    for name, content in authority.files.items():
+        (directory / "ca" / name).write_bytes(content)
+    (directory / "roots.pem").write_text(authority.roots)
+    (directory / "objects" / "strict.json").write_bytes(orjson.dumps(STRICT))
+    for workload in range(SERVICES):
+        write_workload(directory, workload, pods)
+        pod = Pod(workload, SERVICES)
+        pair = authority.issue([MeshSettings().spiffe_id(pod.namespace, pod.workload)], CLOCK.now())
+        (directory / f"{workload}.pem").write_text("".join(pair))
+
+
+@contextlib.contextmanager
+def process(*arguments: object) -> Iterator["subprocess.Popen[str]"]:
+    command = [sys.executable, "-m", *map(str, arguments)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as started:
         try:
-            async with asyncio.timeout(600):
-                while (
-                    sum(len(one.exchange.subscriptions) for one in control.discovery.clients) < 4 * count
-                    or not control.is_settled
-                ):
-                    if proxies.returncode is not None:
-                        raise RuntimeError("the proxies have ended before all were served")
-                    await CLOCK.sleep(2)
-            memory = (resident_kb() - empty) / count
-            wall, cpu = sorted([await acknowledged(control, turn) for turn in (1, 2, 3)])[1]
+            yield started
         finally:
-            if proxies.returncode is None:
-                proxies.kill()
-            await proxies.wait()
-    return [
-        Result(
-            "memory a proxy",
-            memory,
-            "KB",
-            f"{how}; peer: published, with TLS and 1,000 services",
-            PUBLISHED_KB_PER_SIDECAR,
-        ),
-        Result("endpoint to last ACK", wall, "s", how, cpu_seconds_ours=cpu),
-    ]
+            started.kill()
 
 
-async def acknowledged(control: PushController, turn: int) -> tuple[float, float]:
-    wall, cpu = CLOCK.monotonic(), time.process_time()
-    control.world.put(endpoints(7, turn))
-    control.changed("EndpointSlice")
-    while not control.is_settled:
-        await CLOCK.sleep(0.05)
-    return CLOCK.monotonic() - wall, time.process_time() - cpu
+def wait_until_ready(server: "subprocess.Popen[str]", port: int) -> None:
+    while server.poll() is None:
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/ready"):
+            return
+        time.sleep(0.2)
+    raise RuntimeError("the server has ended")
+
+
+class Fleet:
+    """The server and the simulated proxies."""
+
+    def __init__(self, server: "subprocess.Popen[str]", proxies: "subprocess.Popen[str]") -> None:
+        self._server, self._proxies = server, proxies
+
+    def tell(self, command: str) -> str:
+        assert self._proxies.stdin
+        print(command, file=self._proxies.stdin, flush=True)
+        return self.hear()
+
+    def hear(self) -> str:
+        assert self._proxies.stdout
+        if not (line := self._proxies.stdout.readline()):
+            raise RuntimeError("the proxies have ended")
+        return str(line)
+
+    def measure(self, work: Callable[[], object]) -> tuple[float, float]:
+        """Return the server's CPU seconds and the elapsed seconds for ``work``. The first includes its aftermath."""
+        cpu, wall = cpu_of(self._server.pid), CLOCK.monotonic()
+        work()
+        wall = CLOCK.monotonic() - wall
+        time.sleep(0.5)
+        return cpu_of(self._server.pid) - cpu, wall
+
+
+def sidecars() -> Iterator[Result]:
+    pods = min(int(os.environ.get("SEXTANT_BENCH_PROXIES", "20000")), raise_open_files() - 2 * RESERVED_FILES)
+    if pods < SERVICES:
+        raise ValueError(f"each of the {SERVICES} workloads needs a proxy")
+    port, monitoring = free_port(), free_port()
+    with scratch() as directory:
+        prepare(directory, pods)
+        flags = [
+            *(f"--configDir={directory / 'objects'}", f"--caDir={directory / 'ca'}", "--log_output_level=warn"),
+            *(f"--secureGRPCAddr=127.0.0.1:{port}", f"--monitoringAddr=127.0.0.1:{monitoring}"),
+            *("--grpcAddr=", "--httpsAddr=", "--httpAddr="),
+        ]
+        with process("sextant", "run", "pilot-discovery", "discovery", *flags) as server:
+            wait_until_ready(server, monitoring)
+            with process("bench._mesh_proxies", directory, port, pods, SERVICES) as proxies:
+                yield from exercise(Fleet(server, proxies), directory, pods)
+                yield Result("peak memory", peak_megabytes(server.pid), "MB", "the server's, over all of the above")
+
+
+def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
+    received: list[str] = []
+    cpu, wall = fleet.measure(lambda: received.append(fleet.tell("connect")))
+    yield Result(
+        "all connect",
+        cpu,
+        "CPU s",
+        f"{pods} delta proxies with mutual TLS, {SERVICES} services and workloads in {NAMESPACES} namespaces, STRICT, "
+        f"no Sidecar resources; {int(received[0]) / pods / 1e6:.1f} MB to each; {wall:.0f} s elapsed",
+    )
+
+    def change(workload: int) -> tuple[float, float]:
+        return fleet.measure(lambda: (write_workload(directory, workload, pods, is_first_ready=False), fleet.hear()))
+
+    rounds = [(fleet.tell("expect"), change(workload))[1] for workload in range(5)]
+    cpu, wall = sorted(rounds)[2]
+    yield Result("one endpoint to all", cpu, "CPU s", f"median of 5, worst {max(rounds)[0]:.2f}; {wall:.1f} s elapsed")
+    yield Result("idle", fleet.measure(lambda: time.sleep(29.5))[0] / 0.3, "% CPU", "30 s, with keepalive pings")
+    fleet.tell("storm")
+    cpu, wall = change(5)
+    yield Result(
+        "one endpoint in a storm", wall, "s", "elapsed until half of the proxies have it; the others reconnect"
+    )
+    yield Result("half reconnect", cpu + fleet.measure(fleet.hear)[0], "CPU s", "with the resources that they had")
 
 
 def scenarios() -> list[Scenario]:
     return [
-        Scenario("proxies", "memory and one endpoint's change with 20,000 proxies", lambda: uvloop.run(fan_out())),
+        Scenario("proxies", "connecting, an endpoint change, a reconnect storm and memory", sidecars),
         Scenario("generation", "computing the configuration for 1,000 services", generation),
     ]

@@ -55,6 +55,7 @@ MESH: Final = (
     "get create patch | apps | deployments",
     "create | authentication.k8s.io | tokenreviews",
     "create | authorization.k8s.io | subjectaccessreviews",
+    _EVENTS,
     _EGRESS_POLICY,
 )
 INFERENCE: Final = (

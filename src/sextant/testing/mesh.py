@@ -203,7 +203,7 @@ class LocalMesh:
                 self.control.is_settled and all([await self._is_warm(name) for name in self._proxies])
             ):
                 await _CLOCK.sleep(0.01)
-        refused = [reason for group in self.control.discovery.groups.values() for reason in group.reasons.values()]
+        refused = {reason: None for client in self.control.discovery.rejecting for reason in client.rejected.values()}
         if reasons := [*self.control.failures.values(), *refused]:
             raise MeshError("\n".join(reasons))
 

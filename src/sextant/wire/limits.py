@@ -94,6 +94,8 @@ class Limits:
     """The server's connection limit. None uses the process's open file limit, less 256 for other uses."""
     connections_per_peer: int = 1000
     """The connection limit per remote address. Unix and loopback peers count only towards ``connections``."""
+    keeps_tls_buffers: bool = True
+    """Whether a TLS connection keeps its buffers while idle. That saves system calls, and costs up to 600 KB each."""
 
     def max_connections(self) -> int:
         if self.connections is not None:

@@ -8,9 +8,8 @@ from cryptography import x509
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.envoy import origin_of
 from sextant.mesh.model.workloads import proxy_name
-from sextant.mesh.xds.discovery_server import Client
+from sextant.mesh.xds.discovery_server import Client, Group
 from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET, Resource
 
 SERVICES: Final = {"CDS": CLUSTER, "LDS": LISTENER, "EDS": ENDPOINTS, "RDS": ROUTES, "SDS": SECRET}
@@ -29,16 +28,16 @@ def public_document(resource: Resource) -> JSONObject:
     }
 
 
-def sync_status(client: Client, group: Quarantine, failure: str) -> JSONObject:
+def sync_status(client: Client, group: Group, failure: str) -> JSONObject:
     def state(type_url: str) -> str:
         subscription = client.exchange.subscriptions.get(type_url)
         if subscription is None or not subscription.last:
             return "NOT SENT"
-        if any(reason.type_url == type_url for reason in group.reasons):
+        if any(reason.type_url == type_url for reason in client.rejected):
             return "ERROR"
-        return "STALE" if subscription.waiting or failure else "SYNCED"
+        return "STALE" if subscription.waiting or group.is_behind or failure else "SYNCED"
 
-    errors = [f"{one.kind} {one.name}: {reason}" for one, reason in group.reasons.items()]
+    errors = [f"{one.kind} {one.name}: {reason}" for one, reason in client.rejected.items()]
     return {
         "proxy": proxy_name(client.node),
         "proxy_type": client.node.id.partition("~")[0],

@@ -29,6 +29,7 @@ from sextant.mesh.xds.resources import (
     Collection,
     Resource,
     Snapshot,
+    shared_collection,
 )
 
 _HOOKS: Final = {CLUSTER: "cluster", LISTENER: "listener", ROUTES: "route"}
@@ -96,7 +97,7 @@ def _collection(world: World, workload: Workload, type_url: str, patches: tuple[
         if (hook := _HOOKS.get(type_url)) and getattr(type(patch), hook) is not getattr(Patch, hook):
             found = [_patched(world, workload, patch, resource) for resource in found]
         found = [*(resource for resource in _added(world, workload, patch) if resource.type_url == type_url), *found]
-    return Collection({resource.name: resource for resource in reversed(found)})
+    return shared_collection(Collection({resource.name: resource for resource in reversed(found)}))
 
 
 @derived

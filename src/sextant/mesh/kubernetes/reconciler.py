@@ -126,11 +126,13 @@ class Reconciler:
         ]
 
     async def _publish_all(self) -> None:
-        pods = (pod for pod in self._world.all("Pod") if pod.spec["hasProxy"])
-        users = {config.namespace for config in (*self._gateways(), *pods)}
+        gateways = {gateway.namespace for gateway in self._gateways()}
         for namespace in self._world.all("Namespace"):
             if not namespace.spec["isTerminating"] and (
-                self._trusts_everywhere or namespace.name in users or is_wanted({}, {}, namespace.labels)
+                self._trusts_everywhere
+                or namespace.name in gateways
+                or is_wanted({}, {}, namespace.labels)
+                or any(pod.spec["hasProxy"] for pod in self._world.all("Pod", namespace.name))
             ):
                 await self._trust.attempt(namespace, self._publish_roots(namespace.name))
 

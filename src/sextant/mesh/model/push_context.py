@@ -1,6 +1,6 @@
 """The push context, ``World``: the configuration objects, and the cache of what is derived from them for proxies."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -23,6 +23,8 @@ class World(Graph):
         """Objects whose newest version is invalid, with the reasons. Their last valid version stays in force."""
         self.stand_ins: set[Key] = set()
         """The rejected objects that have no valid version, and are replaced by a fail-closed default."""
+        self.listeners: list[Callable[[Config], None]] = []
+        """Callbacks that get each object that is stored or removed."""
         self._objects: dict[Key, Config] = {}
         self._shelves: dict[tuple[str, str], dict[Key, Config]] = {}
 
@@ -47,8 +49,8 @@ class World(Graph):
     def all(self, kind: str, index: str = "") -> Sequence[Config]:
         """Return the objects of a kind, oldest first.
 
-        ``index`` narrows them to a namespace, to ``host:NAME`` or ``alias:TARGET``, or for endpoint slices to
-        ``NAMESPACE/SERVICE``.
+        ``index`` narrows them to a namespace, to ``host:NAME`` or ``alias:TARGET``, for pods to ``node:NAME``, or for
+        endpoint slices to ``NAMESPACE/SERVICE``.
         """
         return self._sorted(kind, index)
 
@@ -67,6 +69,8 @@ class World(Graph):
         for index in set(self._indexes(config)):
             self._shelves.setdefault((config.kind, index), {})[config.key] = config
             self.touch(config.kind, index)
+        for listener in self.listeners:
+            listener(config)
 
     def remove(self, key: Key) -> None:
         self.stand_ins.discard(key)
@@ -78,6 +82,8 @@ class World(Graph):
             if not self._shelves[config.kind, index]:
                 del self._shelves[config.kind, index]
             self.touch(config.kind, index)
+        for listener in self.listeners:
+            listener(config)
 
     def copy(self, *kinds: str) -> "World":
         """Return a copy with the same objects, or only those of ``kinds``, and no cached derived values."""
@@ -108,6 +114,8 @@ class World(Graph):
         match config.kind:
             case "EndpointSlice":
                 yield f"{config.namespace}/{config.labels.get(SERVICE_NAME)}"
+            case "Pod" if config.spec.get("nodeName"):
+                yield f"node:{config.spec['nodeName']}"
             case "Service":
                 yield f"host:{self.hostname(config.name, config.namespace)}"
                 if config.external_name:

@@ -14,11 +14,13 @@ from typing import Final
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
 from sextant.foundation.instruments import Meter, exponential_buckets
+from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.ca.identity import Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.debug.plan import origins_of_change
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.secrets import user_secrets
+from sextant.mesh.model.config import Config
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
@@ -31,6 +33,8 @@ from sextant.wire.grpc.framing import GrpcError, Status
 
 RIGHTS_SECONDS: Final = 10.0
 MAINTENANCE_SECONDS: Final = 30.0
+TURN_SECONDS: Final = 0.01
+"""How long snapshots are generated before the event loop does other work."""
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -42,13 +46,15 @@ class PushController:
         self.world = world
         self.issuer = issuer
         self.patches = tuple(patches)
-        self.discovery = Discovery(self._admit, self._refused)
+        self.discovery = Discovery(self._admit, self._refused, proxy_name)
         self.is_synced = False
         self.workloads: dict[str, Workload] = {}
         self.failures: dict[str, str] = {}
         """The generation error of each group whose configuration is out of date."""
         self.observers: list[Callable[[], None]] = []
         """Callbacks that run after each push round and after each NACK."""
+        self.warn: Callable[[JSONObject, str, str], None] | None = None
+        """Records a warning event, given an object reference, a reason and a message."""
         self.meter = Meter()
         self._rejects = self.meter.counter("pilot_total_xds_rejects", "Responses that a proxy refused.", "type")
         self._rounds = self.meter.histogram(
@@ -56,11 +62,15 @@ class PushController:
         )
         self._groups: dict[Workload, str] = {}
         self._served: dict[str, tuple[Snapshot, object]] = {}
+        self._changed_pods: set[str] = set()
+        self._logged: set[tuple[str, tuple[str, ...]]] = set()
+        """The rejected resources that were logged since the last maintenance: every proxy may reject the same."""
         self._numbers = itertools.count()
         self._kinds: set[str] = set()
         self._pending = asyncio.Event()
         self._is_busy = False
         self._clock: Clock = SystemClock()
+        world.listeners.append(self._note_change)
 
     @property
     def is_settled(self) -> bool:
@@ -83,9 +93,12 @@ class PushController:
 
     def refusals(self) -> Iterator[tuple[str, str]]:
         """Yield the objects that produced NACKed resources, each with the proxy's error message."""
-        for group, state in self.discovery.groups.items():
-            for bad, reason in state.reasons.items():
-                origins = origins_of_change(state.served[bad.type_url].resources.get(bad.name), bad)
+        reasons = {
+            (client.group, bad): why for client in self.discovery.rejecting for bad, why in client.rejected.items()
+        }
+        for (group, bad), reason in reasons.items():
+            if group is not None:
+                origins = origins_of_change(self.discovery.groups[group].replaced.get(bad), bad)
                 filters = (config.origin for config in applying_to(self.world, "EnvoyFilter", self.workloads[group]))
                 yield from (
                     (origin, f"a proxy refused {bad.kind} {bad.name}: {reason[-1000:]}")
@@ -159,36 +172,70 @@ class PushController:
                 return
             snapshot = self._served[group][0]
         own = self.issuer.secrets(workload, self._clock.now())
-        if self._served.get(group) != (snapshot, own):
-            self._served[group] = snapshot, own
-            self.discovery.serve({**snapshot, SECRET: Collection({**snapshot[SECRET].resources, **own})}, group)
+        before = self._served.get(group)
+        if before == (snapshot, own):
+            return
+        self._served[group] = snapshot, own
+        if before is not None and (before[0][SECRET], before[1]) == (snapshot[SECRET], own):
+            secrets = self.discovery.groups[group].served[SECRET]
+        else:
+            secrets = Collection({**snapshot[SECRET].resources, **own})
+        self.discovery.serve({**snapshot, SECRET: secrets}, group)
 
     def _refused(self, refusal: Refusal) -> None:
-        log_refusal(refusal)
+        if (refusal.type_url, refusal.names) not in self._logged:
+            self._logged.add((refusal.type_url, refusal.names))
+            log_refusal(refusal)
         self._rejects.inc(refusal.type_url.rpartition(".")[2])
+        self._record_event(refusal)
         self.changed()
+
+    def _record_event(self, refusal: Refusal) -> None:
+        """Report a NACK on the proxy's pod. An anonymous client may claim any pod, so it causes no event."""
+        proxy = proxy_name(refusal.node)
+        name, _, namespace = proxy.rpartition(".")
+        pod = self.world.peek("Pod", namespace, name)
+        groups = [client.group for client in self.discovery.named.get(proxy, ()) if client.node is refusal.node]
+        if self.warn and pod and any(group and self.workloads[group].is_authenticated for group in groups):
+            what = " ".join((refusal.type_url.rpartition(".")[2], *refusal.names))
+            reference = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": pod.uid}
+            self.warn(reference, "ProxyConfigRejected", f"The proxy rejected {what}: {refusal.reason[-800:]}")
+
+    def _note_change(self, config: Config) -> None:
+        """Remember the connected proxies whose workload may have changed with a pod or a node."""
+        if config.kind in ("Pod", "Node") and self.discovery.named:
+            pods = [config] if config.kind == "Pod" else self.world.all("Pod", f"node:{config.name}")
+            self._changed_pods.update(f"{pod.name}.{pod.namespace}" for pod in pods)
 
     async def _follow(self) -> None:
         while True:
             await self._pending.wait()
             self._is_busy = True
             await debounce(self._pending, self._clock, lambda: "EndpointSlice" in self._kinds)
-            kinds, self._kinds, began = self._kinds, set(), self._clock.monotonic()
-            if not kinds.isdisjoint(("Pod", "Node", "")):
-                self._regroup()
-            for group in list(self.discovery.members):
-                if group in self.workloads:
-                    self._serve(group)
-                    await self._clock.sleep(0)
+            self._kinds, began = set(), self._clock.monotonic()
+            self._regroup()
+            await self._serve_all()
             self._rounds.observe(self._clock.monotonic() - began)
             for observer in self.observers:
                 observer()
             self._is_busy = False
 
+    async def _serve_all(self) -> None:
+        turn = self._clock.monotonic()
+        for group in list(self.discovery.members):
+            if group in self.workloads:
+                self._serve(group)
+            if self._clock.monotonic() - turn >= TURN_SECONDS:
+                await self._clock.sleep(0)
+                turn = self._clock.monotonic()
+
     def _regroup(self) -> None:
-        for group, clients in list(self.discovery.members.items()):
-            for client in list(clients):
-                if (workload := self._current(self.workloads[group], client.node)) != self.workloads[group]:
+        """Move the proxies of changed pods to the groups of their current workloads."""
+        pods, self._changed_pods = self._changed_pods, set()
+        for client in [client for pod in pods for client in self.discovery.named.get(pod, ())]:
+            if client.group is not None:
+                before = self.workloads[client.group]
+                if (workload := self._current(before, client.node)) != before:
                     self.discovery.move(client, self._group(workload))
 
     async def review_rights(self) -> None:
@@ -214,6 +261,7 @@ class PushController:
         while True:
             await self._clock.sleep(min(MAINTENANCE_SECONDS, self.issuer.lifetime / 10))
             self.issuer.expire(self._clock.now())
+            self._logged.clear()
             for group in self.workloads.keys() - self.discovery.members.keys():
                 del self._groups[self.workloads.pop(group)]
                 for table in (self.discovery.groups, self._served, self.failures):

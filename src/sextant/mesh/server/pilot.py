@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from sextant import __version__
 from sextant.apimachinery.status import StatusError
+from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
@@ -183,6 +184,9 @@ class Pilot:
             directory.read()
             host.spawn(directory.follow(host.clock), name="files")
         if client is not None:
+            recorder = EventRecorder(client, "sextant-mesh")
+            control.warn = recorder.warning
+            host.spawn(recorder.run(), name="events")
             source = ClusterSource(client, self._world, control.changed)
             await source.watch(host, CORE_KINDS | await self._persistently(partial(define, client)))
             reconciler = Reconciler(

@@ -2,7 +2,7 @@
 
 import copy
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -93,24 +93,23 @@ class DirectorySource:
 
     def read(self) -> None:
         paths = [path for path in sorted(self._directory.rglob("*")) if path.suffix in (".yaml", ".yml", ".json")]
-        before = self._objects()
-        self._configs = {path: self._read_file(path) for path in paths}
+        earlier, self._configs = self._configs, {path: self._read_file(path) for path in paths}
         self._has_started = True
-        after = self._objects()
+        if earlier == self._configs:
+            return
+        before, after = _by_key(earlier), _by_key(self._configs)
         for key in before.keys() - after.keys():
             withdraw(self._world, key)
-        for refusal in apply(self._world, (one for key, one in after.items() if before.get(key) != one)):
+        changed = [one for key, one in after.items() if (old := before.get(key)) is not one and old != one]
+        for refusal in apply(self._world, changed):
             logger.warning("refused %s", refusal)
-        if before != after:
+        if changed or before.keys() != after.keys():
             self._changed("")
 
     async def follow(self, clock: Clock) -> None:
         while True:
             await clock.sleep(POLL_SECONDS)
             self.read()
-
-    def _objects(self) -> dict[Key, Config]:
-        return {config.key: config for configs in self._configs.values() for config in configs}
 
     def _read_file(self, path: Path) -> list[Config]:
         try:
@@ -123,3 +122,7 @@ class DirectorySource:
                 raise ManifestError(f"cannot read {path}: {error}") from error
             logger.warning("cannot read %s: %s", path, error)
         return self._configs.get(path, [])
+
+
+def _by_key(files: Mapping[Path, list[Config]]) -> dict[Key, Config]:
+    return {config.key: config for configs in files.values() for config in configs}

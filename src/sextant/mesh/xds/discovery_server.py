@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 from sextant.foundation.clock import Clock
@@ -26,6 +27,7 @@ from sextant.mesh.xds.planning import Planner
 from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import (
     CLUSTER,
+    EMPTY,
     ENDPOINTS,
     EXTENSION,
     LISTENER,
@@ -33,6 +35,7 @@ from sextant.mesh.xds.resources import (
     RUNTIME,
     SECRET,
     VIRTUAL_HOST,
+    Collection,
     ProtobufMessage,
     Resource,
     Snapshot,
@@ -68,6 +71,9 @@ LARGE_REQUEST_BYTES: Final = 32 << 10
 
 Decoding 4 MiB of short fields takes seconds, and an unauthenticated client can send that.
 """
+REMEMBERED_REQUESTS: Final = 64
+REMEMBERED_REQUEST_BYTES: Final = 256 << 10
+"""Decoded large requests up to this size are cached, since proxies with equal clusters subscribe with equal bytes."""
 MAX_BACKLOG_REQUESTS: Final = 1024
 MAX_BACKLOG_BYTES: Final = 16 << 20
 """The maximum bytes buffered for a client while one of its earlier requests is being decoded."""
@@ -98,9 +104,32 @@ class Caller:
     metadata: tuple[tuple[str, str | bytes], ...]
 
 
+class Group:
+    """The configuration of a client group."""
+
+    def __init__(self) -> None:
+        self.served: Snapshot = {}
+        self.is_behind = False
+        """Whether some clients have not been sent ``served`` yet."""
+        self.replaced: dict[Resource, Resource | None] = {}
+        """For each served resource that a client NACKed, the version before it, if that is known."""
+        self._previous: dict[str, Collection] = {}
+
+    def serve(self, snapshot: Snapshot) -> None:
+        self._previous.update((key, old) for key, old in self.served.items() if snapshot.get(key) is not old)
+        self.served = snapshot
+        for bad in [bad for bad in self.replaced if snapshot.get(bad.type_url, EMPTY).resources.get(bad.name) != bad]:
+            del self.replaced[bad]
+
+    def note_rejected(self, bad: Resource) -> None:
+        before = self._previous.get(bad.type_url, EMPTY).resources.get(bad.name)
+        self.replaced.setdefault(bad, None if before == bad else before)
+
+
 def server_limits(max_age_seconds: float = MAX_AGE_SECONDS) -> Limits:
     """Return a discovery server's limits. A maximum connection age rebalances replicas and forces reauthentication."""
-    return Limits(h2=H2Limits(concurrent_streams=1000, max_age_seconds=max_age_seconds), idle_seconds=float("inf"))
+    h2 = H2Limits(concurrent_streams=1000, max_age_seconds=max_age_seconds)
+    return Limits(h2=h2, idle_seconds=float("inf"), keeps_tls_buffers=False)
 
 
 def everybody(_: Caller) -> str:
@@ -112,20 +141,32 @@ class Discovery:
 
     ``group_of``, a function or coroutine, returns a caller's group or raises ``GrpcError`` to reject it. Clients of a
     group without a snapshot are rejected too, so that they keep their configuration. ``refused`` is called for every
-    NACK. This component only manages the clients; any gRPC server can serve its ``services``.
+    NACK. ``name_of`` gives the key of an admitted client's node in ``named``. This component only manages the clients;
+    any gRPC server can serve its ``services``.
+
+    One client is admitted per event loop iteration, against ``CLIENTS_A_TURN`` that are pushed to, so a reconnect storm
+    does not starve pushes.
     """
 
     def __init__(
         self,
         group_of: Callable[[Caller], str | Awaitable[str]] = everybody,
         refused: Callable[[Refusal], None] | None = None,
+        name_of: Callable[[Node], str] = attrgetter("id"),
     ) -> None:
         self.planner = Planner()
-        self.groups: dict[str, Quarantine] = {}
+        self.groups: dict[str, Group] = {}
         self.members: dict[str, dict[Client, None]] = {}
+        self.named: dict[str, list[Client]] = {}
+        self.rejecting: dict[Client, None] = {}
+        """The clients that have NACKed a resource which is still being served."""
+        self.decoded: dict[tuple[bool, bytes], Request] = {}
+        """Recent large requests, by whether they are of the delta protocol, and by their bytes."""
+        self._name_of = name_of
         self._group_of = group_of
         self._refused = refused or log_refusal
-        self._pushing: set[str] = set()
+        self._pushing: dict[str, None] = {}
+        self._admitting = asyncio.Lock()
         self._decoding = asyncio.Lock()
         self._host: Host | None = None
 
@@ -154,26 +195,33 @@ class Discovery:
 
     def serve(self, snapshot: Snapshot, group: str = "") -> None:
         """Serve a prebuilt snapshot to a client group. Several groups may share one snapshot."""
-        self.groups.setdefault(group, Quarantine()).want(snapshot)
-        self._schedule_push(group)
+        if group not in self.groups:
+            self.groups[group] = Group()
+        self.groups[group].serve(snapshot)
+        if self._host is not None and group in self.members:
+            if not self._pushing:
+                self._host.spawn(self._push(self._host.clock), name="push")
+            self._pushing[group] = None
+            self.groups[group].is_behind = True
 
-    def _schedule_push(self, group: str) -> None:
-        if self._host is not None and group in self.members and group not in self._pushing:
-            self._pushing.add(group)
-            self._host.spawn(self._push(group, self.groups[group], self._host.clock), name="push")
-
-    async def _push(self, group: str, state: Quarantine, clock: Clock) -> None:
-        """Push a group's snapshot to all its clients, and repeat if it changes meanwhile."""
-        pushed: Snapshot | None = None
+    async def _push(self, clock: Clock) -> None:
+        """Push to the clients of each changed group in turn. A group that changes meanwhile is queued again."""
+        pushed = 0
         try:
-            while pushed is not state.served:
-                pushed = state.served
-                for number, client in enumerate(list(self.members.get(group, ())), 1):
+            while self._pushing:
+                name = next(iter(self._pushing))
+                group = self.groups.get(name) or Group()
+                snapshot = group.served
+                for client in list(self.members.get(name, ())):
                     client.catch_up()
-                    if number % CLIENTS_A_TURN == 0:
+                    if (pushed := pushed + 1) % CLIENTS_A_TURN == 0:
                         await clock.sleep(0)
+                del self._pushing[name]
+                group.is_behind = group.served is not snapshot
+                if group.is_behind:
+                    self._pushing[name] = None
         finally:
-            self._pushing.discard(group)
+            self._pushing.clear()
 
     def services(self, services: Services | None = None) -> Services:
         """Register the xDS gRPC services in ``services``, or in a new collection, and return it."""
@@ -215,12 +263,15 @@ class Discovery:
         if self._host is None:
             client.end(GrpcError(Status.UNAVAILABLE, "the server is not running"))
         else:
-            self._host.spawn(self._admit(client, caller), name="admission")
+            self._host.spawn(self._admit(client, caller, self._host.clock), name="admission")
 
-    async def _admit(self, client: "Client", caller: Caller) -> None:
+    async def _admit(self, client: "Client", caller: Caller, clock: Clock) -> None:
         try:
-            group = self._group_of(caller)
-            self.move(client, group if isinstance(group, str) else await group)
+            async with self._admitting:
+                await clock.sleep(0)
+            if client.is_open:
+                group = self._group_of(caller)
+                self.move(client, group if isinstance(group, str) else await group)
         except GrpcError as error:
             client.end(error)
         except Exception:  # one caller's failure must not end the server
@@ -241,6 +292,7 @@ class Discovery:
         elif client.is_open:
             self.leave(client)
             self.members.setdefault(group, {})[client] = None
+            self.named.setdefault(self._name_of(client.node), []).append(client)
             client.join(group)
 
     def leave(self, client: "Client") -> None:
@@ -248,20 +300,38 @@ class Discovery:
             del self.members[client.group][client]
             if not self.members[client.group]:
                 del self.members[client.group]
+            name = self._name_of(client.node)
+            self.named[name].remove(client)
+            if not self.named[name]:
+                del self.named[name]
+            self.rejecting.pop(client, None)
             client.group = None
 
     def quarantine(self, client: "Client", type_url: str, resources: Sequence[Resource], reason: str) -> None:
-        """Withdraw the resources that a client NACKed from its own group. Other groups are not affected."""
+        """Withhold the resources that a client NACKed from that client. No other client is affected."""
         if client.group is not None and resources:
-            self.groups[client.group].refuse(resources, reason)
-            self._schedule_push(client.group)
+            group = self.groups[client.group]
+            client.withhold(group.served, resources, reason)
+            for resource in resources:
+                group.note_rejected(resource)
         self._refused(Refusal(client.node, type_url, tuple(resource.name for resource in resources), reason))
 
 
 class Client:
     """One xDS stream, implemented as the callbacks of its gRPC call."""
 
-    __slots__ = ("_backlog", "_call", "_discovery", "_early", "_stall", "_type_url", "exchange", "group", "node")
+    __slots__ = (
+        "_backlog",
+        "_call",
+        "_discovery",
+        "_early",
+        "_stall",
+        "_type_url",
+        "exchange",
+        "group",
+        "node",
+        "quarantine",
+    )
 
     def __init__(self, discovery: Discovery, type_url: str, is_delta: bool, call: StreamCall) -> None:
         self._discovery = discovery
@@ -272,15 +342,23 @@ class Client:
         self._stall: tuple[int, float] | None = None
         self.group: str | None = None
         self.node = Node()
+        self.quarantine: Quarantine | None = None
         self.exchange = Exchange(discovery.planner, self._refused, is_delta=is_delta)
 
     @property
     def is_open(self) -> bool:
         return not self._call.is_done
 
+    @property
+    def rejected(self) -> Mapping[Resource, str]:
+        """The resources of the current configuration that this client NACKed, each with its error message."""
+        return self.quarantine.reasons if self.quarantine else {}
+
     def on_message(self, message: bytes) -> None:
         if not self._backlog and len(message) <= LARGE_REQUEST_BYTES:
             self._on_request(self._decode(message))
+        elif not self._backlog and (request := self._discovery.decoded.get((self.exchange.is_delta, message))):
+            self._on_request(request)
         elif len(self._backlog) >= MAX_BACKLOG_REQUESTS or sum(map(len, self._backlog)) > MAX_BACKLOG_BYTES:
             self.end(GrpcError(Status.RESOURCE_EXHAUSTED, "too many requests wait to be decoded"))
         else:
@@ -298,13 +376,24 @@ class Client:
                 async with turn:
                     if not self._backlog:
                         return
-                    request = await asyncio.to_thread(self._decode, self._backlog[0])
+                    request = await self._decode_queued(self._backlog[0])
                 if self._backlog:
                     del self._backlog[0]
                     self._on_request(request)
         except Exception:  # one caller's failure must not end the server
             logger.exception("cannot handle a request of %r", self.node.id)
             self.end(GrpcError(Status.INTERNAL, "the request failed; see the server's log"))
+
+    async def _decode_queued(self, message: bytes) -> Request | GrpcError:
+        if len(message) <= LARGE_REQUEST_BYTES:
+            return self._decode(message)
+        decoded, key = self._discovery.decoded, (self.exchange.is_delta, message)
+        request = decoded.get(key) or await asyncio.to_thread(self._decode, message)
+        if len(message) <= REMEMBERED_REQUEST_BYTES and isinstance(request, Request) and not request.versions:
+            decoded[key] = request
+            if len(decoded) > REMEMBERED_REQUESTS:
+                del decoded[next(iter(decoded))]
+        return request
 
     def _decode(self, message: bytes) -> Request | GrpcError:
         try:
@@ -345,8 +434,26 @@ class Client:
             self._receive(request)
 
     def catch_up(self) -> None:
-        if self.group is not None:
-            self._send(self.exchange.changed(self._discovery.groups[self.group].served, self._call.clock.monotonic()))
+        if self.group is None:
+            return
+        snapshot = self._discovery.groups[self.group].served
+        if self.quarantine is not None:
+            self.quarantine.want(snapshot)
+            snapshot = self.quarantine.served
+            if self.quarantine.reasons:
+                self._discovery.rejecting[self] = None
+            else:
+                self.quarantine = None
+                self._discovery.rejecting.pop(self, None)
+        self._send(self.exchange.changed(snapshot, self._call.clock.monotonic()))
+
+    def withhold(self, snapshot: Snapshot, resources: Sequence[Resource], reason: str) -> None:
+        """Quarantine resources of ``snapshot`` that this client NACKed, from the next ``catch_up`` on."""
+        if self.quarantine is None:
+            accepted = (one for subscription in self.exchange.subscriptions.values() for one in subscription.accepted)
+            self.quarantine = Quarantine(accepted)
+        self.quarantine.want(snapshot)
+        self.quarantine.refuse(resources, reason)
 
     def tick(self, now: float, *, has_ttl: bool) -> None:
         """Handle the stream's timers: stop waiting for endpoints, and disconnect a client that reads nothing.
@@ -373,6 +480,8 @@ class Client:
             self._send(self.exchange.received(request, self._call.clock.monotonic()))
         except SubscriptionError as error:
             self.end(GrpcError(Status.RESOURCE_EXHAUSTED, str(error)))
+        if request.error is not None:
+            self.catch_up()
 
     def _refused(self, type_url: str, resources: Sequence[Resource], reason: str) -> None:
         self._discovery.quarantine(self, type_url, resources, reason)

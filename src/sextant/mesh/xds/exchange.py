@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from sextant.foundation.errors import SextantError
+from sextant.mesh.xds.interning import shared_versions
 from sextant.mesh.xds.messages import Request
 from sextant.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Plan, Planner, Versions, shared_names
 from sextant.mesh.xds.resources import (
@@ -45,7 +46,7 @@ class SubscriptionError(SextantError):
 class Subscription:
     """A stream's subscription to one resource type."""
 
-    __slots__ = ("again", "held", "interest", "is_legacy", "known", "last", "suspects", "synced", "waiting")
+    __slots__ = ("accepted", "again", "held", "interest", "is_legacy", "known", "last", "suspects", "synced", "waiting")
 
     def __init__(self, interest: Interest, known: Versions, *, is_legacy: bool) -> None:
         self.interest = interest
@@ -60,6 +61,8 @@ class Subscription:
         """The sequence number of the latest response, or 0 if none was sent."""
         self.held: Sequence[Resource] = ()
         """On a state-of-the-world stream, all resources that the client has."""
+        self.accepted: Sequence[Resource] = ()
+        """On a state-of-the-world stream, the resources of the last response that the client ACKed."""
         self.suspects: tuple[Sequence[Resource], ...] = ()
         """Subsets of a NACKed response, to be retried one at a time."""
         self.synced: Collection | None = None
@@ -146,10 +149,10 @@ class Exchange:
         )
         interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
         current = self._snapshot.get(request.type_url, EMPTY).versions
-        known = (current if request.versions == current else request.versions) or NOTHING
+        known = (current if request.versions == current else shared_versions(request.versions)) or NOTHING
         subscription = Subscription(interest, known, is_legacy=is_legacy)
         if request.type_url == ENDPOINTS and request.versions:
-            subscription.again = self._warming & names or NO_NAMES
+            subscription.again = shared_names(self._warming & names) or NO_NAMES
         pairs = [*self.subscriptions.items(), (request.type_url, subscription)]
         self.subscriptions = dict(sorted(pairs, key=lambda pair: ORDER.get(pair[0], len(ORDER))))
         return subscription
@@ -163,6 +166,8 @@ class Exchange:
             self._warming = self._warming - plan.names or NO_NAMES
         if request.error is not None:
             self._narrow_down(subscription, plan, request.error)
+        elif not self.is_delta:
+            subscription.accepted = plan.resources
 
     def _narrow_down(self, subscription: Subscription, plan: Plan, reason: str) -> None:
         """Find which resources of the NACKed response ``plan`` are at fault, by resending subsets of it.
@@ -202,7 +207,7 @@ class Exchange:
         if is_wildcard:
             subscription.again |= gone - {EVERYTHING}
         elif gone:
-            self._forget_others(subscription, request.type_url)
+            self._forget_others(subscription)
 
     def _replace(self, subscription: Subscription, request: Request) -> None:
         """Replace the subscribed names by those of a state-of-the-world request, which always lists all of them."""
@@ -215,13 +220,12 @@ class Exchange:
             if was.is_wildcard:
                 subscription.again |= (interest.names - was.names) & subscription.known.keys()
             if not interest.is_wildcard:
-                self._forget_others(subscription, request.type_url)
+                self._forget_others(subscription)
 
-    def _forget_others(self, subscription: Subscription, type_url: str) -> None:
+    def _forget_others(self, subscription: Subscription) -> None:
         names = subscription.interest.names
         kept = {name: version for name, version in subscription.known.items() if name in names}
-        current = self._snapshot.get(type_url, EMPTY).versions
-        subscription.known = current if kept == current else kept
+        subscription.known = shared_versions(kept)
         subscription.again &= names
 
     def _respond(self, now: float) -> list[bytes]:
@@ -258,7 +262,8 @@ class Exchange:
         if plan.number <= subscription.last:
             plan = self._planner.again(plan)
         subscription.waiting, subscription.last, subscription.known = plan, plan.number, plan.known
-        subscription.held, subscription.synced = plan.resources, wanted if plan.is_complete else None
+        subscription.held = () if self.is_delta else plan.resources
+        subscription.synced = wanted if plan.is_complete else None
         if subscription.again:
             subscription.again = subscription.again - plan.names or NO_NAMES
         if type_url == CLUSTER:

@@ -1,5 +1,6 @@
 """Discovery requests and responses on the wire, delta and state of the world."""
 
+import struct
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscrib
 DiscoveryTail: 1 version_info string, 4 type_url string, 5 nonce string
 DeltaDiscoveryTail: 4 type_url string, 5 nonce string, 6 removed_resources *string
 """)
+_PREFIX: Final = struct.Struct("!BI")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,10 +118,16 @@ def encode_response(type_url: str, version: str, nonce: str, resources: Iterable
 
 
 def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
+    return frame_delta_response(type_url, nonce, entries, removed)[_PREFIX.size :]
+
+
+def frame_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
+    """Encode a ``DeltaDiscoveryResponse`` with gRPC message framing, copying its encoded ``entries`` only once."""
     tail = {"type_url": type_url, "nonce": nonce, "removed_resources": removed}
     # a request that waits for a virtual host on demand goes on only when its alias comes back
     denied = [Resource(type_url, name, b"").entry() for name in removed if type_url == VIRTUAL_HOST]
-    return b"".join((*entries, *denied, SCHEMA["DeltaDiscoveryTail"].encode(tail)))
+    pieces = [*entries, *denied, SCHEMA["DeltaDiscoveryTail"].encode(tail)]
+    return b"".join([_PREFIX.pack(0, sum(map(len, pieces))), *pieces])
 
 
 def _names(found: Mapping[str, Any], suffix: str) -> list[str]:

@@ -4,13 +4,16 @@ Clients in the same state get the same bytes: a response is encoded once for all
 one shared mapping.
 """
 
+import copy
 import itertools
+import weakref
 from collections.abc import Mapping, Sequence
-from functools import cached_property, lru_cache
+from functools import cached_property
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from sextant.mesh.xds.messages import encode_delta_response, encode_response
+from sextant.mesh.xds.interning import Interner, shared_versions
+from sextant.mesh.xds.messages import encode_response, frame_delta_response
 from sextant.mesh.xds.resources import CLUSTER, EXTENSION, LISTENER, Collection, Resource
 from sextant.wire.grpc.framing import frame
 
@@ -20,15 +23,20 @@ NOTHING: Final[Mapping[str, str]] = {}
 RESPONSE_BYTES: Final = 1 << 20
 """Maximum size of a delta response; the rest follows in the next. gRPC clients accept 4 MiB."""
 MEMORY: Final = 512
+"""The most responses that are cached for one collection."""
+CACHED_BYTES: Final = 64 << 10
+"""A larger delta response is joined from its encoded resources for each client, and not kept."""
 NO_NAMES: Final[frozenset[str]] = frozenset()
 
 Versions = Mapping[str, str]
 
 
-@lru_cache(maxsize=256)
+_names = Interner[frozenset[str]]()
+
+
 def shared_names(names: frozenset[str]) -> frozenset[str]:
     """Intern a set of names, so that streams with equal subscriptions share it."""
-    return names
+    return _names(names)
 
 
 class Interest(NamedTuple):
@@ -52,34 +60,50 @@ class Plan:
         self.nonce = str(number)
         self.is_complete = False
         """Whether the client is known to be fully in sync after this response."""
+        self._framed = b""
+
+    def renumbered(self, number: int) -> "Plan":
+        """Return the same response with another nonce."""
+        other = copy.copy(self)
+        other.number, other.nonce, other._framed = number, str(number), b""  # noqa: SLF001 - of the same class
+        return other
 
     @cached_property
     def names(self) -> frozenset[str]:
-        return frozenset(resource.name for resource in self.resources).union(self.removed)
+        return shared_names(frozenset(resource.name for resource in self.resources).union(self.removed))
 
     @cached_property
     def needs(self) -> Mapping[str, frozenset[str]]:
         """The resource names that the client will subscribe to next, by type."""
         needs = [need for resource in self.resources for need in resource.needs]
         types = {need.type_url for need in needs}
-        return {type_url: frozenset(need.name for need in needs if need.type_url == type_url) for type_url in types}
+        return {
+            type_url: shared_names(frozenset(need.name for need in needs if need.type_url == type_url))
+            for type_url in types
+        }
 
-    @cached_property
+    @property
     def framed(self) -> bytes:
         """The encoded response, with gRPC message framing."""
-        return frame(
-            encode_delta_response(
-                self.type_url, self.nonce, (resource.delta_field for resource in self.resources), self.removed
-            )
-        )
+        if self._framed:
+            return self._framed
+        framed = frame_delta_response(self.type_url, self.nonce, self._entries, self.removed)
+        if len(framed) <= CACHED_BYTES:
+            self._framed = framed
+        return framed
+
+    @cached_property
+    def _entries(self) -> Sequence[bytes]:
+        return [resource.delta_field for resource in self.resources]
 
 
 class StatePlan(Plan):
     """A state-of-the-world response: all resources of one type that the client subscribes to."""
 
-    @cached_property
+    @property
     def framed(self) -> bytes:
-        return frame(encode_response(self.type_url, self._version, self.nonce, self.resources))
+        self._framed = self._framed or frame(encode_response(self.type_url, self._version, self.nonce, self.resources))
+        return self._framed
 
     @property
     def _version(self) -> str:
@@ -88,12 +112,16 @@ class StatePlan(Plan):
         return blake2b(text.encode(), digest_size=8).hexdigest()
 
 
+_Plans = dict[object, tuple[Plan | None, Versions]]
+"""Cached responses. A key contains the ``id`` of a client's versions, which the value keeps from being reused."""
+
+
 class Planner:
-    """Computes the responses for all streams of a server, and caches recent ones."""
+    """Computes the responses for all streams of a server, and caches them while their collection exists."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(1)
-        self._plans: dict[object, tuple[Plan | None, Versions, Collection]] = {}
+        self._plans: dict[int, tuple[_Plans, weakref.ref[Collection]]] = {}
         self._unions: dict[object, tuple[Collection, Collection, Sequence[Resource]]] = {}
 
     def delta(
@@ -111,10 +139,10 @@ class Planner:
         ``interest`` is the client's subscription. The resources named in ``again`` are resent even if unchanged.
         Removals are included only with ``may_remove``.
         """
-        key = (type_url, interest, id(known), id(wanted), again, may_remove)
-        if key not in self._plans:
-            self._remember(key, self._delta(type_url, interest, known, wanted, again, may_remove), known, wanted)
-        return self._plans[key][0]
+        plans, key = self._plans_for(wanted), (type_url, interest, id(known), again, may_remove)
+        if (found := plans.get(key)) is None:
+            found = plans[key] = self._delta(type_url, interest, known, wanted, again, may_remove), known
+        return found[0]
 
     def state(
         self, type_url: str, interest: Interest, known: Versions, wanted: Collection, again: frozenset[str]
@@ -124,10 +152,10 @@ class Planner:
         ``interest`` is the client's subscription, and the resources named in ``again`` are resent even if unchanged.
         Returns None if the client is up to date or could use none of the response.
         """
-        key = (type_url, interest, id(known), id(wanted), again)
-        if key not in self._plans:
-            self._remember(key, self._state(type_url, interest, known, wanted, again), known, wanted)
-        return self._plans[key][0]
+        plans, key = self._plans_for(wanted), (type_url, interest, id(known), again)
+        if (found := plans.get(key)) is None:
+            found = plans[key] = self._state(type_url, interest, known, wanted, again), known
+        return found[0]
 
     def with_old(self, wanted: Collection, held: Sequence[Resource]) -> Collection:
         """Return the xDS resources ``wanted`` plus those that the client still has (``held``) but ``wanted`` lacks.
@@ -146,26 +174,22 @@ class Planner:
 
     def again(self, plan: Plan) -> Plan:
         """Return the same response with a new nonce, as a nonce must not repeat on a stream."""
-        return type(plan)(plan.type_url, next(self._numbers), plan.resources, plan.removed, plan.known)
+        return plan.renumbered(next(self._numbers))
 
     def exactly(self, type_url: str, resources: Sequence[Resource], known: Versions, *, is_delta: bool) -> Plan:
         """Return a response with exactly these resources, possibly none, that leaves the known versions unchanged."""
         return (Plan if is_delta else StatePlan)(type_url, next(self._numbers), resources, (), known)
 
     def heartbeat(self, type_url: str, resources: Sequence[Resource]) -> bytes:
-        return frame(
-            encode_delta_response(type_url, str(next(self._numbers)), (resource.entry() for resource in resources))
-        )
+        return frame_delta_response(type_url, str(next(self._numbers)), [resource.entry() for resource in resources])
 
-    def _remember(self, key: object, plan: Plan | None, known: Versions, wanted: Collection) -> None:
-        """Cache a planned xDS response under ``key``.
-
-        The key contains the ``id`` of ``known`` and ``wanted``, so both are kept alive to prevent the reuse of those
-        IDs.
-        """
-        if len(self._plans) >= MEMORY:
-            self._plans.clear()
-        self._plans[key] = (plan, known, wanted)
+    def _plans_for(self, wanted: Collection) -> _Plans:
+        """Return the cached responses that lead to the collection ``wanted``."""
+        identity = id(wanted)
+        found = self._plans.get(identity)
+        if found is None or len(found[0]) >= MEMORY:
+            found = self._plans[identity] = {}, weakref.ref(wanted, lambda _: self._plans.pop(identity, None))
+        return found[0]
 
     def _delta(
         self,
@@ -198,7 +222,7 @@ class Planner:
                 del after[name]
         if not sent and not removed:
             return None
-        plan = Plan(type_url, next(self._numbers), sent, removed, _shared(after, wanted))
+        plan = Plan(type_url, next(self._numbers), sent, removed, shared_versions(after))
         plan.is_complete = len(sent) == len(changed) and removed == gone
         return plan
 
@@ -212,8 +236,4 @@ class Planner:
         if not has_lost and after.items() <= known.items() and again.isdisjoint(after):
             return None
         sent = [wanted.resources[name] for name in sorted(names)]
-        return StatePlan(type_url, next(self._numbers), sent, (), _shared(after, wanted))
-
-
-def _shared(after: dict[str, str], wanted: Collection) -> Versions:
-    return wanted.versions if after == wanted.versions else after
+        return StatePlan(type_url, next(self._numbers), sent, (), shared_versions(after))

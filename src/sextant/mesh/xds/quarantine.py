@@ -1,24 +1,31 @@
-"""Quarantine of NACKed xDS resources: the client group is served their previous versions instead."""
+"""Quarantine of NACKed xDS resources: the client that rejected them keeps their previous versions."""
 
 from collections import deque
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Final
 
-from sextant.mesh.xds.resources import EMPTY, Collection, Resource, Snapshot
+from sextant.mesh.xds.resources import EMPTY, Collection, Resource, Snapshot, snapshot_of
 
 HISTORY: Final = 4
 """How many earlier snapshots of a type are searched for the last version before a NACKed one."""
 
 
 class Quarantine:
-    """Withholds a NACKed resource until its content changes, so that new clients start with a working configuration."""
+    """Withholds the resources that one client NACKed until their content changes.
 
-    def __init__(self) -> None:
+    Other changes then reach that client even in a state-of-the-world response, which it accepts or rejects as a whole.
+    ``accepted`` are the resources that the client is known to have.
+    """
+
+    def __init__(self, accepted: Iterable[Resource] = ()) -> None:
         self.served: Snapshot = {}
         self.reasons: dict[Resource, str] = {}
         self._wanted: Snapshot = {}
         self._substitutes: dict[Resource, Resource | None] = {}
-        self._history: dict[str, deque[Collection]] = {}
+        self._history = {
+            type_url: deque([collection], maxlen=HISTORY) for type_url, collection in snapshot_of(accepted).items()
+        }
 
     def want(self, snapshot: Snapshot) -> None:
         for type_url, collection in self.served.items():
@@ -40,13 +47,17 @@ class Quarantine:
         served = dict(self._wanted)
         for bad, good in list(self._substitutes.items()):
             collection = served.get(bad.type_url, EMPTY)
-            resources = dict(collection.resources)
-            if resources.pop(bad.name, None) == bad:
-                served[bad.type_url] = (
-                    Collection(resources, collection.withheld | {bad.name})
-                    if good is None
-                    else Collection(resources | {bad.name: good}, collection.withheld)
-                )
+            if collection.resources.get(bad.name) == bad:
+                served[bad.type_url] = _substituted(collection, bad, good)
             else:
                 del self._substitutes[bad], self.reasons[bad]
         self.served = served
+
+
+@lru_cache(maxsize=256)
+def _substituted(collection: Collection, bad: Resource, good: Resource | None) -> Collection:
+    """Return a collection with ``good``, or nothing, in place of ``bad``. Clients that reject the same share it."""
+    resources = {name: resource for name, resource in collection.resources.items() if name != bad.name}
+    if good is None:
+        return Collection(resources, collection.withheld | {bad.name})
+    return Collection(resources | {bad.name: good}, collection.withheld)

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from google.protobuf.message_factory import GetMessageClass
 
 from sextant.foundation.errors import SextantError
+from sextant.mesh.xds.interning import Interner, shared_versions
 from sextant.wire.proto.codec import encode_varint
 
 PREFIX: Final = "type.googleapis.com/"
@@ -146,13 +147,17 @@ class Collection:
         self.resources = resources
         self.withheld = withheld
         """Names that exist but have no version that can be sent. Delta clients keep their current version."""
-        self.versions: Mapping[str, str] = {name: resource.version for name, resource in resources.items()}
+        self.versions = shared_versions({name: resource.version for name, resource in resources.items()})
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Collection) and (self.versions, self.withheld) == (other.versions, other.withheld)
 
     def __hash__(self) -> int:
-        return len(self.versions)
+        return self._hash
+
+    @cached_property
+    def _hash(self) -> int:
+        return hash(frozenset(self.versions.values()))
 
     @cached_property
     def expiring(self) -> list[Resource]:
@@ -161,6 +166,10 @@ class Collection:
 
 
 EMPTY: Final = Collection({})
+shared_collection: Final = Interner[Collection](
+    lambda collection: (hash(collection), next((one.type_url for one in collection.resources.values()), ""))
+)
+"""Interns a collection, so that the groups that are served equal resources share their responses too."""
 Snapshot = Mapping[str, Collection]
 """The resources served to one group of clients: a collection per type."""
 

@@ -4,14 +4,17 @@ import asyncio
 import errno
 import os
 import socket
+import ssl
 import stat
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
+from sextant.foundation.clock import timeout
 from sextant.wire.http.connection import Connection
 from sextant.wire.http.h2.flood_limits import Bucket
 from sextant.wire.http.state import ServerState
+from sextant.wire.http.tls_transport import SocketTLSTransport, handshake
 from sextant.wire.tls import ReloadingContext, ServerTLS
 
 IP_FREEBIND = 15
@@ -127,6 +130,9 @@ class Acceptor:
                 await state.loop.connect_accepted_socket(lambda: connection, sock)
                 return
             self._tls.refresh()
+            if not state.limits.keeps_tls_buffers:
+                await self._connect_unbuffered(sock, self._tls.current, connection)
+                return
             await state.loop.connect_accepted_socket(
                 lambda: connection,
                 sock,
@@ -139,6 +145,18 @@ class Acceptor:
             state.logger.debug("TLS handshake failed: %s", error)
         finally:
             connection.give_up_unless_made()
+
+    async def _connect_unbuffered(self, sock: socket.socket, context: ssl.SSLContext, connection: Connection) -> None:
+        limits = self._state.limits
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock = context.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
+            async with timeout(self._state.clock, limits.handshake_seconds):
+                await handshake(sock)
+            SocketTLSTransport(sock, connection, limits.linger_seconds)
+        except BaseException:
+            sock.close()
+            raise
 
 
 def _counted_address(address: object) -> str:
