@@ -226,6 +226,7 @@ async def main(directory: Path, port: int, pods: int, workloads: int) -> None:
     for number, context in enumerate(contexts):
         context.load_cert_chain(directory / f"{number}.pem")
         context.set_alpn_protocols(["h2"])
+        context.set_ecdh_curve("X25519")  # Envoy's first choice, whatever this machine's OpenSSL prefers
     proxies = [Proxy(Pod(number, workloads), contexts[number % workloads]) for number in range(pods)]
     while command := (await asyncio.to_thread(sys.stdin.readline)).strip():
         if command == "connect":

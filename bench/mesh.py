@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import orjson
@@ -29,6 +29,8 @@ from sextant.testing.ports import free_port
 from sextant.wire.limits import RESERVED_FILES, raise_open_files
 
 SERVICES = 1000
+CHANGING = 6
+"""How many workloads lose an endpoint, one at a time. Each has a file of its own; the others share one."""
 
 
 def service(number: int, turn: int = 0) -> Config:
@@ -70,9 +72,9 @@ def peak_megabytes(pid: int) -> float:
     return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
 
 
-def write_workload(directory: Path, workload: int, pods: int, *, is_first_ready: bool = True) -> None:
-    items = list(objects_of(workload, pods, SERVICES, is_first_ready=is_first_ready))
-    write_atomic(directory / "objects" / f"{workload}.json", orjson.dumps({"kind": "List", "items": items}))
+def write_workloads(directory: Path, workloads: Sequence[int], pods: int, *, is_first_ready: bool = True) -> None:
+    items = [one for number in workloads for one in objects_of(number, pods, SERVICES, is_first_ready=is_first_ready)]
+    write_atomic(directory / "objects" / f"{workloads[0]}.json", orjson.dumps({"kind": "List", "items": items}))
 
 
 def prepare(directory: Path, pods: int) -> None:
@@ -84,8 +86,9 @@ def prepare(directory: Path, pods: int) -> None:
         (directory / "ca" / name).write_bytes(content)
     (directory / "roots.pem").write_text(authority.roots)
     (directory / "objects" / "strict.json").write_bytes(orjson.dumps(STRICT))
+    for workloads in (*([number] for number in range(CHANGING)), range(CHANGING, SERVICES)):
+        write_workloads(directory, workloads, pods)
     for workload in range(SERVICES):
-        write_workload(directory, workload, pods)
         pod = Pod(workload, SERVICES)
         pair = authority.issue([MeshSettings().spiffe_id(pod.namespace, pod.workload)], CLOCK.now())
         (directory / f"{workload}.pem").write_text("".join(pair))
@@ -166,14 +169,14 @@ def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
     )
 
     def change(workload: int) -> tuple[float, float]:
-        return fleet.measure(lambda: (write_workload(directory, workload, pods, is_first_ready=False), fleet.hear()))
+        return fleet.measure(lambda: (write_workloads(directory, [workload], pods, is_first_ready=False), fleet.hear()))
 
-    rounds = [(fleet.tell("expect"), change(workload))[1] for workload in range(5)]
+    rounds = [(fleet.tell("expect"), change(workload))[1] for workload in range(CHANGING - 1)]
     cpu, wall = sorted(rounds)[2]
     yield Result("one endpoint to all", cpu, "CPU s", f"median of 5, worst {max(rounds)[0]:.2f}; {wall:.1f} s elapsed")
     yield Result("idle", fleet.measure(lambda: time.sleep(29.5))[0] / 0.3, "% CPU", "30 s, with keepalive pings")
     fleet.tell("storm")
-    cpu, wall = change(5)
+    cpu, wall = change(CHANGING - 1)
     yield Result(
         "one endpoint in a storm", wall, "s", "elapsed until half of the proxies have it; the others reconnect"
     )

@@ -205,6 +205,25 @@ async def test_the_tools_follow_a_mistake_from_plan_to_status(pilot):
     until(lambda: not pilot.kubectl.path("vs/it", "{.status.conditions[*].message}"))
 
 
+async def test_a_nack_shows_in_proxy_status_and_as_an_event_on_the_pod(pilot):
+    pilot.kubectl.ok("run picky --image=none")
+    token = pilot.kubectl.ok("create token default --audience=istio-ca").strip()
+    request = {"node": {"id": "sidecar~10.0.0.9~picky.default~cluster.local"}, "type_url": CLUSTER}
+    async with (
+        pilot.channel(token) as channel,
+        channel.stream(f"/{DISCOVERY}.AggregatedDiscoveryService/StreamAggregatedResources") as call,
+    ):
+        await call.send(message(f"{DISCOVERY}.DiscoveryRequest", request).SerializeToString())
+        nonce = message_class(f"{DISCOVERY}.DiscoveryResponse").FromString(await call.receive()).nonce
+        request |= {"response_nonce": nonce, "error_detail": {"message": "BlackHoleCluster: not today"}}
+        await call.send(message(f"{DISCOVERY}.DiscoveryRequest", request).SerializeToString())
+        await call.receive()
+        status = await asyncio.to_thread(pilot.tool, "ps")
+    assert status.lines[1].split()[:3] == ["picky.default", "sidecar", "ERROR"]
+    wanted = "The proxy rejected Cluster BlackHoleCluster: BlackHoleCluster: not today"
+    until(lambda: wanted in pilot.kubectl.ok("describe pod picky"))
+
+
 async def test_the_page_explains_and_keeps_text_as_text(pilot, page):
     await page.goto(f"http://{pilot.addresses['monitoring']}/")
     assert "web.default.svc.cluster.local" in await page.inner_text("#services")
