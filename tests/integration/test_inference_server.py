@@ -95,7 +95,8 @@ async def test_frames_of_a_program_become_lines(models, tmp_path):
     camera = (sys.executable, "-c", "import array, os; os.write(1, array.array('f', range(6)))")
     results = put(tmp_path / "results", b"")
     async with serving(
-        model_repository=str(models), sources=(Source("m", camera, deadline_ms=60_000, results=str(results)),)
+        model_repository=str(models),
+        sources=(Source("m", camera, deadline_ms=60_000, results=str(results), restart="on-failure"),),
     ):
         await becomes(lambda: results.read_text().count("\n"), 3)
     lines = map(json.loads, results.read_text().splitlines())

@@ -61,7 +61,7 @@ MESH: Final = (
 INFERENCE: Final = (
     f"{_DEFINE} | inferenceservices.serving.kserve.io",
     f"{_READ} patch | serving.kserve.io | inferenceservices inferenceservices/status",
-    "get | core | persistentvolumeclaims persistentvolumes",
+    "get | core | persistentvolumeclaims persistentvolumes serviceaccounts",
     _EVENTS,
     _EGRESS_POLICY,
 )

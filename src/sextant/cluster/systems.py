@@ -20,6 +20,7 @@ CONSOLE_PORT = 7470
 CONTROL_PLANE = "control-plane"
 NODE = "node"
 API_BALANCER = "api-balancer"
+_CLUSTER_PREFIX = 15  # of the range in which the pod CIDRs of all nodes lie
 CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
 """The environment variable that tells a supervised process which system's sandbox to enter."""
 
@@ -190,7 +191,10 @@ def _registry(layout: Layout) -> list[str]:
 
 def _inference(layout: Layout) -> list[str]:
     volumes = f"--volumes-directory={layout.node / 'volumes'}"
-    return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033", volumes]
+    settings = load_settings(layout) or ClusterSettings()
+    prefix = _CLUSTER_PREFIX if settings.advertise_address else settings.pod_cidr.partition("/")[2]
+    pods = [f"--pod-address={settings.gateway}/{prefix}"] if settings.node else []
+    return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033", volumes, *pods]
 
 
 def _in_cluster(name: str, layout: Layout) -> list[str]:

@@ -5,12 +5,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from sextant.addons.inference.errors import DroppedError, InferenceError, UnknownModelError
+from sextant.addons.inference.errors import DroppedError, InferenceError, TimedOutError, UnknownModelError
 from sextant.addons.inference.model import Model
 from sextant.addons.inference.stats import ModelStats
 from sextant.addons.inference.tensors import Tensor
 from sextant.addons.inference.workers import WorkerPool
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 
 
 class Version(NamedTuple):
@@ -34,6 +34,8 @@ class Rollout:
     versions: list[Version]
     percent: int
     _credit: int = 0
+    timeout_seconds: float | None = None
+    """The time limit of a request, including its execution."""
 
     def next(self) -> Version:
         """Return the version for the next request. The split is exact over every 100 requests."""
@@ -58,12 +60,14 @@ class Catalogue:
         self.problems: dict[str, str] = {}
         """By model name, the error that keeps the model or its newest version from being served."""
 
-    def serve(self, name: str, models: Mapping[str, Model], percent: int = 100) -> None:
+    def serve(
+        self, name: str, models: Mapping[str, Model], percent: int = 100, timeout_seconds: float | None = None
+    ) -> None:
         kept = (
             {version.name: version.figures for version in self.rollouts[name].versions} if name in self.rollouts else {}
         )
         versions = [Version(key, model, kept.get(key) or ModelStats(self.clock)) for key, model in models.items()]
-        self.rollouts[name] = Rollout(versions, percent if len(versions) > 1 else 100)
+        self.rollouts[name] = Rollout(versions, percent if len(versions) > 1 else 100, timeout_seconds=timeout_seconds)
         self.problems.pop(name, None)
 
     def withdraw(self, name: str) -> None:
@@ -96,16 +100,24 @@ class Catalogue:
         *,
         arrival: float | None = None,
         max_wait: float = math.inf,
+        priority: int = 0,
+        timeout_seconds: float | None = None,
     ) -> Prediction:
         """Run a model version on the ``inputs`` tensors, and return the outputs named in ``outputs``.
 
         The request is dropped if it has not started within ``max_wait`` seconds of ``arrival``, a monotonic time that
-        defaults to now.
+        defaults to now, or has not ended within ``timeout_seconds``.
         """
         arrival = self.clock.monotonic() if arrival is None else arrival
         try:
             version.model.check(inputs, outputs)
-            results = await self.runners.run(version.model, inputs, outputs, arrival + max_wait)
+            async with timeout(self.clock, timeout_seconds):
+                results = await self.runners.run(
+                    version.model, inputs, outputs, arrival + max_wait, priority=priority, stats=version.figures
+                )
+        except TimeoutError:
+            version.figures.dropped += 1
+            raise TimedOutError(f"the request took more than {timeout_seconds:g} s") from None
         except DroppedError:
             version.figures.dropped += 1
             raise

@@ -1,9 +1,26 @@
 """The options of ``sextant run inference``, under Triton's names where Triton has them."""
 
 import os
-from typing import Annotated
+from ipaddress import IPv4Interface
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, field
+
+
+class Stage(Struct, frozen=True, forbid_unknown_fields=True):
+    """A WebAssembly module that gets a source's frames, calls models through wasi-nn, and gives the results."""
+
+    module: str
+    """A path, a URL or an OCI reference."""
+    image_policy: str = ""
+    """A file of image policies, one of which must accept the module."""
+    args: tuple[str, ...] = ()
+    models: tuple[str, ...] = ()
+    """The models that the module may call besides the source's own."""
+    instances: Annotated[int, Meta(ge=1, le=64)] = 1
+    timeout_seconds: Annotated[float, Meta(gt=0, le=3600)] = 5
+    """The time limit for one frame, including the models that the module calls."""
+    memory_bytes: Annotated[int, Meta(gt=0, le=4 << 30)] = 256 << 20
 
 
 class Source(Struct, frozen=True, forbid_unknown_fields=True):
@@ -20,6 +37,17 @@ class Source(Struct, frozen=True, forbid_unknown_fields=True):
     results: str = os.devnull
     results_max_bytes: Annotated[int, Meta(ge=0)] = 100 << 20
     """The size at which the results file is rotated to ``NAME.1``, replacing the previous one. 0 disables rotation."""
+    name: str = ""
+    """The source's name in logs and metrics; by default that of its model."""
+    restart: Literal["always", "on-failure"] = "always"
+    """``on-failure`` lets a program end for good with status 0, as when it reads a recording."""
+    silence_seconds: Annotated[float, Meta(ge=0, le=1e9)] = 15
+    """How long the program may go without a frame before it is restarted. 0 means no limit."""
+    wasm: Stage | None = None
+
+    def __post_init__(self) -> None:
+        if self.wasm and not self.shape:
+            raise ValueError("a source with a wasm stage needs a shape, such as [480, 640, 3]: that of a frame's bytes")
 
 
 class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
@@ -43,8 +71,12 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     tls_certificate: Annotated[str, Meta(description="Serve TLS with this certificate file.")] = ""
     tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
     tls_client_ca: Annotated[str, Meta(description="Require client certificates signed by this CA.")] = ""
-    runners: Annotated[int, Meta(description="The number of inference threads; one per CPU by default.", ge=0)] = 0
-    max_queue: Annotated[int, Meta(description="The maximum number of queued requests; 256 by default.", ge=0)] = 256
+    runners: Annotated[
+        int, Meta(description="The default number of concurrent executions of a model; one per CPU.", ge=0)
+    ] = 0
+    max_queue: Annotated[
+        int, Meta(description="The maximum number of queued requests of a model; 256 by default.", ge=0)
+    ] = 256
     max_request_bytes: Annotated[int, Meta(description="The maximum request size; 64 MiB by default.", gt=0)] = 64 << 20
     kubeconfig: Annotated[str, Meta(description="Also serve the InferenceServices of this cluster.")] = ""
     image_policy: Annotated[str, Meta(description="A file of ClusterImagePolicies that their models must pass.")] = ""
@@ -52,7 +84,29 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     """By model, the percentage of requests that its newest version gets."""
     sources: tuple[Source, ...] = ()
     volumes_directory: Annotated[str, Meta(description="Where the node keeps the volumes that it provisions.")] = ""
+    default_max_batch_size: Annotated[
+        int,
+        Meta(
+            description="Batch dynamically up to this size where config.pbtxt is silent; 0 by default.",
+            ge=0,
+            lt=1 << 31,
+        ),
+    ] = 0
+    execution_provider: Annotated[
+        tuple[str, ...], Meta(description="An execution provider of onnxruntime to prefer to the CPU.")
+    ] = ()
+    provider_options: dict[str, dict[str, str]] = field(default_factory=dict)
+    """By execution provider, its options."""
+    pod_address: Annotated[
+        str, Meta(description="Also serve pods, and only pods, at this ADDRESS/PREFIX of the pod network.")
+    ] = ""
+    serve_pods: Annotated[bool, Meta(description="Whether --pod-address applies; true by default.")] = True
 
     def __post_init__(self) -> None:
         if (self.tls_certificate or self.tls_key or self.tls_client_ca) and not (self.tls_certificate and self.tls_key):
             raise ValueError("TLS needs both tls_certificate and tls_key")
+        if self.pod_address:
+            try:
+                IPv4Interface(self.pod_address)
+            except ValueError as error:
+                raise ValueError(f"pod_address is not of the form 10.88.0.1/15: {error}") from error

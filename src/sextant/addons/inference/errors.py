@@ -18,3 +18,9 @@ class DroppedError(InferenceError):
     """The request was dropped because the queue was full or its deadline passed."""
 
     http_status, grpc_status = 503, Status.UNAVAILABLE
+
+
+class TimedOutError(DroppedError):
+    """The request was not answered within its InferenceService's ``timeout``."""
+
+    http_status, grpc_status = 504, Status.DEADLINE_EXCEEDED

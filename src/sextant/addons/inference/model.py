@@ -1,83 +1,91 @@
-"""One loaded and warmed-up version of a model. This is the only module that uses onnxruntime."""
+"""One loaded and warmed-up version of a model."""
 
+import json
 import logging
 import math
-import os
 from collections.abc import Mapping, Sequence
-from functools import cache
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
 
+from sextant.addons.inference import modelconfig
 from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.tensors import DTYPES, Tensor, TensorType
-from sextant.foundation.extras import import_extra
+from sextant.addons.inference.messages import message
+from sextant.addons.inference.modelconfig import FILE_NAME, PLATFORM, Reshape, file_in
+from sextant.addons.inference.session import DEFAULT_BACKEND, Backend, load_library, open_session
+from sextant.addons.inference.tensors import DTYPES, Tensor, TensorType, from_raw
 
-PLATFORM = "onnxruntime_onnx"
+__all__ = ["PLATFORM", "WARM_UP_ELEMENTS", "Model", "load_library", "open_session"]
+
 WARM_UP_ELEMENTS = 1 << 26
+MAX_WARM_UP_RUNS = 1000
 _DATATYPES = {"float16": "FP16", "float": "FP32", "double": "FP64", "string": "BYTES"}
-_FATAL = 4
 
 logger = logging.getLogger("sextant.inference")
 
 
-@cache
-def load_library() -> Any:
-    os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # read at import: it would report its use to its makers
-    library = import_extra("onnxruntime", "inference")
-    library.disable_telemetry_events()
-    return library
-
-
-def open_session(source: Path | bytes) -> Any:
-    """Return a single-threaded ONNX session. On CPUs, several concurrent calls beat one multi-threaded call."""
-    if isinstance(source, bytes):
-        # onnxruntime looks for external data beside the model, or for a model in memory in the working directory.
-        with TemporaryDirectory(prefix="sextant-model-") as empty:
-            file = Path(empty, "model.ort" if source[4:8] == b"ORTM" else "model.onnx")
-            file.write_bytes(source)
-            return open_session(file)
-    try:
-        source.open("rb").close()  # onnxruntime would report only the error's number
-    except OSError as error:
-        raise InferenceError(f"cannot load the model: {source}: {error.strerror}") from error
-    library = load_library()
-    options = library.SessionOptions()
-    options.intra_op_num_threads = options.inter_op_num_threads = 1
-    options.log_severity_level = _FATAL
-    try:
-        return library.InferenceSession(source, options, providers=["CPUExecutionProvider"])
-    except Exception as error:  # its errors have no common base
-        raise InferenceError(f"cannot load the model: {error}") from error
-
-
 class Model:
-    """A loaded model. The constructor blocks for a warm-up run, and ``run`` is thread-safe."""
+    """A loaded model. The constructor blocks for a warm-up run, and ``run`` is thread-safe.
 
-    def __init__(self, source: Path | bytes) -> None:
-        self._session = open_session(source)
-        self.inputs = {tensor.name: _declared(tensor) for tensor in self._session.get_inputs()}
+    ``config`` is its ``ModelConfig`` message, and ``folder`` the directory of the files that this names.
+    """
+
+    def __init__(
+        self, source: Path | bytes, config: Any = None, folder: Path = Path(), backend: Backend = DEFAULT_BACKEND
+    ) -> None:
+        self._session = open_session(source, config, backend)
+        inputs = {tensor.name: _declared(tensor) for tensor in self._session.get_inputs()}
         # the protocol has no form for sequences and maps, which classifiers give beside their tensors
-        self.outputs = {
+        outputs = {
             tensor.name: _declared(tensor) for tensor in self._session.get_outputs() if tensor.type.startswith("tensor")
         }
-        if not self.outputs:
+        if not outputs:
             raise InferenceError("cannot load the model: none of its outputs is a tensor")
-        self._warm_up()
+        config = message("ModelConfig")() if config is None else config
+        self.config = modelconfig.completed(config, inputs, outputs, backend.default_max_batch_size)
+        self.max_batch_size: int = self.config.max_batch_size
+        self.scheduling = modelconfig.scheduling(self.config)
+        self.providers: list[str] = self._session.get_providers()
+        self.inputs, self._input_reshapes = self._configured(self.config.input, inputs)
+        self.outputs, self._output_reshapes = self._configured(self.config.output, outputs)
+        self.labels = {
+            output.name: _lines(file_in(folder, output.label_filename))
+            for output in self.config.output
+            if output.label_filename
+        }
+        if not self.config.model_warmup:
+            self._warm_up()
+        self._run_samples(folder)
+
+    def _configured(
+        self, tensors: Sequence[Any], actual: Mapping[str, TensorType]
+    ) -> tuple[dict[str, TensorType], dict[str, Reshape]]:
+        found = [modelconfig.declared(self.config, tensor, actual[tensor.name].datatype) for tensor in tensors]
+        return {one.name: one for one, _ in found}, {one.name: reshape for one, reshape in found if reshape}
 
     def _warm_up(self) -> None:
         if sum(abs(math.prod(tensor.shape)) for tensor in self.inputs.values()) > WARM_UP_ELEMENTS:
             return
-        zeros = {
-            name: np.full([abs(size) for size in shape], "" if datatype == "BYTES" else 0, DTYPES[datatype])
-            for name, datatype, shape in self.inputs.values()
-        }
+        zeros = {name: _zeros(one._replace(shape=tuple(map(abs, one.shape)))) for name, one in self.inputs.items()}
         try:
             self.run(zeros)
         except InferenceError as error:
             logger.info("a model does not take the smallest input of zeros and stays cold: %s", error)
+
+    def _run_samples(self, folder: Path) -> None:
+        """Run the samples of ``model_warmup``. As in Triton, the model is not served if one fails."""
+        if sum(sample.count or 1 for sample in self.config.model_warmup) > MAX_WARM_UP_RUNS:
+            raise InferenceError(f"{FILE_NAME}: model_warmup has more than {MAX_WARM_UP_RUNS} runs")
+        for sample in self.config.model_warmup:
+            try:
+                batch = (sample.batch_size or 1,) if self.max_batch_size else ()
+                inputs = {name: _sample(name, given, batch, folder) for name, given in sample.inputs.items()}
+                self.check(inputs, ())
+                for _ in range(sample.count or 1):
+                    self.run(inputs)
+            except InferenceError as error:
+                raise InferenceError(f"{FILE_NAME}: model_warmup {sample.name!r:.80}: {error}") from error
 
     def check(self, inputs: Mapping[str, Tensor], outputs: Sequence[str]) -> None:
         """Reject inputs and outputs that do not match the model, naming the tensor."""
@@ -91,13 +99,61 @@ class Model:
                 raise given.refusal(f"expected datatype {wanted.datatype}, got {given.datatype}")
             if not _fits(wanted.shape, given.shape):
                 raise given.refusal(f"expected shape {list(wanted.shape)}, got {list(given.shape)}")
+        if self.max_batch_size:
+            sizes = {name: len(tensor) for name, tensor in inputs.items()}
+            if len(set(sizes.values())) > 1:
+                raise InferenceError(f"the inputs have different batch sizes: {sizes}")
+            if (size := self.batch_size(inputs)) > self.max_batch_size:
+                raise InferenceError(f"inference request batch-size must be <= {self.max_batch_size}, got {size}")
+
+    def batch_size(self, inputs: Mapping[str, Tensor]) -> int:
+        """Return the number of inferences in a checked request: 1 unless the model has a ``max_batch_size``."""
+        return next(map(len, inputs.values()), 1) if self.max_batch_size else 1
 
     def run(self, inputs: Mapping[str, Tensor], outputs: Sequence[str] = ()) -> dict[str, Tensor]:
         names = list(dict.fromkeys(outputs or self.outputs))
         try:
-            return dict(zip(names, self._session.run(names, inputs), strict=True))
+            feed = dict(inputs)
+            for name, reshape in self._input_reshapes.items():
+                feed[name] = feed[name].reshape(reshape.inward(feed[name].shape))
+            results = dict(zip(names, self._session.run(names, feed), strict=True))
+            for name in self._output_reshapes.keys() & results.keys():
+                results[name] = results[name].reshape(self._output_reshapes[name].outward(results[name].shape))
         except Exception as error:
             raise InferenceError(f"the model failed: {error}") from error
+        return results
+
+
+def _zeros(declared: TensorType) -> Tensor:
+    return np.full(declared.shape, "" if declared.datatype == "BYTES" else 0, DTYPES[declared.datatype])
+
+
+def _sample(name: str, given: Any, batch: tuple[int, ...], folder: Path) -> Tensor:
+    """Build one input of a warm-up sample, repeated along the ``batch`` dimension if there is one."""
+    enum = given.DESCRIPTOR.fields_by_name["data_type"].enum_type.values_by_number.get(given.data_type)
+    datatype = enum.name.removeprefix("TYPE_").replace("STRING", "BYTES") if enum else str(given.data_type)
+    declared = TensorType(name, datatype, tuple(given.dims))
+    dtype, count = declared.layout()
+    if count * math.prod(batch) > WARM_UP_ELEMENTS:
+        raise declared.refusal(f"it has more than {WARM_UP_ELEMENTS} elements")
+    if given.input_data_file:
+        tensor = from_raw(declared, _read(file_in(folder, f"warmup/{given.input_data_file}")))
+    elif given.HasField("random_data") and dtype.kind != "O":
+        tensor = np.random.default_rng(0).uniform(0, 2, declared.shape).astype(dtype)
+    else:
+        tensor = _zeros(declared)
+    return np.broadcast_to(tensor, (*batch, *declared.shape)).copy()
+
+
+def _read(file: Path) -> bytes:
+    if not file.is_file() or file.stat().st_size > WARM_UP_ELEMENTS:
+        raise InferenceError(f"{FILE_NAME}: {file} is not a file of at most {WARM_UP_ELEMENTS} bytes")
+    return file.read_bytes()
+
+
+def _lines(file: Path) -> list[str]:
+    data = _read(file)
+    return data.decode(json.detect_encoding(data), "replace").replace("\r\n", "\n").split("\n")
 
 
 def _fits(wanted: tuple[int, ...], given: tuple[int, ...]) -> bool:

@@ -2,19 +2,31 @@
 
 import asyncio
 import contextlib
+import itertools
+import logging
 import os
 import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import orjson
 
 from sextant.addons.inference.catalogue import Catalogue, Prediction
 from sextant.addons.inference.config import Source
 from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.frames import FrameQueue
+from sextant.addons.inference.frames import FramePipeline, FrameQueue
+from sextant.addons.inference.stage import StageQueue
+from sextant.addons.inference.stats import SourceStats
 from sextant.addons.inference.tensors import TensorType, from_raw
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import timeout
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.wasm.guest import Module
+
+RESTART_SECONDS, MAX_RESTART_SECONDS = 0.5, 30.0
+
+logger = logging.getLogger("sextant.inference")
 
 
 class ResultsFile:
@@ -42,41 +54,92 @@ class ResultsFile:
         self._file.close()
 
 
-async def run_source(source: Source, catalogue: Catalogue) -> None:
-    """Run a video source's program and feed its frames to the model until it exits.
+class SilenceError(InferenceError):
+    """A source's program gave no frame within its ``silence_seconds``."""
 
-    Raise if it fails or its output ends in the middle of a frame.
+
+async def keep_source_running(
+    source: Source, catalogue: Catalogue, stats: SourceStats, module: Module | None = None
+) -> None:
+    """Run a source's program again whenever it ends or falls silent. The pause grows while it gives no frames."""
+    backoff = Backoff(RESTART_SECONDS, MAX_RESTART_SECONDS)
+    while True:
+        frames = stats.frames
+        reason, cause = "ended", f"{source.command[0]} ended"
+        try:
+            await run_source(source, catalogue, stats, module)
+        except* (SextantError, OSError) as errors:
+            reason, cause = "silent" if errors.subgroup(SilenceError) else "failed", one_sentence(errors)
+        stats.is_up = False
+        if reason == "ended" and source.restart == "on-failure":
+            logger.info("source %s: %s after %d frames", stats.name, cause, stats.frames)
+            return
+        if stats.frames > frames and reason != "failed":
+            backoff.reset()
+        stats.restarts[reason] += 1
+        stats.problem, pause = cause, backoff.next()
+        logger.warning("source %s: %s; restarting in %.1f s", stats.name, cause, pause)
+        await catalogue.clock.sleep(pause)
+
+
+async def run_source(
+    source: Source, catalogue: Catalogue, stats: SourceStats | None = None, module: Module | None = None
+) -> None:
+    """Run a video source's program and feed its frames to the model, or to its stage's ``module``, until it exits.
+
+    Raise if it fails, falls silent, or its output ends in the middle of a frame.
     """
+    stats = stats or SourceStats(source.name or source.model)
     declared = frame_type(source, catalogue)
     dtype, count = declared.layout()
-    size = count * dtype.itemsize
+    size, clock, silence = count * dtype.itemsize, catalogue.clock, source.silence_seconds or None
     with contextlib.closing(ResultsFile(Path(source.results), source.results_max_bytes)) as results:
-
-        def deliver(number: int, prediction: Prediction) -> None:
-            outputs = {name: tensor.tolist() for name, tensor in prediction.outputs.items()}
-            line = {"frame": number, "time": catalogue.clock.now(), "version": prediction.version, "outputs": outputs}
-            results.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
-
-        frames = FrameQueue(
-            catalogue, source.model, deliver, size=source.queue, deadline_seconds=source.deadline_ms / 1000
-        )
+        frames = _pipeline(source, catalogue, results, stats, module)
+        frames.numbers = itertools.count(stats.frames)
         async with _running(source.command, size) as process, asyncio.TaskGroup() as group:
             assert process.stdout is not None
-            worker = group.create_task(frames.run())
+            worker, code, left = group.create_task(frames.run()), None, 0
             try:
-                while True:
-                    frames.offer({declared.name: from_raw(declared, await process.stdout.readexactly(size))})
-            except asyncio.IncompleteReadError as end:
-                left = len(end.partial)
+                while code is None:
+                    async with timeout(clock, silence):
+                        try:
+                            data = await process.stdout.readexactly(size)
+                        except asyncio.IncompleteReadError as end:
+                            left, code = len(end.partial), await process.wait()
+                            continue
+                    frames.offer({declared.name: from_raw(declared, data)})
+                    stats.frames += 1
+                    stats.is_up, stats.problem, stats.last_frame = True, "", clock.now()
+            except TimeoutError:
+                stats.is_up = False
             await frames.drain()
             worker.cancel()
-            code = await process.wait()
+    if code is None:
+        raise SilenceError(f"{source.command[0]} gave no frame for {silence:g} s")
     if code or left:
         raise InferenceError(f"{source.command[0]} ended with code {code}, {left} bytes into a frame of {size}")
 
 
+def _pipeline(
+    source: Source, catalogue: Catalogue, results: ResultsFile, stats: SourceStats, module: Module | None
+) -> FramePipeline[Any]:
+    def write(number: int, version: str, **fields: object) -> None:
+        line = {"frame": number, "time": catalogue.clock.now(), "version": version, **fields}
+        results.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
+
+    def deliver(number: int, prediction: Prediction) -> None:
+        if source.results != os.devnull:
+            write(number, prediction.version, outputs={name: one.tolist() for name, one in prediction.outputs.items()})
+
+    if module is not None:
+        return StageQueue(catalogue, source, module, lambda n, one: write(n, one.version, result=one.value), stats)
+    return FrameQueue(catalogue, source.model, deliver, size=source.queue, deadline_seconds=source.deadline_ms / 1000)
+
+
 def frame_type(source: Source, catalogue: Catalogue) -> TensorType:
     declared, *others = catalogue.find(source.model).model.inputs.values()
+    if source.wasm:
+        return TensorType("frame", "UINT8", source.shape)
     if others or declared.datatype == "BYTES":
         raise InferenceError(f"model {source.model} cannot take frames: it must have one input, of numbers")
     if not source.shape and -1 in declared.shape[1:]:
@@ -94,6 +157,6 @@ async def _running(command: tuple[str, ...], frame_bytes: int) -> AsyncIterator[
         yield process
     finally:
         with contextlib.suppress(ProcessLookupError):
-            if process.returncode is None:
+            if process.returncode is None or not (process.stdout and process.stdout.at_eof()):
                 os.killpg(process.pid, signal.SIGKILL)
         await process.communicate()

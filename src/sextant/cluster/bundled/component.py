@@ -11,8 +11,9 @@ from sextant.client.endpoint import client_for
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
 from sextant.cluster.bundled.ingress import IngressInstaller
+from sextant.cluster.bundled.model_access import grant_model_access
 from sextant.cluster.bundled.monitor_access import grant_monitor_access
-from sextant.cluster.bundled.services import COLLECTOR, ISTIOD, SystemService
+from sextant.cluster.bundled.services import COLLECTOR, INFERENCE, ISTIOD, SystemService
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.registry import Deps, Factory
@@ -34,6 +35,8 @@ class BundledConfig:
     """The address at which pods reach this machine, if there may be other control planes; else empty."""
     has_metrics: bool = False
     """Whether to let the metrics server read the Secrets that monitors name."""
+    inference_address: str = ""
+    """The address at which pods reach the inference server; empty if this machine has none."""
 
 
 class BundledObjects:
@@ -52,17 +55,21 @@ class BundledObjects:
         """Create the built-in objects in the background, so that a webhook or full disk cannot block startup."""
         client, config = self._client, self._config
         jobs: dict[str, _Job] = {} if config.shared_address else {"ingress": self._install_ingress}
+        addresses = ((COLLECTOR, config.collector_address), (INFERENCE, config.inference_address))
         if config.shared_address:
             await self._campaign(host, _INGRESS_LEASE, partial(self._persist, "ingress", self._install_ingress))
-            for service, is_served in ((COLLECTOR, bool(config.collector_address)), (ISTIOD, config.has_mesh)):
+            for service, is_served in (*addresses, (ISTIOD, config.has_mesh)):
                 if is_served:
                     await self._campaign(host, service.lease, partial(self._lead, service))
                 else:
                     jobs[service.name] = partial(service.withdraw, client, config.shared_address)
-        elif config.collector_address:
-            jobs[COLLECTOR.name] = partial(COLLECTOR.point_at, client, config.collector_address)
         else:
-            jobs[COLLECTOR.name] = partial(COLLECTOR.delete, client)
+            for service, address in addresses:
+                jobs[service.name] = (
+                    partial(service.point_at, client, address) if address else partial(service.delete, client)
+                )
+        if config.inference_address:
+            jobs["model access"] = partial(grant_model_access, client)
         if config.has_metrics:
             jobs["monitor access"] = partial(grant_monitor_access, client)
         for name, job in jobs.items():

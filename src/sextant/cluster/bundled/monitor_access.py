@@ -8,15 +8,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from sextant.apimachinery import meta
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Runner
-from sextant.client.lookup import find
 from sextant.client.monitoring import POD_MONITORS, SERVICE_MONITORS
-from sextant.client.resources import ROLEBINDINGS, ROLES
 from sextant.client.rest import RestClient
-from sextant.cluster.bundled.objects import MANAGED_BY
-from sextant.foundation.jsonio import JSONObject
+from sextant.cluster.bundled.access import grant_reads
 
 _USER: Final = "system:sextant:metrics"
 
@@ -33,25 +29,8 @@ async def grant_monitor_access(client: RestClient) -> None:
 
 
 async def _sync(client: RestClient, informer: SharedInformer, key: str) -> None:
-    if (monitor := informer.store.get(key)) is None:
-        return
-    name, namespace = f"{_USER}:{meta.uid(monitor)}", meta.namespace(monitor)
-    rules = [
-        {"verbs": ["get"], "apiGroups": [""], "resources": [plural], "resourceNames": [referenced]}
-        for plural, referenced in sorted(set(_references(monitor.get("spec"))))
-    ]
-    if not rules and await find(client, ROLES, name, namespace) is None:
-        return
-    owner = {field: monitor[field] for field in ("apiVersion", "kind")}
-    owner |= {"name": meta.name(monitor), "uid": meta.uid(monitor)}
-    metadata = {"name": name, "namespace": namespace, "labels": MANAGED_BY, "ownerReferences": [owner]}
-    binding: JSONObject = {
-        "roleRef": {"apiGroup": ROLES.group, "kind": ROLES.kind, "name": name},
-        "subjects": [{"apiGroup": ROLES.group, "kind": "User", "name": _USER}],
-    }
-    for resource, fields in ((ROLES, {"rules": rules}), (ROLEBINDINGS, binding)):
-        wanted = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **fields}
-        await client.apply(resource, wanted, field_manager="monitor-access", force=True)
+    if (monitor := informer.store.get(key)) is not None:
+        await grant_reads(client, _USER, monitor, _references(monitor.get("spec")), "monitor-access")
 
 
 def _references(value: object, field: str = "") -> Iterator[tuple[str, str]]:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from sextant.addons.inference.pods import SERVICE_NAME
 from sextant.addons.instrumentation.admission import COLLECTOR_NAMESPACE, COLLECTOR_SERVICE
 from sextant.client.lookup import find
 from sextant.client.resources import ENDPOINTSLICES, SERVICES
@@ -58,6 +59,13 @@ COLLECTOR = SystemService(
     (
         {"name": "grpc-otlp", "port": 4317, "protocol": "TCP", "appProtocol": "grpc"},
         {"name": "http-otlp", "port": 4318, "protocol": "TCP", "appProtocol": "http"},
+    ),
+)
+INFERENCE = SystemService(
+    SERVICE_NAME,
+    (
+        {"name": "http", "port": 8008, "protocol": "TCP", "appProtocol": "http"},
+        {"name": "grpc", "port": 8033, "protocol": "TCP", "appProtocol": "grpc"},
     ),
 )
 ISTIOD = SystemService("istiod", ({"name": "tls-xds", "port": 15012, "protocol": "TCP"},))

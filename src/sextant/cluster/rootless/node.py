@@ -38,7 +38,7 @@ from sextant.runtime.net.netns import open_socket
 from sextant.wire.http.accept import IP_FREEBIND
 
 _ENTER = Path(__file__).with_name("enter.py")
-_PORTS_FOR_PODS = (("telemetry", 4317), ("telemetry", 4318), ("mesh", 15012))
+_PORTS_FOR_PODS = (("telemetry", 4317), ("telemetry", 4318), ("mesh", 15012), ("inference", 8008), ("inference", 8033))
 _REGISTRY_PORTS = (("registry", 5000), ("mesh", 15014))  # the mesh serves the image of its proxies
 _MAKING_SECONDS = 30.0
 # Containers get their own time to end; what is left then is killed.

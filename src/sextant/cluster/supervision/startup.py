@@ -34,10 +34,13 @@ from sextant.foundation.tracing import ENDPOINT_VARIABLE
 from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
 from sextant.wire.web.assets import PAGES_VARIABLE
 
-_COLLECTOR_NAMES = ",".join(f"otel-collector.kube-system{suffix}" for suffix in ("", ".svc", ".svc.cluster.local"))
-"""The ``Host`` header values of pods' requests to the Collector.
+_SERVICE_NAMES = {
+    system: ",".join(f"{service}.kube-system{suffix}" for suffix in ("", ".svc", ".svc.cluster.local"))
+    for system, service in (("telemetry", "otel-collector"), ("inference", "inference"))
+}
+"""By system, the ``Host`` header values of pods' requests to it.
 
-A rootless node forwards those requests to the Collector's loopback port.
+A rootless node forwards those requests to the system's loopback port.
 """
 
 CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
@@ -145,8 +148,9 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
     }
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
     shared = traced | {PAGES_VARIABLE: ",".join(f"{name}={url}" for name, url in web_pages(settings).items())}
-    hosts = f"{_COLLECTOR_NAMES},{os.environ.get(ALLOWED_HOSTS_VARIABLE, '')}"
-    own_environment = {"telemetry": {ALLOWED_HOSTS_VARIABLE: hosts}} if os.geteuid() else {}
+    allowed = os.environ.get(ALLOWED_HOSTS_VARIABLE, "")
+    hosts = {system: {ALLOWED_HOSTS_VARIABLE: f"{names},{allowed}"} for system, names in _SERVICE_NAMES.items()}
+    own_environment = hosts if os.geteuid() else {}
     prerequisites = {ETCD, CONTROL_PLANE, API_BALANCER}.union(*(system.after for system in chosen(settings)))
     return [
         ProcessSpec(

@@ -74,7 +74,8 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
     running = {system.name for system in chosen(settings)}
     collector = settings.gateway if "telemetry" in running else ""
     shared = settings.gateway if settings.is_shared else ""
-    return {"bundled-objects": BundledConfig(collector, "mesh" in running, shared, "metrics" in running)}
+    inference = settings.gateway if "inference" in running else ""
+    return {"bundled-objects": BundledConfig(collector, "mesh" in running, shared, "metrics" in running, inference)}
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:

@@ -3,16 +3,19 @@
 from functools import partial
 from pathlib import Path
 
+import msgspec
+from msgspec.structs import replace
+
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.kserve.kind import InferenceService, Revision, Status
-from sextant.addons.inference.kserve.storage import load_model
-from sextant.addons.inference.model import Model
+from sextant.addons.inference.kserve.kind import PLACEMENT, Address, InferenceService, Revision, Status
+from sextant.addons.inference.kserve.pullsecrets import read_secrets
+from sextant.addons.inference.kserve.storage import REGISTRY_SCHEMES, Fetched, Storage
+from sextant.addons.inference.session import DEFAULT_BACKEND, Backend
 from sextant.client.controller import Context, Operator
 from sextant.client.egress import egress_policy
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
-from sextant.wire.egress import EgressPolicy
 
 
 def model_name(service: InferenceService) -> str:
@@ -25,14 +28,24 @@ class InferenceServiceController:
     """Reconciles InferenceServices. A revision gets traffic only once it is loaded and warmed up."""
 
     def __init__(
-        self, client: RestClient, catalogue: Catalogue, url: str, image_policy: str, volumes_directory: str = ""
+        self,
+        client: RestClient,
+        catalogue: Catalogue,
+        url: str,
+        image_policy: str,
+        volumes_directory: str = "",
+        *,
+        backend: Backend = DEFAULT_BACKEND,
+        pod_url: str = "",
     ) -> None:
+        self._backend = backend
+        self._pod_url = pod_url
         self._client = client
         self._catalogue = catalogue
         self._url = url
         self._image_policy = image_policy
         self._volumes = Path(volumes_directory) if volumes_directory else None
-        self._loaded: dict[str, dict[Revision, Model]] = {}
+        self._loaded: dict[str, dict[tuple[int, str], Fetched]] = {}
         self.operator = Operator("sextant-inference", client)
         register = self.operator.reconciler(
             InferenceService, concurrency=2, finalizer="serving.kserve.io/model", cleanup=self._withdraw
@@ -44,6 +57,8 @@ class InferenceServiceController:
         predictor, name = service.spec.predictor, model_name(service)
         spec = predictor.model or predictor.onnx or predictor.triton
         assert spec is not None, "the definition's rule asks for one"
+        if ignored := [field for field in PLACEMENT if msgspec.to_builtins(predictor)[field]]:
+            ctx.event("Warning", "FieldIgnored", f"{', '.join(ignored)}: no effect, as models do not run in pods")
         known = [revision for revision in (status.latest_rolled_out, status.latest_ready) if revision]
         fresh = Revision(service.metadata["generation"], spec.storage_uri)
         latest = next((revision for revision in known if revision.storage_uri == spec.storage_uri), fresh)
@@ -51,34 +66,58 @@ class InferenceServiceController:
         if percent is None or status.latest_rolled_out in (None, latest):
             percent = 100
         stable = status.latest_rolled_out if status.latest_rolled_out and percent < 100 else latest
-        egress = egress_policy(self._client, service.metadata, partial(ctx.event, "Warning"))
         try:
-            await self._serve(service, [stable, latest], percent, egress)
+            stable, latest = await self._serve(service, ctx, [stable, latest], percent)
         except (SextantError, OSError) as error:
             ctx.conditions.set("Ready", False, "ModelLoadFailed", str(error))
             if known and name not in self._loaded:
-                await self._serve(service, known, status.latest_percent or 0, egress)
+                await self._serve(service, ctx, known, status.latest_percent or 0)
             raise
         status.latest_rolled_out, status.latest_ready, status.latest_percent = stable, latest, percent
         status.url = f"{self._url}/v2/models/{name}"
+        status.address = Address(f"{self._pod_url}/v2/models/{name}") if self._pod_url else None
         ctx.conditions.set("Ready", True, "Loaded", f"version {latest.version} has {percent}% of the traffic")
 
     async def _serve(
-        self, service: InferenceService, revisions: list[Revision], percent: int, egress: EgressPolicy
-    ) -> None:
+        self, service: InferenceService, ctx: Context[InferenceService], revisions: list[Revision], percent: int
+    ) -> list[Revision]:
+        """Load the revisions that are not loaded yet, route the traffic to them, and return them with their digests."""
         name = model_name(service)
         if name in self._catalogue.rollouts and name not in self._loaded:
             raise InferenceError(f"the model repository has a model named {name} already")
-        loaded = self._loaded.get(name, {})
-        self._loaded[name] = models = {
-            revision: loaded.get(revision)
-            or await load_model(
-                revision.storage_uri, self._client, service.namespace, self._image_policy, egress, volumes=self._volumes
+        loaded, models = self._loaded.get(name, {}), {}
+        for revision in dict.fromkeys(revisions):
+            found = loaded.get((revision.version, revision.storage_uri))
+            if found is None or (_is_artifact(revision) and revision.digest not in ("", found.digest)):
+                found = await self._load(service, ctx, revision)
+            models[revision.version, revision.storage_uri] = found
+        self._loaded[name] = models
+        versions = {str(version): found.model for (version, _), found in models.items()}
+        self._catalogue.serve(name, versions, percent, service.spec.predictor.timeout or None)
+        return [replace(one, digest=one.digest or models[one.version, one.storage_uri].digest) for one in revisions]
+
+    async def _load(self, service: InferenceService, ctx: Context[InferenceService], revision: Revision) -> Fetched:
+        egress = egress_policy(self._client, service.metadata, partial(ctx.event, "Warning"))
+        storage = Storage(self._client, service.namespace, self._image_policy, egress, self._volumes, self._backend)
+        stored = {"metadata": service.metadata, "spec": msgspec.to_builtins(service.spec)}
+        secrets, problems = await read_secrets(self._client, stored) if _is_artifact(revision) else ([], [])
+        try:
+            fetched = await storage.load(revision.storage_uri, revision.digest, secrets)
+        except SextantError as error:
+            if not problems:
+                raise
+            raise InferenceError("; ".join([str(error), *problems])) from error
+        if revision.digest not in ("", fetched.digest):
+            changed = (
+                f"{revision.storage_uri} is now {fetched.digest}; version {revision.version} was {revision.digest}"
             )
-            for revision in dict.fromkeys(revisions)
-        }
-        self._catalogue.serve(name, {str(one.version): model for one, model in models.items()}, percent)
+            ctx.event("Warning", "ModelChanged", changed)
+        return fetched
 
     async def _withdraw(self, service: InferenceService, _ctx: Context[InferenceService]) -> None:
         if self._loaded.pop(model_name(service), None):
             self._catalogue.withdraw(model_name(service))
+
+
+def _is_artifact(revision: Revision) -> bool:
+    return revision.storage_uri.lower().startswith(REGISTRY_SCHEMES)

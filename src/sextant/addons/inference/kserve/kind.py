@@ -8,6 +8,9 @@ from sextant.client.controller import CustomResource, cel, crd
 
 _ONE_RUNTIME = Meta(description="Has no effect: there is one runtime.")
 _ONE_PROCESS = Meta(description="Has no effect: models share one process.")
+_NAME = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$"
+PLACEMENT = ("nodeSelector", "affinity", "tolerations")
+"""The predictor's fields that would place its pods."""
 
 
 class ModelFormat(Struct):
@@ -26,6 +29,10 @@ class ModelSpec(Struct, rename="camel"):
     resources: Annotated[dict[str, Any], _ONE_PROCESS] | None = None
 
 
+class SecretReference(Struct):
+    name: Annotated[str, Meta(max_length=253, pattern=_NAME)]
+
+
 class Predictor(Struct, rename="camel"):
     model: ModelSpec | None = None
     onnx: ModelSpec | None = None
@@ -37,15 +44,34 @@ class Predictor(Struct, rename="camel"):
     canary_traffic_percent: (
         Annotated[int, Meta(ge=0, le=100, description="The share of the newest revision.")] | None
     ) = None
+    service_account_name: (
+        Annotated[str, Meta(max_length=253, pattern=_NAME, description="Its pull secrets apply if none are listed.")]
+        | None
+    ) = None
+    image_pull_secrets: (
+        Annotated[list[SecretReference], Meta(max_length=64, description="Logins for oci://.")] | None
+    ) = None
+    timeout: Annotated[int, Meta(ge=0, le=1 << 30, description="The time limit of a request, in seconds.")] | None = (
+        None
+    )
+    node_selector: Annotated[dict[str, str], _ONE_PROCESS] | None = None
+    affinity: Annotated[dict[str, Any], _ONE_PROCESS] | None = None
+    tolerations: Annotated[list[dict[str, Any]], _ONE_PROCESS] | None = None
 
 
 class Spec(Struct):
     predictor: Predictor
 
 
-class Revision(Struct, frozen=True, rename="camel"):
+class Revision(Struct, frozen=True, rename="camel", omit_defaults=True):
     version: int
     storage_uri: str
+    digest: str = ""
+    """The digest of the manifest or download when the revision was first loaded. Registries are asked for this."""
+
+
+class Address(Struct):
+    url: str
 
 
 class Status(Struct, rename="camel", omit_defaults=True):
@@ -54,6 +80,8 @@ class Status(Struct, rename="camel", omit_defaults=True):
     latest_rolled_out: Revision | None = None
     """The last revision that had all the traffic. It gets the traffic that a canary does not."""
     latest_percent: int | None = None
+    address: Address | None = None
+    """Where pods reach the model."""
 
 
 @crd(

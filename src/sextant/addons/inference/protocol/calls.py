@@ -1,24 +1,34 @@
 """The transport-independent implementation of the Open Inference Protocol's calls."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from sextant import __version__
 from sextant.addons.inference.catalogue import Catalogue, Prediction
+from sextant.addons.inference.classification import classify
 from sextant.addons.inference.errors import InferenceError, UnknownModelError
-from sextant.addons.inference.model import PLATFORM
+from sextant.addons.inference.modelconfig import PLATFORM
 from sextant.addons.inference.repository import Repository
-from sextant.addons.inference.tensors import Tensor, TensorType
+from sextant.addons.inference.stats import ModelStats
+from sextant.addons.inference.tensors import Tensor
 from sextant.foundation.jsonio import JSONObject
 
 SERVER = {
     "name": "sextant",
     "version": __version__,
-    "extensions": ["binary_tensor_data", "model_configuration", "model_repository", "statistics"],
+    "extensions": [
+        "binary_tensor_data",
+        "classification",
+        "model_configuration",
+        "model_repository",
+        "schedule_policy",
+        "statistics",
+    ],
 }
 MAX_TENSORS = 1024
-_UNSUPPORTED = frozenset({"classification", "shared_memory_region", "config"})
+_UNSUPPORTED = frozenset({"shared_memory_region", "config"})
 
 
 def check_parameters(names: Iterable[str]) -> None:
@@ -34,12 +44,34 @@ class Calls:
     clients_may_load: bool
 
     async def infer(
-        self, name: str, version: str, inputs: list[tuple[str, Tensor]], outputs: list[str], timeout_microseconds: int
+        self,
+        name: str,
+        version: str,
+        inputs: list[tuple[str, Tensor]],
+        outputs: list[str],
+        timeout_microseconds: int,
+        *,
+        priority: int = 0,
+        classes: Mapping[str, object] | None = None,
     ) -> Prediction:
+        """Run a model. ``classes`` has, by output, the number of classes to return in place of the tensor."""
         if len(by_name := dict(inputs)) != len(inputs):
             raise InferenceError(f"an input is given twice: {[key for key, _ in inputs]!r:.400}")
-        max_wait = timeout_microseconds / 1e6 or math.inf
-        return await self.catalogue.infer(self.catalogue.choose(name, version), by_name, outputs, max_wait=max_wait)
+        counts = {output: _class_count(output, count) for output, count in (classes or {}).items() if count}
+        chosen = self.catalogue.choose(name, version)
+        prediction = await self.catalogue.infer(
+            chosen,
+            by_name,
+            outputs,
+            max_wait=timeout_microseconds / 1e6 or math.inf,
+            priority=priority,
+            timeout_seconds=self.catalogue.rollouts[name].timeout_seconds,
+        )
+        model, results = chosen.model, prediction.outputs
+        for output, count in counts.items():
+            labels = model.labels.get(output, ())
+            results[output] = classify(output, results[output], count, labels, is_batched=model.max_batch_size > 0)
+        return prediction
 
     def are_all_ready(self) -> bool:
         """Whether all models are ready. A model counts as ready if an earlier version is still served."""
@@ -62,30 +94,14 @@ class Calls:
         }
 
     def config(self, name: str, version: str) -> JSONObject:
-        model = self.catalogue.find(name, version).model
-        return {
-            "name": name,
-            "platform": PLATFORM,
-            "backend": "onnxruntime",
-            "max_batch_size": 0,
-            "input": [_configured(tensor) for tensor in model.inputs.values()],
-            "output": [_configured(output) for output in model.outputs.values()],
-        }
+        """Return a model's completed configuration."""
+        return {"max_batch_size": 0, **_fields(self.catalogue.find(name, version).model.config), "name": name}
 
     def statistics(self, name: str, version: str) -> JSONObject:
         if name:
             self.catalogue.find(name, version)
         stats = [
-            {
-                "name": model,
-                "version": number,
-                "inference_count": figures.served,
-                "execution_count": figures.served,
-                "inference_stats": {
-                    "success": {"count": figures.served, "ns": int(figures.seconds * 1e9)},
-                    "fail": {"count": figures.failed + figures.dropped},
-                },
-            }
+            {"name": model, "version": number, **_statistics(figures)}
             for model, rollout in self.catalogue.rollouts.items()
             for number, _, figures in rollout.versions
             if name in ("", model) and version in ("", number)
@@ -112,5 +128,39 @@ class Calls:
         await (self.repository.load if verb == "load" else self.repository.unload)(name)
 
 
-def _configured(one: TensorType) -> JSONObject:
-    return {"name": one.name, "data_type": f"TYPE_{one.datatype.replace('BYTES', 'STRING')}", "dims": one.shape}
+def _class_count(output: str, count: object) -> int:
+    if type(count) is not int or count < 0:
+        raise InferenceError(f"output {output!r:.200}: classification is {count!r:.40}, and must be a count")
+    return count
+
+
+def _statistics(figures: ModelStats) -> JSONObject:
+    return {
+        "inference_count": figures.inferences,
+        "execution_count": figures.batches.total(),
+        "inference_stats": {
+            "success": {"count": figures.served, "ns": int(figures.seconds * 1e9)},
+            "fail": {"count": figures.failed + figures.dropped},
+            "queue": {"count": figures.served, "ns": int(figures.queue_seconds * 1e9)},
+            "compute_infer": {"count": figures.served, "ns": int(figures.compute_seconds * 1e9)},
+        },
+        "batch_stats": [
+            {"batch_size": size, "compute_infer": {"count": count}} for size, count in sorted(figures.batches.items())
+        ],
+    }
+
+
+def _fields(part: Any) -> JSONObject:
+    """Return a message's fields in Triton's JSON form, where unlike in protobuf's 64-bit integers are numbers."""
+    return {descriptor.name: _value(descriptor, value) for descriptor, value in part.ListFields()}
+
+
+def _value(descriptor: Any, value: Any) -> object:
+    if isinstance(value, Mapping):
+        return {key: _value(descriptor.message_type.fields_by_name["value"], item) for key, item in value.items()}
+    if hasattr(value, "ListFields"):
+        return _fields(value)
+    if not isinstance(value, str | int | float):
+        return [_value(descriptor, item) for item in value]
+    named = descriptor.enum_type and descriptor.enum_type.values_by_number.get(value)
+    return named.name if named else value

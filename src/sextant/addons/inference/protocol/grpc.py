@@ -82,13 +82,14 @@ async def _infer(calls: Calls, asked: Any) -> JSONObject:
     if len(raw) != len(asked.inputs):
         raise InferenceError(f"{len(asked.inputs)} inputs have {len(raw)} raw_input_contents")
     inputs = [(one.name, _tensor(one, data)) for one, data in zip(asked.inputs, raw, strict=True)]
-    timeout = asked.parameters["timeout"]
     version, outputs = await calls.infer(
         asked.model_name,
         asked.model_version,
         inputs,
         [output.name for output in asked.outputs],
-        timeout.int64_param or timeout.uint64_param,
+        _number(asked, "timeout"),
+        priority=_number(asked, "priority"),
+        classes={output.name: _number(output, "classification") for output in asked.outputs},
     )
     return {
         "id": asked.id,
@@ -97,6 +98,16 @@ async def _infer(calls: Calls, asked: Any) -> JSONObject:
         "outputs": [TensorType.of(name, tensor)._asdict() for name, tensor in outputs.items()],
         "raw_output_contents": [to_raw(tensor) for tensor in outputs.values()],
     }
+
+
+def _number(holder: Any, name: str) -> int:
+    """Return an integer parameter of a request or tensor; 0 if it is not given."""
+    if name not in holder.parameters:
+        return 0
+    parameter = holder.parameters[name]
+    if parameter.WhichOneof("parameter_choice") not in ("int64_param", "uint64_param") or parameter.int64_param < 0:
+        raise InferenceError(f"the parameter '{name}' must be an integer that is not negative")
+    return int(parameter.int64_param or parameter.uint64_param)
 
 
 def _tensor(given: Any, raw: bytes | None) -> Tensor:

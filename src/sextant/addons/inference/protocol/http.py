@@ -39,6 +39,7 @@ class _Output(Struct):
 class _Parameters(Struct):
     binary_data_output: bool = False
     timeout: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0
+    priority: Annotated[int, Meta(ge=0)] = 0
 
 
 class _Infer(Struct):
@@ -128,7 +129,10 @@ class HttpProtocol:
         wishes = {output.name: output.parameters or {} for output in asked.outputs or ()}
         check_parameters(key for wish in wishes.values() for key in wish)
         inputs = _inputs(asked.inputs, memoryview(body)[int(length) :])
-        prediction = await self._calls.infer(name, version, inputs, list(wishes), parameters.timeout)
+        classes = {key: wish.get("classification") for key, wish in wishes.items()}
+        prediction = await self._calls.infer(
+            name, version, inputs, list(wishes), parameters.timeout, priority=parameters.priority, classes=classes
+        )
         binary = {
             key for key in prediction.outputs if wishes.get(key, {}).get("binary_data", parameters.binary_data_output)
         }
