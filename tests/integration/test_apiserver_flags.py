@@ -11,7 +11,6 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.audit.log import AuditConfig, AuditLog
-from sextant.apiserver.authn import jws
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.factory import CompleteApiServer
 from sextant.apiserver.flowcontrol.seats import RejectedError, SeatAllocator
@@ -29,6 +28,7 @@ from sextant.store.engine import RangeRequest
 from sextant.store.local import local_engine
 from sextant.testing.kube_apiserver import SEXTANT, admin_kubeconfig, flags_for, started
 from sextant.testing.ports import free_port
+from sextant.wire import jws
 from sextant.wire.http.messages import Response
 from tests.support.apiservers import CLOCK, https_server
 

@@ -20,7 +20,6 @@ from sextant.apiserver.audit.log import AuditConfig, AuditLog
 from sextant.apiserver.authn.chain import AudienceAgnosticTokens, RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.config import Anonymous, AuthenticationConfig
 from sextant.apiserver.authn.impersonation import Impersonation
-from sextant.apiserver.authn.jws import ALGORITHMS
 from sextant.apiserver.authn.keyset import IssuerDiscovery
 from sextant.apiserver.authn.oidc import OIDCTokens
 from sextant.apiserver.authn.serviceaccount import ISSUER, ServiceAccountTokens, TokenIssuer
@@ -71,6 +70,7 @@ from sextant.apiserver.webhooks.admission import MutatingWebhooks, ValidatingWeb
 from sextant.apiserver.webhooks.calls import WebhookClient
 from sextant.apiserver.webhooks.services import ServiceResolver
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.jws import ALGORITHMS
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,13 @@ SECTIONS: Final = {
 }
 """Maps each top-level configuration section to the kind of component that it declares."""
 
+_ADVICE: Final = {
+    EXPORTER: ". Vendors' own exporters are not built in: run the Collector that has it behind this one, "
+    'and send to it with the exporter "otlp"',
+    RECEIVER: ". To use a receiver that is not built in, run the Collector that has it in front of this one, "
+    'and let it send to the receiver "otlp"',
+}
+
 
 class UnknownTypeError(ValueError):
     """A configuration names a component type that does not exist."""
@@ -52,8 +59,9 @@ class Catalog:
                 return factory
         if id_.type == "logging" and kind == EXPORTER:
             raise UnknownTypeError("the logging exporter has been deprecated, use the debug exporter instead")
+        advice = _ADVICE.get(kind, "")
         known = " ".join(self._registry.types(kind))
-        raise UnknownTypeError(f'unknown type: "{id_.type}" for id: "{id_}" (valid values: [{known}])')
+        raise UnknownTypeError(f'unknown type: "{id_.type}" for id: "{id_}" (valid values: [{known}])' + advice)
 
     def all(self, kind: str) -> Iterator[TelemetryFactory]:
         """Yield every factory of a kind, by name; this loads their modules."""

@@ -53,6 +53,7 @@ from sextant.telemetry.pdata.signal import Level, Signal
 from sextant.telemetry.reload_state import ReloadState
 
 __all__ = [
+    "ALL_SIGNALS",
     "DONE",
     "ComponentID",
     "Config",
@@ -83,6 +84,9 @@ PROCESSOR: Final = "telemetry.processor"
 EXPORTER: Final = "telemetry.exporter"
 CONNECTOR: Final = "telemetry.connector"
 EXTENSION: Final = "telemetry.extension"
+
+ALL_SIGNALS: Final = {**dict.fromkeys(Signal, Stability.BETA), Signal.PROFILES: Stability.ALPHA}
+"""The ``signals`` of a component that also passes profiles on, whole and one request at a time."""
 
 E = TypeVar("E")
 

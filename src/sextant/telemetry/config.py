@@ -190,12 +190,7 @@ class PipelineID:
 
         """
         id_ = ComponentID.parse(text)
-        if id_.type == "profiles":
-            raise ValueError(
-                f'pipeline "{text}": profiling signal support is at alpha level, gated under the '
-                f'"service.profilesSupport" feature gate'
-            )
-        if id_.type not in set(Signal):
+        if id_.type not in (*Signal, Signal.PROFILES):
             raise ValueError(
                 f'in "{text}" id: unknown pipeline signal: "{id_.type}" (valid values: {[*map(str, Signal)]})'
             )
@@ -234,7 +229,9 @@ class CollectorConfig:
         return {**sections, "service": encode(self.service, reveals_secrets=reveals_secrets)}
 
 
-def read_config(raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines: bool = False) -> CollectorConfig:
+def read_config(
+    raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines: bool = False, allows_profiles: bool = False
+) -> CollectorConfig:
     """Decode and validate a resolved configuration map.
 
     Raises:
@@ -250,6 +247,12 @@ def read_config(raw: Mapping[str, Any], catalog: Catalog, *, allows_no_pipelines
             f"error(s):\n\n{text}"
         )
     problems = reader.invalid or list(_mistakes(config, allows_no_pipelines=allows_no_pipelines))
+    problems += [
+        f'service::pipelines: pipeline "{id_}": profiling signal support is at alpha level, gated under the '
+        f'"service.profilesSupport" feature gate'
+        for id_ in config.pipelines
+        if id_.signal is Signal.PROFILES and not allows_profiles
+    ]
     if problems:
         raise CollectorConfigError("invalid configuration: " + "\n".join(problems))
     return config

@@ -12,7 +12,7 @@ from sextant.telemetry.confmap.documents import ConfmapError
 from sextant.telemetry.confmap.providers import providers
 from sextant.telemetry.confmap.resolver import Resolver
 from sextant.telemetry.exporterhelper.config import BatchConfig, QueueConfig
-from sextant.telemetry.feature_gates import APPEND_LISTS, NO_PIPELINES, QUEUE_BATCHES
+from sextant.telemetry.feature_gates import APPEND_LISTS, NO_PIPELINES, PROFILES, QUEUE_BATCHES
 from sextant.telemetry.pipeline.graph import plan_of
 from sextant.telemetry.pipeline.plan import PlanError
 
@@ -41,7 +41,9 @@ async def load_config(
         raw = await resolver.resolve()
     except ConfmapError as error:
         raise CollectorConfigError(f"failed to get config: cannot resolve the configuration: {error}") from error
-    config = read_config(raw, catalog, allows_no_pipelines=gates[NO_PIPELINES])
+    config = read_config(
+        raw, catalog, allows_no_pipelines=gates[NO_PIPELINES], allows_profiles=gates.get(PROFILES, False)
+    )
     if gates[QUEUE_BATCHES]:
         exporters = {id_: _batching(one) for id_, one in config.components["exporters"].items()}
         config = replace(config, components={**config.components, "exporters": exporters})

@@ -1,6 +1,8 @@
 """Consumer errors: retryable, throttled and permanent."""
 
-from sextant.foundation.errors import SextantError
+from sextant.foundation.errors import SextantError, flatten
+from sextant.wire.grpc.framing import GrpcError
+from sextant.wire.http.messages import TransportError
 
 
 class ConsumerError(SextantError):
@@ -41,3 +43,13 @@ def is_permanent(error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return all(is_permanent(inner) for inner in error.exceptions)
     return isinstance(error, PermanentError)
+
+
+def is_unexpected(error: BaseException) -> bool:
+    """Whether an error is a fault in a component, rather than a refusal or a failure of the network or the machine."""
+    return not isinstance(error, SextantError | OSError | MemoryError | TransportError | GrpcError)
+
+
+def is_retryable(error: BaseException) -> bool:
+    """Whether a receiver may offer the data again. An unexpected exception would only recur, so it is not."""
+    return any(not is_permanent(leaf) and not is_unexpected(leaf) for leaf in flatten(error))

@@ -27,12 +27,14 @@ class Gate:
 
 APPEND_LISTS: Final = "confmap.enableMergeAppendOption"
 NO_PIPELINES: Final = "service.AllowNoPipelines"
+PROFILES: Final = "service.profilesSupport"
 QUEUE_BATCHES: Final = "pkg.exporterhelper.queueBatchEnabled"
 
 GATES: Final = (
     Gate(APPEND_LISTS, "Alpha", "Combines lists when resolving configs from different sources.", "v0.120.0"),
     Gate(QUEUE_BATCHES, "Alpha", "Enables batching in the sending queue of exporters by default.", "v0.158.0"),
     Gate(NO_PIPELINES, "Alpha", "Allow starting the Collector without starting any pipelines.", "v0.122.0"),
+    Gate(PROFILES, "Alpha", "Controls whether profiles support can be enabled.", "v0.112.0"),
     Gate("ottl.functions.enableLambda", "Stable", "Functions of OTTL take lambdas.", "v0.155.0"),
     Gate("pkg.ottl.enableDynamicMapKeys", "Stable", "Keys of map literals may be computed.", "v0.164.0"),
     Gate("pkg.ottl.functions.enableDynamicSliceArguments", "Stable", "Lists as arguments may be computed.", "v0.163.0"),

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
 from sextant.foundation.errors import SextantError
+from sextant.telemetry.pdata.payload import Client
 from sextant.wire.http.messages import Headers
 
 
@@ -32,6 +33,19 @@ class ClientAuthenticator(Protocol):
 
     async def credentials(self) -> Sequence[tuple[str, str]]:
         """Return the authentication headers."""
+        ...
+
+
+@runtime_checkable
+class HeaderEditor(Protocol):
+    """A client authenticator whose headers depend on the request and on the client that the data came from."""
+
+    def check(self) -> None:
+        """Raise an error if an extension that this one depends on is missing. Exporters call it when they start."""
+        ...
+
+    async def edited(self, headers: Sequence[tuple[str, str]], client: Client) -> Sequence[tuple[str, str]]:
+        """Return the headers to send in place of ``headers``, whose names are in lowercase."""
         ...
 
 

@@ -156,7 +156,7 @@ from collections.abc import Mapping
 
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal, Stability, receiver
 from sextant.telemetry.pdata.builders import TracesBuilder
-from sextant.telemetry.receivers.polling import PollingReceiver
+from sextant.telemetry.receivers.scraping.controller import PollingReceiver
 
 from $name.config import $Config
 

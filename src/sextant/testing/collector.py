@@ -19,7 +19,7 @@ from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.component import Host
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Registry
-from sextant.telemetry.component import NoConfig, Settings, Signal, Stability, exporter
+from sextant.telemetry.component import ALL_SIGNALS, NoConfig, Settings, exporter
 from sextant.telemetry.service import SourceConfig, TelemetryService
 from sextant.testing.telemetry import Sink
 
@@ -56,11 +56,11 @@ class RunningCollector:
 
 
 @asynccontextmanager
-async def collector(*documents: str, is_measured: bool = False) -> AsyncIterator[RunningCollector]:
+async def collector(*documents: str, is_measured: bool = False, gates: str = "") -> AsyncIterator[RunningCollector]:
     """Run a collector during the block, configured by YAML ``documents`` or URIs such as ``file:/path``.
 
     The exporter type ``sink`` is available and records what it receives. Self-metrics of the collector are turned off
-    unless ``is_measured``.
+    unless ``is_measured``. ``gates`` is a list as for ``--feature-gates``.
     """
     sinks: dict[str, SinkExporter] = {}
 
@@ -69,8 +69,8 @@ async def collector(*documents: str, is_measured: bool = False) -> AsyncIterator
         return sinks.setdefault(str(settings.id), SinkExporter())
 
     registry = Registry(BUILTIN_FACTORIES)
-    registry.add(exporter("sink", NoConfig, build, dict.fromkeys(Signal, Stability.BETA)))
+    registry.add(exporter("sink", NoConfig, build, ALL_SIGNALS))
     uris = [text if text.startswith("file:") else f"yaml:{text}" for text in documents]
-    service = TelemetryService(SourceConfig((*uris, *([] if is_measured else [QUIET]))), registry)
+    service = TelemetryService(SourceConfig((*uris, *([] if is_measured else [QUIET])), gates), registry)
     async with running({"telemetry": service}):
         yield RunningCollector(service, sinks)

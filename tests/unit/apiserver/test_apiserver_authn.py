@@ -8,7 +8,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.chain import RequestAuthenticator, TokenChain
 from sextant.apiserver.authn.impersonation import Impersonation
 from sextant.apiserver.authn.serviceaccount import (
@@ -24,6 +23,7 @@ from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.path import RequestInfo
 from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.foundation.clock import VirtualClock
+from sextant.wire import jws
 from sextant.wire.http.messages import Headers, Peer, Reply, Request, Response, TLSIdentity
 
 KEY = ec.generate_private_key(ec.SECP256R1())

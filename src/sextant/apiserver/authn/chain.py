@@ -4,11 +4,11 @@ import hashlib
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sextant.apiserver.authn.jws import TokenError, decode_segment
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
 from sextant.apiserver.authn.tokens import TokenAuthenticator, TokenResult, refused
 from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.wire.http.messages import Request
+from sextant.wire.jws import TokenError, decode_segment
 
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"

@@ -1,75 +1,32 @@
 """OpenID Connect ID token authentication. The reason for a rejection is logged by the server."""
 
-import asyncio
 import logging
-import math
 from collections.abc import Sequence
 from typing import Any
-from urllib.parse import urlsplit
 
 import orjson
 
 from sextant.apimachinery.cel import EvaluationError
-from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.config import Claim, Issuer, JWTConfig, PrefixedClaim, expression_over
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
 from sextant.apiserver.authn.tokens import TokenResult, refused
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
-from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
-from sextant.wire.limits import ClientLimits
+from sextant.wire import jws
+from sextant.wire.oidc import RemoteKeySet, check_lifetime
 from sextant.wire.tls import ClientTLS
 
-_KEYS_SECONDS, _RETRY_SECONDS, _FETCH_SECONDS, _NOT_BEFORE_LEEWAY_SECONDS = 3600.0, 10.0, 10.0, 60.0
+_NOT_BEFORE_LEEWAY_SECONDS = 60.0
 _log = logging.getLogger("sextant.apiserver.authn")
 
 
-class IssuerKeys:
-    """An issuer's signing keys, fetched on demand. The cached keys stay in use while the issuer is down."""
+class IssuerKeys(RemoteKeySet):
+    """The signing keys of an issuer of the authentication configuration."""
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
-        self._issuer = issuer
-        self._clock = clock
-        self._keys: dict[str, jws.PublicKey] = {}
-        self._asked_at = -math.inf
-        self._lock = asyncio.Lock()
-
-    async def no_older_than(self, seconds: float) -> dict[str, jws.PublicKey]:
-        if self._clock.monotonic() - self._asked_at >= seconds:
-            async with self._lock:
-                if self._clock.monotonic() - self._asked_at >= seconds:
-                    await self._fetch()
-        return self._keys
-
-    async def _fetch(self) -> None:
-        url = self._issuer.url
-        try:
-            found = await self._get(self._issuer.discovery_url or f"{url.rstrip('/')}/.well-known/openid-configuration")
-            if found.get("issuer") == url:
-                self._keys = jws.read_key_set(await self._get(str(found.get("jwks_uri"))))
-            else:
-                _log.warning("issuer %s calls itself %r", url, found.get("issuer"))
-        except (TransportError, OSError, ValueError, jws.TokenError) as error:
-            _log.warning("the keys of issuer %s could not be read: %s", url, one_sentence(error))
-        self._asked_at = self._clock.monotonic()
-
-    async def _get(self, url: str) -> JSONObject:
-        parts = urlsplit(url)
-        if parts.scheme != "https":
-            raise ValueError(f"{url!r} is no https URL")
-        tls = ClientTLS(ca_data=self._issuer.certificate_authority.encode() or None)
-        client = HttpClient(f"https://{parts.netloc}", tls, limits=ClientLimits(response_bytes=1 << 20))
-        try:
-            target = f"{parts.path or '/'}?{parts.query}".rstrip("?")
-            reply = await client.request("GET", target, timeout_seconds=_FETCH_SECONDS)
-        finally:
-            await client.close()
-        if reply.status != 200 or not isinstance(document := orjson.loads(reply.body), dict):
-            raise ValueError(f"{url} answers {reply.status} without a JSON object")
-        return document
+        tls = ClientTLS(ca_data=issuer.certificate_authority.encode() or None)
+        super().__init__(issuer.url, tls, clock, _log, discovery_url=issuer.discovery_url)
 
 
 class OIDCTokens:
@@ -88,25 +45,15 @@ class OIDCTokens:
         except jws.TokenError:
             return None
         try:
-            claims = await self._verified(token)
+            claims = await self._keys.verify(token, self._algorithms)
             self._check(claims)
             return TokenResult(self._user(claims), audiences)
         except (jws.TokenError, EvaluationError) as error:
             _log.info("a token of %s is refused: %s", self._config.issuer.url, error)
             raise refused() from error
 
-    async def _verified(self, token: str) -> JSONObject:
-        try:
-            return jws.verify(token, await self._keys.no_older_than(_KEYS_SECONDS), self._algorithms)
-        except jws.TokenError:  # the issuer may have a new key
-            return jws.verify(token, await self._keys.no_older_than(_RETRY_SECONDS), self._algorithms)
-
     def _check(self, claims: JSONObject) -> None:
-        expires, begins = claims.get("exp"), claims.get("nbf", 0)
-        if not isinstance(expires, int | float) or not isinstance(begins, int | float):
-            raise jws.TokenError("exp and nbf must be numbers")
-        if not begins - _NOT_BEFORE_LEEWAY_SECONDS <= self._clock.now() < expires:
-            raise jws.TokenError("it is expired, or not yet valid")
+        check_lifetime(claims, self._clock.now(), _NOT_BEFORE_LEEWAY_SECONDS)
         if set(self._config.issuer.audiences).isdisjoint(_texts(claims.get("aud"))):
             raise jws.TokenError(f"it is meant for {claims.get('aud')!r}")
         if self._config.claim_mappings.username.claim == "email" and claims.get("email_verified", True) is not True:

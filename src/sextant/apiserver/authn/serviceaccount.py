@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from sextant.apimachinery import meta
-from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.tokens import TokenResult, refused
 from sextant.apiserver.objects.lookup import ObjectLookup
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire import jws
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 USER_PREFIX = "system:serviceaccount:"

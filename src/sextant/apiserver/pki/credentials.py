@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 
 import orjson
 
-from sextant.apiserver.authn.jws import PrivateKey, PublicKey
 from sextant.apiserver.pki.certificates import new_key
 from sextant.apiserver.pki.cluster import FRONT_PROXY_CLIENT, ClusterPKI
+from sextant.wire.jws import PrivateKey, PublicKey
 from sextant.wire.tls import ClientTLS
 
 

@@ -8,13 +8,13 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from sextant.apiserver.authn.jws import PrivateKey, PublicKey
 from sextant.apiserver.pki.certificates import Subject, issue, new_authority
 from sextant.apiserver.pki.cluster import SERVER_NAMES
 from sextant.apiserver.pki.credentials import Credentials, FrontProxy
 from sextant.cli.kubeapiserver.flags import Flags
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import make_dir, write_atomic
+from sextant.wire.jws import PrivateKey, PublicKey
 from sextant.wire.tls import ClientTLS, ServerTLS
 
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)

@@ -9,7 +9,6 @@ from sextant.apiserver.admission.config import AdmissionConfig, installed_rules,
 from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import read_audit_policy
-from sextant.apiserver.authn import jws
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.configfiles import read_section
 from sextant.apiserver.factory import ServerConfig
@@ -21,6 +20,7 @@ from sextant.cli.kubeapiserver.flags import WITHOUT_EFFECT, Flags
 from sextant.cli.kubeapiserver.keys import contents, credentials, serving_tls
 from sextant.cluster.installed import installed
 from sextant.store.factory import StoreConfig
+from sextant.wire import jws
 from sextant.wire.http.server import TCPListener
 from sextant.wire.limits import Limits
 

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Protocol
 
+from msgspec import structs
+
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.errors import RefusedError
@@ -62,8 +64,12 @@ class SendingExporter:
         self._is_started = True
         for signal in sorted(self._settings.signals):
             counters = Counters(self._settings.meter, signal)
-            held = None if self._queue is None else SharedQueue(self._settings, self._queue, signal, host)
-            self._channels[signal] = QueueSender(self._attempts, self._queue, held, counters, host)
+            queue = self._queue
+            if signal is Signal.PROFILES and queue is not None and queue.batch is not None:
+                self._settings.logger.warning("'sending_queue::batch' has no effect on profiles")
+                queue = structs.replace(queue, batch=None)
+            held = None if queue is None else SharedQueue(self._settings, queue, signal, host)
+            self._channels[signal] = QueueSender(self._attempts, queue, held, counters, host)
 
     async def stop(self) -> None:
         if not self._is_started or self._is_stopping:

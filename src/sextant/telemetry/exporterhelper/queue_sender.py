@@ -19,6 +19,7 @@ ITEMS: Final = {
     Signal.TRACES: ("spans", "{span}"),
     Signal.METRICS: ("metric_points", "{datapoint}"),
     Signal.LOGS: ("log_records", "{record}"),
+    Signal.PROFILES: ("profile_samples", "{sample}"),
 }
 
 
@@ -221,7 +222,9 @@ class QueueSender:
         self._host.logger.error(text, extra={"error": one_sentence(error), "dropped_items": items})
 
     def _client(self, payload: Payload) -> Client:
-        """Return a ``Client`` with only the payload's metadata keys that batches are partitioned by."""
+        """Return the payload's ``Client``; for a batch, with only the metadata keys that it is partitioned by."""
+        if self._batch is None:
+            return payload.client
         metadata = payload.client.metadata
         return Client(metadata={key: metadata[key] for key in self._keys if key in metadata})
 

@@ -23,7 +23,7 @@ _HEAD: Final = struct.Struct("<4sHH")
 _RECORD: Final = struct.Struct("<4sIIQ")
 _LENGTH: Final = struct.Struct("<I")
 _DONE: Final = struct.Struct("<QI")
-_SIGNALS: Final = {Signal.TRACES: 1, Signal.METRICS: 2, Signal.LOGS: 3}
+_SIGNALS: Final = {Signal.TRACES: 1, Signal.METRICS: 2, Signal.LOGS: 3, Signal.PROFILES: 4}
 HEAD_BYTES: Final = _HEAD.size
 
 

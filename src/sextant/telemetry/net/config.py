@@ -107,7 +107,7 @@ class ClientTLSConfig(TLSConfig, frozen=True):
             context.maximum_version = ssl.TLSVersion.TLSv1_2
 
 
-def _with_header_map(raw: dict[str, Any], key: str) -> dict[str, Any]:
+def with_header_map(raw: dict[str, Any], key: str) -> dict[str, Any]:
     """Convert headers given as a list of ``name``/``value`` entries to a map, so that both forms are accepted."""
     headers = raw.get(key)
     if isinstance(headers, list) and all(isinstance(item, dict) for item in headers):
@@ -185,7 +185,7 @@ class HTTPServerConfig(ServerConfig, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        return _with_header_map(raw, "response_headers")
+        return with_header_map(raw, "response_headers")
 
     def limits(self) -> Limits:
         """Return the transport limits with the configured timeouts. 0 keeps the default."""
@@ -267,7 +267,7 @@ class ClientConfig(Config, frozen=True):
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
         _refuse_middlewares(raw.get("middlewares", []))
-        return _with_header_map(raw, "headers")
+        return with_header_map(raw, "headers")
 
 
 class HTTPClientKeepalive(Config, frozen=True):

@@ -12,12 +12,13 @@ from urllib.response import addinfourl
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.errors import RefusedError
-from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.certificates import renewed_tls
+from sextant.telemetry.net.client_auth import ClientAuth, overlaid
 from sextant.telemetry.net.config import HTTPClientConfig
+from sextant.telemetry.pdata.payload import NOBODY, Client
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import ClientResponse, TransportError
+from sextant.wire.http.messages import ClientResponse, ClientStream, TransportError
 from sextant.wire.limits import ClientLimits
 
 Pairs = Sequence[tuple[str, str]]
@@ -44,9 +45,7 @@ class PostClient:
             self._headers["connection"] = "close"
         self._headers |= {name.lower(): str(value) for name, value in config.headers.items()}
         self._cookies = None if config.cookies is None else CookieJar()
-        self._authentication: ClientAuthenticator | None = None
-        if config.auth is not None and config.auth.authenticator:
-            self._authentication = settings.extensions.get(config.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
+        self._auth = ClientAuth(config.auth, settings)
         idle = (config.keepalive.idle_conn_timeout if config.keepalive else 0) or config.idle_conn_timeout or 90.0
         connections = config.max_conns_per_host or ClientLimits().connections
         self._client = HttpClient(
@@ -62,8 +61,8 @@ class PostClient:
     async def close(self) -> None:
         await self._client.close()
 
-    async def post(self, headers: Pairs, body: bytes) -> ClientResponse:
-        """Send a POST request and return the response.
+    async def post(self, headers: Pairs, body: bytes, client: Client = NOBODY) -> ClientResponse:
+        """Send a POST request with data from ``client``, and return the response.
 
         Redirects that preserve the body are followed, but only on the same server.
 
@@ -71,9 +70,7 @@ class PostClient:
             RefusedError: no response was received.
 
         """
-        headers = _overlaid(headers, list(self._headers.items()))
-        if self._authentication is not None:
-            headers = _overlaid(headers, await self._authentication.credentials())
+        headers = await self._auth.apply(overlaid(headers, list(self._headers.items())), client)
         url = self.url
         for _ in range(_MOST_REDIRECTS):
             reply = await self._once(url, headers, body)
@@ -83,6 +80,18 @@ class PostClient:
             if not url.startswith(f"{self._origin}/"):
                 return reply
         raise RefusedError(f"failed to make an HTTP request: stopped after {_MOST_REDIRECTS} redirects")
+
+    async def stream(self, method: str, url: str, headers: Pairs, body: bytes) -> ClientStream:
+        """Send any request to a ``url`` on the same server. Redirects are not followed and cookies are not kept.
+
+        Raises:
+            TransportError: no response was received.
+
+        """
+        headers = await self._auth.apply(overlaid(headers, list(self._headers.items())), NOBODY)
+        parts = urlsplit(url)
+        target = f"{parts.path or '/'}?{parts.query}".removesuffix("?")
+        return await self._client.stream(method, target, headers=headers, body=body)
 
     async def _once(self, url: str, headers: Pairs, body: bytes) -> ClientResponse:
         if self._cookies is not None:
@@ -94,11 +103,6 @@ class PostClient:
         if self._cookies is not None:
             _keep_cookies(self._cookies, url, reply)
         return reply
-
-
-def _overlaid(below: Pairs, above: Pairs) -> Pairs:
-    names = {name.lower() for name, _ in above}
-    return [*(pair for pair in below if pair[0] not in names), *above]
 
 
 def _cookies_for(jar: CookieJar, url: str) -> Pairs:

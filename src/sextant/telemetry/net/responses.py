@@ -7,6 +7,7 @@ from google.protobuf import json_format
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
 from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2
+from opentelemetry.proto.collector.profiles.v1development import profiles_service_pb2
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2
 
 from sextant.foundation.clock import Clock
@@ -28,6 +29,7 @@ _RESPONSES: Final[dict[Signal, tuple[Any, str, str]]] = {
     Signal.TRACES: (trace_service_pb2.ExportTraceServiceResponse, "rejected_spans", "dropped_spans"),
     Signal.METRICS: (metrics_service_pb2.ExportMetricsServiceResponse, "rejected_data_points", "dropped_data_points"),
     Signal.LOGS: (logs_service_pb2.ExportLogsServiceResponse, "rejected_log_records", "dropped_log_records"),
+    Signal.PROFILES: (profiles_service_pb2.ExportProfilesServiceResponse, "rejected_profiles", "dropped_profiles"),
 }
 _LONGEST_DELAY: Final = 86400.0
 _WHOLE: Final = frozenset((b"", b"\x0a\x00"))

@@ -8,7 +8,7 @@ from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, duration_p
 from google.protobuf.message import DecodeError
 
 from sextant.foundation.errors import flatten, one_sentence
-from sextant.telemetry.errors import ConsumerError, ThrottledError, is_permanent
+from sextant.telemetry.errors import ConsumerError, ThrottledError, is_retryable
 from sextant.wire.grpc.framing import GrpcError, Status
 
 _Field = descriptor_pb2.FieldDescriptorProto
@@ -82,7 +82,7 @@ def grpc_error(error: Exception) -> GrpcError:
         return error
     text = one_sentence(error)
     told = Status(error.code) if isinstance(error, ConsumerError) and error.code else None
-    if is_permanent(error):
+    if not is_retryable(error):
         return GrpcError(told or Status.INTERNAL, f"Permanent error: {text}")
     code = told or Status.UNAVAILABLE
     delays = [leaf.retry_after for leaf in flatten(error) if isinstance(leaf, ThrottledError)]

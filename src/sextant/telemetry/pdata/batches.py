@@ -52,8 +52,11 @@ def split_items(payload: Payload, limit: int) -> list[Payload]:
 
 
 def split_bytes(payload: Payload, limit: int) -> list[Payload]:
-    """Return payloads of at most ``limit`` bytes each where that is possible: a single item is never cut."""
-    if payload.size <= limit or payload.item_count <= 1:
+    """Return payloads of at most ``limit`` bytes each where that is possible: a single item is never cut.
+
+    Neither are profiles, which share a dictionary.
+    """
+    if payload.size <= limit or payload.item_count <= 1 or payload.signal is Signal.PROFILES:
         return [payload]
     is_many = len(payload.parts) > 1
     pieces = halves(payload) if is_many else split_items(payload, (payload.item_count + 1) // 2)

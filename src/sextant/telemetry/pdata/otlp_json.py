@@ -14,10 +14,13 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
 
-_IDS: Final = frozenset(("traceId", "spanId", "parentSpanId", "trace_id", "span_id", "parent_span_id"))
+_IDS: Final = frozenset(
+    ("traceId", "spanId", "parentSpanId", "profileId", "trace_id", "span_id", "parent_span_id", "profile_id")
+)
 _WAY_TO_IDS: Final = frozenset(
     (
-        *(f"{level}{signal}" for level in ("resource", "scope") for signal in ("spans", "logs", "metrics")),
+        *(f"{level}{signal}" for level in ("resource", "scope") for signal in ("spans", "logs", "metrics", "profiles")),
+        *("profiles", "dictionary", "linktable"),
         *("spans", "links", "logrecords", "metrics", "datapoints", "exemplars"),
         *("gauge", "sum", "histogram", "exponentialhistogram"),
     )

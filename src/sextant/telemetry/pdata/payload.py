@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.logs.v1 import logs_pb2
 from opentelemetry.proto.metrics.v1 import metrics_pb2
+from opentelemetry.proto.profiles.v1development import profiles_pb2
 from opentelemetry.proto.trace.v1 import trace_pb2
 
 from sextant.telemetry.pdata.shallow import ResourcesData, count_decoded, count_items
@@ -32,6 +33,7 @@ MESSAGE_TYPES: Final[Mapping[Signal, Any]] = {
     Signal.TRACES: trace_pb2.TracesData,
     Signal.METRICS: metrics_pb2.MetricsData,
     Signal.LOGS: logs_pb2.LogsData,
+    Signal.PROFILES: profiles_pb2.ProfilesData,
 }
 """The protobuf message type of each signal. These are wire-compatible with OTLP's export requests."""
 

@@ -26,6 +26,9 @@ _MESSAGES: Final[dict[str, list[tuple[str, int, str, bool]]]] = {
     "ScopeBytes": [("items", 2, "bytes", True)],
     "ResourceScopes": [("scopes", 2, "ScopeBytes", True)],
     "ItemsData": [("resources", 1, "ResourceScopes", True)],
+    "ScopeProfiles": [("profiles", 2, "ScopeBytes", True)],
+    "ResourceProfiles": [("scopes", 2, "ScopeProfiles", True)],
+    "SamplesData": [("resources", 1, "ResourceProfiles", True)],
     "MetricPoints": [("points", 1, "bytes", True)],
     "MetricData": [
         ("gauge", 5, "MetricPoints", False),
@@ -78,16 +81,20 @@ ResourceItems: Final = _type("ResourceItems")
 ItemsData: Final = _type("ItemsData")
 """A message type that leaves each span or log record encoded, as bytes in ``resources[].scopes[].items``."""
 PointsData: Final = _type("PointsData")
+_SamplesData: Final = _type("SamplesData")
 POINT_FIELDS: Final = ("gauge", "sum", "histogram", "exponential_histogram", "summary")
 
 
 def count_items(signal: Signal, data: bytes) -> int:
-    """Return how many spans, data points or log records an encoded message has.
+    """Return how many spans, data points, log records or profile samples an encoded message has.
 
     Raises:
         google.protobuf.message.DecodeError: its outer structure is broken.
 
     """
+    if signal is Signal.PROFILES:
+        resources = _SamplesData.FromString(data).resources
+        return sum(len(one.items) for resource in resources for scope in resource.scopes for one in scope.profiles)
     if signal is Signal.METRICS:
         return sum(
             len(getattr(metric, kind).points)
@@ -104,6 +111,8 @@ def count_decoded(signal: Signal, message: Any) -> int:
     """Count the spans, data points or log records of a decoded message."""
     if signal is Signal.TRACES:
         return sum(len(scope.spans) for resource in message.resource_spans for scope in resource.scope_spans)
+    if signal is Signal.PROFILES:
+        return count_items(signal, message.SerializeToString())
     if signal is Signal.LOGS:
         return sum(len(scope.log_records) for resource in message.resource_logs for scope in resource.scope_logs)
     return sum(

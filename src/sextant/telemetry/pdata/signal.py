@@ -1,14 +1,29 @@
-"""Signals (traces, metrics and logs), and the levels to which components decode payloads."""
+"""Signals (traces, metrics, logs and profiles), and the levels to which components decode payloads."""
 
-from enum import IntEnum, StrEnum
+from collections.abc import Iterator
+from enum import EnumType, IntEnum, StrEnum
+from typing import Any
 
 
-class Signal(StrEnum):
-    """A signal type. The values are the pipeline types of configuration files."""
+class _StableSignals(EnumType):
+    def __iter__(cls) -> Iterator[Any]:
+        return (member for member in cls.__members__.values() if member != "profiles")
+
+    def __len__(cls) -> int:
+        return len(cls.__members__) - 1
+
+
+class Signal(StrEnum, metaclass=_StableSignals):
+    """A signal type. The values are the pipeline types of configuration files.
+
+    Iteration yields the three stable signals, so that ``dict.fromkeys(Signal, ...)`` never declares support for
+    profiles by accident: their requests share a dictionary, and cannot be merged or split like the others.
+    """
 
     TRACES = "traces"
     METRICS = "metrics"
     LOGS = "logs"
+    PROFILES = "profiles"
 
 
 class Level(IntEnum):

@@ -15,7 +15,8 @@ from google.protobuf.message import DecodeError
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.pdata.decode_limits import exceeds_decode_limit
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Payload
-from sextant.telemetry.pdata.shallow import ItemsData
+from sextant.telemetry.pdata.profiles import inline_strings
+from sextant.telemetry.pdata.shallow import ItemsData, count_items
 from sextant.telemetry.pdata.signal import Signal
 
 TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
@@ -45,7 +46,12 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
     except DecodeError as error:
         data = _repaired(signal, data, error)
         message = kind.FromString(data)
-    count = _checked_count(signal, message, data)
+    if signal is Signal.PROFILES:
+        try:
+            data = message.SerializeToString() if inline_strings(message) else data
+        except ValueError as error:
+            raise MalformedError(str(error)) from None
+    count = count_items(signal, data) if signal is Signal.PROFILES else _checked_count(signal, message, data)
     return Payload(signal, (data,), client, counts=(count,), message=message if keeps_message else None)
 
 

@@ -1,5 +1,10 @@
-"""Self-metrics of receivers, under otelcol's names."""
+"""Reports what became of a receiver's data: self-metrics under otelcol's names, and the log."""
 
+import logging
+
+from sextant.foundation.errors import flatten, one_sentence
+from sextant.telemetry.component import Consumer, Payload
+from sextant.telemetry.errors import is_unexpected
 from sextant.telemetry.exporterhelper.queue_sender import ITEMS
 from sextant.telemetry.meter import Meter
 from sextant.telemetry.pdata.signal import Signal
@@ -8,7 +13,8 @@ from sextant.telemetry.pdata.signal import Signal
 class ReceiverCounters:
     """A receiver's counters of items accepted and refused by the pipelines. Use as ``counters.accepted.add(n)``."""
 
-    def __init__(self, meter: Meter, signal: Signal, transport: str) -> None:
+    def __init__(self, meter: Meter, signal: Signal, transport: str, logger: logging.Logger | None = None) -> None:
+        self._logger = logger or logging.getLogger("sextant.telemetry")
         items, unit = ITEMS[signal]
         name = "otelcol_receiver"
         self.accepted = meter.counter(
@@ -26,3 +32,22 @@ class ReceiverCounters:
         # Upstream counts every failure as refused unless an alpha feature gate is on, and exports this at zero.
         text = f"The number of {items} that failed to be processed by the receiver due to internal errors."
         meter.counter(f"{name}_failed_{items}", text, unit, transport=transport)
+
+    def refuse(self, items: int, error: Exception) -> None:
+        """Count items that the pipeline did not take, and log the traceback of an unexpected exception."""
+        self.refused.add(items)
+        for leaf in filter(is_unexpected, flatten(error)):
+            self._logger.error("A component failed unexpectedly", exc_info=leaf, extra={"dropped_items": items})
+
+    async def deliver(self, next_: Consumer, payload: Payload, failure: str) -> Exception | None:
+        """Pass a payload on and count it. Whatever the pipeline raises is logged as ``failure``, and returned."""
+        items = payload.item_count
+        try:
+            if items:
+                await next_.consume(payload)
+        except Exception as error:  # noqa: BLE001 - it costs this payload, never the receiver
+            self.refuse(items, error)
+            self._logger.warning(failure, extra={"error": one_sentence(error), "items": items})
+            return error
+        self.accepted.add(items)
+        return None

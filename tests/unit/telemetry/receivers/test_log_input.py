@@ -13,7 +13,7 @@ from sextant.telemetry.feature_gates import GateError, Gates
 from sextant.telemetry.ottl.functions.grok import compile_grok
 from sextant.telemetry.ottl.functions.zones import local_zone, zone_named
 from sextant.telemetry.pdata.builders import LogsBuilder, MetricsBuilder
-from sextant.telemetry.receivers.polling import PollingReceiver
+from sextant.telemetry.receivers.scraping.controller import PollingReceiver
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
@@ -147,7 +147,7 @@ async def test_a_polling_receiver_outlives_a_full_queue_and_its_own_failure(capl
     (payload,) = sink.payloads
     gauge, counter = payload.message().resource_metrics[0].scope_metrics[0].metrics
     assert (gauge.gauge.data_points[0].as_double, counter.sum.data_points[0].as_int) == (1.0, 3)
-    assert "refused 2 items: sending queue is full" in caplog.text
+    assert any(getattr(record, "error", "") == "sending queue is full" for record in caplog.records)
     assert "ZeroDivisionError" in caplog.text
 
 

@@ -3,7 +3,16 @@
 from collections.abc import Awaitable
 
 from sextant.foundation.component import Host
-from sextant.telemetry.component import Level, NoConfig, Outlets, Payload, Settings, Signal, Stability, connector
+from sextant.telemetry.component import (
+    ALL_SIGNALS,
+    Level,
+    NoConfig,
+    Outlets,
+    Payload,
+    Settings,
+    Signal,
+    connector,
+)
 
 
 class Forward:
@@ -30,4 +39,4 @@ def build(source: Signal, target: Signal, config: NoConfig, settings: Settings, 
     return Forward(next_)
 
 
-FACTORY = connector("forward", NoConfig, build, {(signal, signal): Stability.BETA for signal in Signal})
+FACTORY = connector("forward", NoConfig, build, {(signal, signal): level for signal, level in ALL_SIGNALS.items()})

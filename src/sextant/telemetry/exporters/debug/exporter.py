@@ -18,6 +18,7 @@ _COUNTS: Final = {
     Signal.TRACES: ("Traces", "resource_spans", "resource spans", "spans"),
     Signal.METRICS: ("Metrics", "resource_metrics", "resource metrics", "data points"),
     Signal.LOGS: ("Logs", "resource_logs", "resource logs", "log records"),
+    Signal.PROFILES: ("Profiles", "resource_profiles", "resource profiles", "sample records"),
 }
 
 
@@ -84,7 +85,8 @@ class DebugExporter:
         else:
             self._write([" ".join([title, *(f"{name}={count}" for name, count in counts.items())])])
         if self._config.verbosity != "basic":
-            write = details if self._config.verbosity == "detailed" else summary
+            is_detailed = self._config.verbosity == "detailed" and payload.signal is not Signal.PROFILES
+            write = details if is_detailed else summary
             self._write(write(payload.signal, payload.message()))
 
     def _write(self, lines: Iterator[str] | list[str]) -> None:

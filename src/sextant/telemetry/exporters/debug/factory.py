@@ -1,6 +1,6 @@
 """The factory of ``debug``."""
 
-from sextant.telemetry.component import Signal, Stability, exporter
+from sextant.telemetry.component import ALL_SIGNALS, exporter
 from sextant.telemetry.exporters.debug.exporter import DebugConfig, DebugExporter
 
-FACTORY = exporter("debug", DebugConfig, DebugExporter, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = exporter("debug", DebugConfig, DebugExporter, ALL_SIGNALS)

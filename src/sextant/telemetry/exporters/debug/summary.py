@@ -16,6 +16,8 @@ def summary(signal: Signal, message: Any) -> Iterator[str]:
                 yield _scope("ScopeTraces", place, scope)
                 for span in scope.spans:
                     yield " ".join([span.name, span.trace_id.hex(), span.span_id.hex(), *pairs(span.attributes)])
+    elif signal is Signal.PROFILES:
+        yield from _profiles(message)
     elif signal is Signal.LOGS:
         for number_, resource in enumerate(message.resource_logs):
             yield _resource("ResourceLog", number_, resource)
@@ -30,6 +32,15 @@ def summary(signal: Signal, message: Any) -> Iterator[str]:
                 yield _scope("ScopeMetrics", place, scope)
                 for metric in scope.metrics:
                     yield from _points(metric)
+
+
+def _profiles(message: Any) -> Iterator[str]:
+    for number_, resource in enumerate(message.resource_profiles):
+        yield _resource("ResourceProfiles", number_, resource)
+        for place, scope in enumerate(resource.scope_profiles):
+            yield _scope("ScopeProfiles", place, scope)
+            for profile in scope.profiles:
+                yield f"{profile.profile_id.hex()} samples={len(profile.samples)}"
 
 
 def _resource(title: str, place: int, resource: Any) -> str:

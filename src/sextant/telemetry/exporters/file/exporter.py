@@ -5,7 +5,7 @@ from pathlib import Path
 import zstandard
 
 from sextant.foundation.component import Host
-from sextant.telemetry.component import Level, Payload, Settings
+from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.exporters.file.config import FileConfig
 from sextant.telemetry.exporters.file.writer import RotatingFile
 from sextant.telemetry.exporters.obsreport import ExportCounters
@@ -21,6 +21,8 @@ class FileExporter:
     mutates = False
 
     def __init__(self, config: FileConfig, settings: Settings) -> None:
+        if config.group_by.enabled and Signal.PROFILES in settings.signals:
+            raise ValueError("'group_by' is not supported for profiles")
         self._config = config
         self._settings = settings
         self.needs = Level.FULL if config.format == "json" else Level.RAW

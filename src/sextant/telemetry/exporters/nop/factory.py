@@ -3,7 +3,15 @@
 from collections.abc import Awaitable
 
 from sextant.foundation.component import Host
-from sextant.telemetry.component import DONE, Level, NoConfig, Payload, Settings, Signal, Stability, exporter
+from sextant.telemetry.component import (
+    ALL_SIGNALS,
+    DONE,
+    Level,
+    NoConfig,
+    Payload,
+    Settings,
+    exporter,
+)
 
 
 class NopExporter:
@@ -29,4 +37,4 @@ def build(config: NoConfig, settings: Settings) -> NopExporter:
     return NopExporter()
 
 
-FACTORY = exporter("nop", NoConfig, build, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = exporter("nop", NoConfig, build, ALL_SIGNALS)

@@ -10,8 +10,8 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
-from sextant.telemetry.interfaces import ClientAuthenticator
 from sextant.telemetry.net.certificates import renewed_tls
+from sextant.telemetry.net.client_auth import ClientAuth
 from sextant.telemetry.net.config import GRPCClientConfig
 from sextant.telemetry.net.dns_resolver import addresses
 from sextant.telemetry.net.responses import error_of_grpc, tell_partial_success
@@ -22,6 +22,7 @@ METHODS: Final = {
     Signal.TRACES: "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
     Signal.METRICS: "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
     Signal.LOGS: "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+    Signal.PROFILES: "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export",
 }
 _PACKED: Final = {"gzip": b"gzip", "snappy": b"snappy", "zstd": b"zstd"}
 _RESOLVE_SECONDS: Final = 30
@@ -52,13 +53,11 @@ class OTLPClient:
         self._channels: deque[GrpcChannel] = deque()
         self._tls = config.tls.made()
         self._retired: list[GrpcChannel] = []
-        self._authentication: ClientAuthenticator | None = None
+        self._auth = ClientAuth(None, settings)
 
     async def start(self, host: Host) -> None:
         config = self._config
-        if config.auth is not None and config.auth.authenticator:
-            extensions = self._settings.extensions
-            self._authentication = extensions.get(config.auth.authenticator, ClientAuthenticator)  # type: ignore[type-abstract]
+        self._auth = ClientAuth(config.auth, self._settings)
         target, self._tls = config.target, renewed_tls(config.tls, host)
         self._channels.append(self._channel(target, [target]))
         if config.endpoint.startswith("dns:") and config.balancer_name == "round_robin":
@@ -106,7 +105,7 @@ class OTLPClient:
             await channel.close()
 
     async def push(self, payload: Payload) -> None:
-        metadata = [] if self._authentication is None else await self._authentication.credentials()
+        metadata = await self._auth.apply([], payload.client)
         self._channels.rotate()
         try:
             reply = await self._channels[0].unary(

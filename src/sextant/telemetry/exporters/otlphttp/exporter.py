@@ -43,8 +43,10 @@ class OTLPHTTPExporterConfig(HTTPClientConfig, frozen=True):
             Signal.TRACES: self.traces_endpoint,
             Signal.METRICS: self.metrics_endpoint,
             Signal.LOGS: self.logs_endpoint,
+            Signal.PROFILES: self.profiles_endpoint,
         }[signal]
-        return own or (f"{self.endpoint.rstrip('/')}/v1/{signal}" if self.endpoint else "")
+        version = "v1development" if signal is Signal.PROFILES else "v1"
+        return own or (f"{self.endpoint.rstrip('/')}/{version}/{signal}" if self.endpoint else "")
 
 
 class OTLPHTTPClient:
@@ -77,7 +79,7 @@ class OTLPHTTPClient:
         body = payload.data if self._config.encoding == "proto" else to_json(payload.message())
         if self._packing:
             body = compress(self._packing, body, self._config.compression_params.level)
-        reply = await poster.post(self._headers, body)
+        reply = await poster.post(self._headers, body, payload.client)
         if not 200 <= reply.status <= 299:
             raise error_of_http(poster.url, reply, self._settings.clock)
         kind = reply.headers.get("content-type").partition(";")[0]

@@ -108,7 +108,7 @@ class RemoteWriter:
         headers = list(self._headers)
         for key in self._config.include_metadata_keys:
             headers += ((key.lower(), value) for value in sender.metadata.get(key.lower(), ()))
-        reply = await self._client.post(headers, body)
+        reply = await self._client.post(headers, body, sender)
         if 200 <= reply.status <= 299:
             return
         refusal = error_of_http(self._client.url, reply, self._settings.clock)

@@ -1,6 +1,6 @@
 """The factory of ``k8s_attributes``."""
 
-from sextant.telemetry.component import Consumer, Settings, Signal, Stability, processor
+from sextant.telemetry.component import ALL_SIGNALS, Consumer, Settings, Signal, processor
 from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConfig
 from sextant.telemetry.processors.k8s_attributes.processor import K8sAttributes
 
@@ -9,4 +9,4 @@ def build(signal: Signal, config: K8sAttributesConfig, settings: Settings, next_
     return K8sAttributes(signal, config, settings, next_)
 
 
-FACTORY = processor("k8s_attributes", K8sAttributesConfig, build, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = processor("k8s_attributes", K8sAttributesConfig, build, ALL_SIGNALS)

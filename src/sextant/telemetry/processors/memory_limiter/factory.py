@@ -1,6 +1,6 @@
 """The factory of ``memory_limiter``."""
 
-from sextant.telemetry.component import Consumer, Settings, Signal, Stability, processor
+from sextant.telemetry.component import ALL_SIGNALS, Consumer, Settings, Signal, processor
 from sextant.telemetry.processors.memory_limiter.config import MemoryLimiterConfig
 from sextant.telemetry.processors.memory_limiter.limiter import MemoryLimiter
 
@@ -9,4 +9,4 @@ def build(signal: Signal, config: MemoryLimiterConfig, settings: Settings, next_
     return MemoryLimiter(signal, config, settings, next_)
 
 
-FACTORY = processor("memory_limiter", MemoryLimiterConfig, build, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = processor("memory_limiter", MemoryLimiterConfig, build, ALL_SIGNALS)

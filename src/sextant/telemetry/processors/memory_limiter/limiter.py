@@ -6,15 +6,11 @@ from typing import Final
 from sextant.foundation.component import Host, Status
 from sextant.foundation.memory import give_back
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, RefusedError, Settings, Signal
+from sextant.telemetry.exporterhelper.queue_sender import ITEMS
 from sextant.telemetry.processors.memory_limiter.config import MemoryLimiterConfig
 from sextant.telemetry.processors.memory_limiter.memory import total_bytes, used_bytes
 
 _MIB: Final = 1 << 20
-_ITEMS: Final = {
-    Signal.TRACES: ("spans", "{span}"),
-    Signal.METRICS: ("metric_points", "{datapoint}"),
-    Signal.LOGS: ("log_records", "{record}"),
-}
 
 
 class MemoryLimiter(Processor):
@@ -52,7 +48,7 @@ class MemoryLimiter(Processor):
         self._is_refusing = False
         self._released_at = settings.clock.monotonic()
         self._pauses = {True: 0.0, False: 0.0}
-        items, unit = _ITEMS[signal]
+        items, unit = ITEMS[signal]
         name = "otelcol_processor_memory_limiter"
         self._accepted = settings.meter.counter(f"{name}_accepted_{items}", f"Number of {items} passed on.", unit)
         self._refused = settings.meter.counter(f"{name}_refused_{items}", f"Number of {items} refused.", unit)

@@ -1,6 +1,6 @@
 """The factory of ``resource_detection``."""
 
-from sextant.telemetry.component import Consumer, Settings, Signal, Stability, processor
+from sextant.telemetry.component import ALL_SIGNALS, Consumer, Settings, Signal, processor
 from sextant.telemetry.processors.resource_detection.config import ResourceDetectionConfig
 from sextant.telemetry.processors.resource_detection.processor import ResourceDetection
 
@@ -9,4 +9,4 @@ def build(_: Signal, config: ResourceDetectionConfig, settings: Settings, next_:
     return ResourceDetection(config, settings, next_)
 
 
-FACTORY = processor("resource_detection", ResourceDetectionConfig, build, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = processor("resource_detection", ResourceDetectionConfig, build, ALL_SIGNALS)

@@ -9,7 +9,7 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.component import Config
 from sextant.telemetry.processors.matching import RegexpOptions, text_test
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import Catalog
 from sextant.telemetry.receivers.scraping.settings import MetricSettings, check_measures
 
@@ -31,7 +31,7 @@ class ScraperConfig(Config, frozen=True):
 class Scraper(Protocol):
     """A host metrics scraper. It runs in a worker thread, and never concurrently with itself."""
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         """Record the current values in the metrics builder. ``start`` is the host's boot time in Unix nanoseconds.
 
         Metrics with their own resources are written directly to ``message``.

@@ -6,7 +6,7 @@ from typing import Any, Final
 from sextant.foundation.clock import Clock
 from sextant.telemetry.receivers.host_metrics.base import ScraperConfig
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import catalog
 from sextant.telemetry.receivers.scraping.controller import ScrapeError
 
@@ -26,7 +26,7 @@ class CPUScraper:
         self._clock = clock
         self._before: tuple[float, dict[str, list[float]]] | None = None
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         times = {
             name: [int(value) / TICKS for value in values[: len(_STATES)]]
@@ -41,7 +41,7 @@ class CPUScraper:
         if builder.is_enabled("system.cpu.physical.count", "system.cpu.frequency"):
             self._add_hardware(builder)
 
-    def _add_utilization(self, builder: MetricsBuilder, times: dict[str, list[float]]) -> None:
+    def _add_utilization(self, builder: MetricsRecorder, times: dict[str, list[float]]) -> None:
         now = self._clock.monotonic()
         before, self._before = self._before, (now, times)
         if before is None or now <= before[0]:
@@ -51,7 +51,7 @@ class CPUScraper:
                 used = (value - old) / (now - before[0])
                 builder.add("system.cpu.utilization", min(max(used, 0.0), 1.0), cpu=cpu, state=state)
 
-    def _add_hardware(self, builder: MetricsBuilder) -> None:
+    def _add_hardware(self, builder: MetricsRecorder) -> None:
         cores = set()
         for block in self._files.text("/proc/cpuinfo").split("\n\n"):
             pairs = [line.partition(":") for line in block.splitlines()]
@@ -91,7 +91,7 @@ class LoadScraper:
         self._files = files
         self._is_by_cpu = is_by_cpu
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         values = self._files.text("/proc/loadavg").split()
         if len(values) < 3:
@@ -125,7 +125,7 @@ class SystemScraper:
     def __init__(self, files: HostFiles) -> None:
         self._files = files
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         builder.add("system.uptime", float(int(float(self._files.text("/proc/uptime").split()[0]))))
 

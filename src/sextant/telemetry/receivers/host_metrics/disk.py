@@ -12,7 +12,7 @@ from sextant.foundation.regex import Regex
 from sextant.telemetry.receivers.host_metrics.base import NameMatch, ScraperConfig, chooser
 from sextant.telemetry.receivers.host_metrics.cpu import SCOPE
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import catalog
 from sextant.telemetry.receivers.scraping.controller import ScrapeError
 
@@ -61,7 +61,7 @@ class DiskScraper:
             config.exclude.test(config.exclude.devices, "device exclude filters"),
         )
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         for line in self._files.text("/proc/diskstats").splitlines():
             _, _, device, *values = line.split()
@@ -156,7 +156,7 @@ class FilesystemScraper:
             config.exclude_mount_points.test(config.exclude_mount_points.mount_points, "exclude_mount_points filter"),
         )
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         problems = []
         for mount in dict.fromkeys(self._mounts()):

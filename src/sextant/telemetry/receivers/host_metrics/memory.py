@@ -7,7 +7,7 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.receivers.host_metrics.base import ScraperConfig
 from sextant.telemetry.receivers.host_metrics.cpu import SCOPE
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import catalog
 
 _KIB: Final = 1024
@@ -19,7 +19,7 @@ class MemoryScraper:
     def __init__(self, files: HostFiles) -> None:
         self._files = files
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         facts = self._files.numbers("/proc/meminfo")
         total, free = facts.get("MemTotal", 0), facts.get("MemFree", 0)
@@ -45,7 +45,7 @@ class MemoryScraper:
         _add_huge_pages(builder, facts)
 
 
-def _add_huge_pages(builder: MetricsBuilder, facts: dict[str, int]) -> None:
+def _add_huge_pages(builder: MetricsRecorder, facts: dict[str, int]) -> None:
     name = "system.memory.linux.hugepages"
     total, free = facts.get("HugePages_Total", 0), facts.get("HugePages_Free", 0)
     builder.add(f"{name}.page_size", facts.get("Hugepagesize", 0) * _KIB)
@@ -94,7 +94,7 @@ class PagingScraper:
     def __init__(self, files: HostFiles) -> None:
         self._files = files
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         for line in self._files.text("/proc/swaps").splitlines()[1:]:
             device, _, size, used, *_ = line.split()

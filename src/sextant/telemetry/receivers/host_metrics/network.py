@@ -9,7 +9,7 @@ from sextant.foundation.clock import Clock
 from sextant.telemetry.receivers.host_metrics.base import NameMatch, ScraperConfig, chooser
 from sextant.telemetry.receivers.host_metrics.cpu import SCOPE
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import catalog
 
 _STATES: Final = {
@@ -65,7 +65,7 @@ class NetworkScraper:
             config.exclude.test(config.exclude.interfaces, "network interface exclude filters"),
         )
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         for line in self._files.text(f"{self._net}/dev").splitlines()[2:]:
             name, _, rest = line.rpartition(":")
@@ -83,7 +83,7 @@ class NetworkScraper:
             if builder.is_enabled(f"system.network.conntrack.{name}"):
                 builder.add(f"system.network.conntrack.{name}", int(self._files.text(f"{_CONNTRACK}{name}")))
 
-    def _add_connections(self, builder: MetricsBuilder) -> None:
+    def _add_connections(self, builder: MetricsRecorder) -> None:
         counts = Counter(dict.fromkeys(_STATES.values(), 0))
         for name in ("tcp", "tcp6"):
             if self._files.path(f"{self._net}/{name}").exists():

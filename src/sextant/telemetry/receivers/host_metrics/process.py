@@ -15,7 +15,7 @@ from sextant.telemetry.component import Duration
 from sextant.telemetry.receivers.host_metrics.base import NameMatch, ScraperConfig, chooser
 from sextant.telemetry.receivers.host_metrics.cpu import SCOPE, TICKS
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.catalog import catalog
 from sextant.telemetry.receivers.scraping.settings import AttributeSettings, check_measures
 
@@ -52,7 +52,7 @@ class ProcessesScraper:
     def __init__(self, files: HostFiles) -> None:
         self._files = files
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         del message, start
         counts: Counter[str] = Counter()
         for pid in self._files.processes():
@@ -146,7 +146,7 @@ class ProcessScraper:
         )
         self._times: dict[int, tuple[float, dict[str, float]]] = {}
 
-    def scrape(self, builder: MetricsBuilder, message: Any, start: int) -> None:
+    def scrape(self, builder: MetricsRecorder, message: Any, start: int) -> None:
         before, self._times = self._times, {}
         memory = self._files.numbers("/proc/meminfo").get("MemTotal", 0) * 1024
         boot = start / _NANOSECONDS
@@ -169,7 +169,7 @@ class ProcessScraper:
             builder.emit(message, round(self._clock.now() * 1e9), round(began * 1e9), resource)
 
     def _add_times(
-        self, builder: MetricsBuilder, pid: int, stat: Stat, before: dict[int, tuple[float, dict[str, float]]]
+        self, builder: MetricsRecorder, pid: int, stat: Stat, before: dict[int, tuple[float, dict[str, float]]]
     ) -> None:
         now = self._clock.monotonic()
         times = {"user": stat.number(14) / TICKS, "system": stat.number(15) / TICKS, "wait": stat.number(42) / TICKS}
@@ -181,14 +181,14 @@ class ProcessScraper:
                 used = (value - old[state]) / (now - last) / (os.cpu_count() or 1)
                 builder.add("process.cpu.utilization", used, state=state)
 
-    def _add_memory(self, builder: MetricsBuilder, stat: Stat, memory: int) -> None:
+    def _add_memory(self, builder: MetricsRecorder, stat: Stat, memory: int) -> None:
         resident = stat.number(24) * mmap.PAGESIZE
         builder.add("process.memory.usage", resident)
         builder.add("process.memory.virtual", stat.number(23))
         if memory:
             builder.add("process.memory.utilization", resident / memory)
 
-    def _add_rest(self, builder: MetricsBuilder, pid: int, stat: Stat) -> None:
+    def _add_rest(self, builder: MetricsRecorder, pid: int, stat: Stat) -> None:
         """Record the metrics that may be readable only by the process's owner, as far as permitted."""
         builder.add("process.paging.faults", stat.number(12), type="major")
         builder.add("process.paging.faults", stat.number(10), type="minor")
@@ -209,7 +209,7 @@ class ProcessScraper:
         except (OSError, KeyError, ValueError):
             return  # not ours to read, or it ended
 
-    def _add_switches(self, builder: MetricsBuilder, pid: int) -> None:
+    def _add_switches(self, builder: MetricsRecorder, pid: int) -> None:
         totals: Counter[str] = Counter()
         for thread in self._files.path(f"/proc/{pid}/task").iterdir():
             facts = self._files.numbers(f"/proc/{pid}/task/{thread.name}/status")

@@ -14,7 +14,7 @@ from sextant.telemetry.receivers.host_metrics.files import HostFiles
 from sextant.telemetry.receivers.host_metrics.memory import MemoryConfig, PagingConfig
 from sextant.telemetry.receivers.host_metrics.network import NetworkConfig
 from sextant.telemetry.receivers.host_metrics.process import ProcessConfig, ProcessesConfig
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.controller import Controller, ScrapeError
 from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
@@ -65,10 +65,10 @@ class HostMetrics(Controller):
         self._clock = settings.clock
         self._logger = settings.logger
         self._files = HostFiles(config.root_path)
-        self._scrapers: list[tuple[Scraper, MetricsBuilder]] = [
+        self._scrapers: list[tuple[Scraper, MetricsRecorder]] = [
             (
                 scraper.scraper(self._files, settings.clock),
-                MetricsBuilder(scraper.catalog, scraper.metrics, getattr(scraper, "resource_attributes", None)),
+                MetricsRecorder(scraper.catalog, scraper.metrics, getattr(scraper, "resource_attributes", None)),
             )
             for scraper in config.scrapers.given
         ]

@@ -9,6 +9,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.errors import PermanentError, is_retryable, is_unexpected
 from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, IncomingRequest
 from sextant.telemetry.net.status import grpc_error
 from sextant.telemetry.pdata.payload import Client
@@ -44,7 +45,8 @@ class JaegerReceiver:
         self._settings = settings
         self._next = next_[Signal.TRACES]
         self._counters = {
-            name: ReceiverCounters(settings.meter, Signal.TRACES, transport) for name, transport in _TRANSPORTS.items()
+            name: ReceiverCounters(settings.meter, Signal.TRACES, transport, settings.logger)
+            for name, transport in _TRANSPORTS.items()
         }
         protocols = config.protocols
         self._servers: list[GRPCEndpoint | HTTPEndpoint] = []
@@ -92,8 +94,10 @@ class JaegerReceiver:
             return
         try:
             await self._next.consume(payload)
-        except Exception:
-            counters.refused.add(count)
+        except Exception as error:
+            counters.refuse(count, error)
+            if is_unexpected(error) and not is_retryable(error):
+                raise PermanentError(one_sentence(error)) from error
             raise
         counters.accepted.add(count)
 
@@ -124,7 +128,7 @@ class JaegerReceiver:
         except ThriftError as error:
             return _text(400, f"Unable to process request body: {error}")
         except Exception as error:  # noqa: BLE001 - the sender is told of it
-            return _text(500, f"Cannot submit Jaeger batch: {one_sentence(error)}")
+            return _text(500 if is_retryable(error) else 400, f"Cannot submit Jaeger batch: {one_sentence(error)}")
         return Response(202)
 
 

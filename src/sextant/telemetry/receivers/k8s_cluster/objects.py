@@ -9,7 +9,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 from sextant.telemetry.cluster import Quantity
 from sextant.telemetry.processors.k8s_attributes.containers import image_parts, plain_id
 from sextant.telemetry.receivers.k8s_cluster.config import CATALOG, K8sClusterConfig
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 
 Object = Mapping[str, Any]
 
@@ -79,7 +79,7 @@ class ClusterMetrics:
 
     def __init__(self, config: K8sClusterConfig) -> None:
         self._config = config
-        self._builder = MetricsBuilder(CATALOG, config.metrics, config.resource_attributes)
+        self._builder = MetricsRecorder(CATALOG, config.metrics, config.resource_attributes)
         self._special: Mapping[str, Callable[[Object], None]] = {
             "cronjobs": lambda one: self._builder.add(
                 "k8s.cronjob.active_jobs", len(_part(one, "status").get("active") or ())

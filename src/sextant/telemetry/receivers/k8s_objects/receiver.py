@@ -40,7 +40,7 @@ class K8sObjects:
         self._config = config
         self._settings = settings
         self._next = next_[Signal.LOGS]
-        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, "http")
+        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, "http", settings.logger)
         self._tasks = TaskSet(self._on_failure)
         self._client: RestClient | None = None
         self._store: Path | None = None
@@ -130,16 +130,7 @@ class K8sObjects:
 
     async def _send(self, message: LogsData) -> None:
         payload = Payload.of(Signal.LOGS, message)
-        count = payload.item_count
-        if not count:
-            return
-        try:
-            await self._next.consume(payload)
-        except (SextantError, OSError) as error:
-            self._counters.refused.add(count)
-            self._settings.logger.warning("Objects were refused", extra={"error": one_sentence(error)})
-        else:
-            self._counters.accepted.add(count)
+        await self._counters.deliver(self._next, payload, "Objects were refused")
 
     def _now(self) -> int:
         return round(self._settings.clock.now() * 1e9)

@@ -14,7 +14,7 @@ from sextant.telemetry.receivers.kubelet_stats.pod_metadata import (
     RequestsAndLimits,
     volume_type,
 )
-from sextant.telemetry.receivers.scraping.builder import MetricsBuilder
+from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 
 Stats = Mapping[str, Any]
 
@@ -49,7 +49,7 @@ class MetricAccumulator:
 
     def __init__(self, config: KubeletStatsConfig) -> None:
         self._config = config
-        self._builder = MetricsBuilder(CATALOG, config.metrics, config.resource_attributes)
+        self._builder = MetricsRecorder(CATALOG, config.metrics, config.resource_attributes)
         self._now = 0
 
     @property

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from sextant.foundation.component import Host
-from sextant.telemetry.component import Consumer, NoConfig, Settings, Signal, Stability, receiver
+from sextant.telemetry.component import ALL_SIGNALS, Consumer, NoConfig, Settings, Signal, receiver
 
 
 class NopReceiver:
@@ -21,4 +21,4 @@ def build(config: NoConfig, settings: Settings, next_: Mapping[Signal, Consumer]
     return NopReceiver()
 
 
-FACTORY = receiver("nop", NoConfig, build, dict.fromkeys(Signal, Stability.BETA))
+FACTORY = receiver("nop", NoConfig, build, ALL_SIGNALS)

@@ -28,6 +28,7 @@ METHODS: Final = {
     Signal.TRACES: "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
     Signal.METRICS: "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
     Signal.LOGS: "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+    Signal.PROFILES: "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export",
 }
 PROTOBUF: Final = "application/x-protobuf"
 JSON: Final = "application/json"
@@ -42,7 +43,7 @@ class OTLPReceiver:
     def __init__(self, config: OTLPConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._next = next_
         self._counters = {
-            (signal, transport): ReceiverCounters(settings.meter, signal, transport)
+            (signal, transport): ReceiverCounters(settings.meter, signal, transport, settings.logger)
             for signal in next_
             for transport in ("grpc", "http")
         }
@@ -86,7 +87,7 @@ class OTLPReceiver:
         try:
             taking = next_.consume(payload)
         except Exception as error:
-            counters.refused.value += items
+            counters.refuse(items, error)
             raise grpc_error(error) from error
         if taking is DONE:
             counters.accepted.value += items
@@ -154,7 +155,7 @@ async def _counted(taking: Awaitable[None], counters: ReceiverCounters, items: i
     try:
         await taking
     except Exception as error:
-        counters.refused.value += items
+        counters.refuse(items, error)
         raise grpc_error(error) from error
     counters.accepted.value += items
 
@@ -193,4 +194,5 @@ def _paths(config: HTTPProtocol) -> dict[str, Signal]:
         str(config.traces_url_path): Signal.TRACES,
         str(config.metrics_url_path): Signal.METRICS,
         str(config.logs_url_path): Signal.LOGS,
+        "/v1development/profiles": Signal.PROFILES,
     }

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
@@ -28,7 +28,7 @@ class PrometheusReceiver:
         self._config = config
         self._settings = settings
         self._next = next_[Signal.METRICS]
-        self._counters = ReceiverCounters(settings.meter, Signal.METRICS, "http")
+        self._counters = ReceiverCounters(settings.meter, Signal.METRICS, "http", settings.logger)
         self._part = part_of(config.config or {})
         self._external = dict(self._part.global_.external_labels)
         self._manager = ScrapeManager(self, options=Options(start_times=True))
@@ -69,16 +69,7 @@ class PrometheusReceiver:
     async def consume(self, conversion: Conversion, batch: Batch) -> None:
         """Send one batch to the pipeline. Refused data is not retried, because the next scrape brings newer values."""
         payload = Payload.of(Signal.METRICS, conversion.metrics(batch))
-        count = payload.item_count
-        if not count:
-            return
-        try:
-            await self._next.consume(payload)
-        except (SextantError, OSError) as error:
-            self._counters.refused.add(count)
-            self._settings.logger.warning("Scraped metrics were refused", extra={"error": one_sentence(error)})
-        else:
-            self._counters.accepted.add(count)
+        await self._counters.deliver(self._next, payload, "Scraped metrics were refused")
 
     def _discovered(self, labels: Labels) -> Mapping[str, str]:
         for pool in self._manager.pools.values():

@@ -1,4 +1,4 @@
-"""The metrics builder, which assembles recorded values into OTLP metrics."""
+"""The metrics recorder, which assembles recorded values into OTLP metrics."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -12,7 +12,8 @@ from sextant.telemetry.receivers.scraping.settings import AttributeSettings, Met
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
 _NO_SETTINGS: Final = MetricSettings()
 
-Values = dict[tuple[tuple[str, str], ...], list[float]]
+AttributeValue = str | int | tuple[str, ...]
+Values = dict[tuple[tuple[str, AttributeValue], ...], list[float]]
 
 
 class _Recorded:
@@ -25,7 +26,7 @@ class _Recorded:
         self._strategy = settings.aggregation_strategy or ("avg" if measure.kind == "gauge" else "sum")
         self._values: Values = {}
 
-    def add(self, value: float, attributes: Mapping[str, str]) -> None:
+    def add(self, value: float, attributes: Mapping[str, AttributeValue]) -> None:
         key = tuple((name, attributes[name]) for name in self._attributes if name in attributes)
         self._values.setdefault(key, []).append(value)
 
@@ -43,8 +44,8 @@ class _Recorded:
             point = data.data_points.add(time_unix_nano=now)
             if start:
                 point.start_time_unix_nano = start
-            for name, text in key:
-                point.attributes.add(key=name).value.string_value = text
+            for name, given in key:
+                _set(point.attributes.add(key=name).value, given)
             value = self._together(values)
             if measure.is_int:
                 point.as_int = int(value)
@@ -61,7 +62,7 @@ class _Recorded:
         return min(values) if self._strategy == "min" else max(values)
 
 
-class MetricsBuilder:
+class MetricsRecorder:
     """Records values by metric name. Disabled metrics are skipped."""
 
     def __init__(
@@ -89,7 +90,7 @@ class MetricsBuilder:
         """Whether any of these metrics is enabled."""
         return any(name in self._metrics for name in names)
 
-    def add(self, name: str, value: float, **attributes: str) -> None:
+    def add(self, name: str, value: float, **attributes: AttributeValue) -> None:
         """Record a value for the metric ``name``, unless that metric is disabled."""
         recorded = self._metrics.get(name)
         if recorded is not None:
@@ -109,11 +110,7 @@ class MetricsBuilder:
         holder = message.resource_metrics.add()
         for name, value in given.items():
             if name in self._resource and value != "":
-                target = holder.resource.attributes.add(key=name).value
-                if isinstance(value, str):
-                    target.string_value = value
-                else:
-                    target.int_value = value
+                _set(holder.resource.attributes.add(key=name).value, value)
         scope = holder.scope_metrics.add()
         scope.scope.name = self._scope
         scope.metrics.extend(metrics)
@@ -124,6 +121,17 @@ class MetricsBuilder:
         ) and not any(
             name in resource and _matches(str(resource[name]), matchers) for name, matchers in self._excluded.items()
         )
+
+
+def _set(target: Any, value: AttributeValue) -> None:
+    if isinstance(value, str):
+        target.string_value = value
+    elif isinstance(value, tuple):
+        target.array_value.SetInParent()
+        for text in value:
+            target.array_value.values.add(string_value=text)
+    else:
+        target.int_value = value
 
 
 def _matchers(filters: list[dict[str, Any]]) -> list[str | Regex]:

@@ -1,4 +1,4 @@
-"""The scraper controller, which scrapes at an interval and forwards the metrics."""
+"""The scraper controller, which scrapes at an interval and forwards the data."""
 
 from collections.abc import Awaitable, Callable
 
@@ -6,7 +6,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.tasks import TaskSet
-from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.component import Consumer, Duration, Payload, Settings, Signal
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
@@ -18,14 +18,22 @@ class ScrapeError(SextantError):
 
 
 class Controller:
-    """Calls ``scrape`` at the collection interval, never concurrently."""
+    """Calls ``scrape`` at the collection interval, never concurrently. A failure costs that one scrape."""
 
-    def __init__(self, config: IntervalConfig, settings: Settings, next_: Consumer, scrape: Scrape) -> None:
+    def __init__(
+        self,
+        config: IntervalConfig,
+        settings: Settings,
+        next_: Consumer,
+        scrape: Scrape,
+        signal: Signal | None = Signal.METRICS,
+    ) -> None:
         self._interval = config
         self._settings = settings
         self._next = next_
         self._scrape = scrape
-        self._counters = ReceiverCounters(settings.meter, Signal.METRICS, "")
+        if signal is not None:
+            ReceiverCounters(settings.meter, signal, "")  # shown at zero until the first scrape
         self._tasks = TaskSet(self._on_failure)
 
     async def start(self, host: Host) -> None:
@@ -52,16 +60,25 @@ class Controller:
         except (SextantError, OSError, ValueError) as error:
             self._settings.logger.error("Error scraping metrics", extra={"error": one_sentence(error)})  # noqa: TRY400
             return
-        count = payload.item_count if payload is not None else 0
-        if payload is None or not count:
+        except Exception:
+            self._settings.logger.exception("Collection failed")
             return
-        try:
-            await self._next.consume(payload)
-        except (SextantError, OSError) as error:
-            self._counters.refused.add(count)
-            self._settings.logger.warning("Measured metrics were refused", extra={"error": one_sentence(error)})
-        else:
-            self._counters.accepted.add(count)
+        if payload is not None:
+            counters = ReceiverCounters(self._settings.meter, payload.signal, "", self._settings.logger)
+            await counters.deliver(self._next, payload, "The pipeline refused the scraped data")
 
     def _on_failure(self, error: BaseException) -> None:
         self._settings.logger.error("%s", one_sentence(error), exc_info=error)
+
+
+class PollingReceiver(Controller):
+    """A base class for receivers of any signal: calls ``collect`` at the start and then every ``interval`` seconds."""
+
+    def __init__(self, settings: Settings, next_: Consumer, interval: float) -> None:
+        config = IntervalConfig(collection_interval=Duration(interval), initial_delay=Duration(0))
+        super().__init__(config, settings, next_, self.collect, None)
+        self.settings = settings
+
+    async def collect(self) -> Payload | None:
+        """Return the data of this interval, if there is any. Run blocking work with ``asyncio.to_thread``."""
+        raise NotImplementedError

@@ -34,6 +34,8 @@ class StreamServer:
         self._listener = ReloadableListener(settings.kept, endpoint, f"{settings.id}")
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self.writers: dict[asyncio.StreamReader, asyncio.StreamWriter] = {}
+        """The other half of each open connection, for protocols that acknowledge."""
 
     async def start(self) -> None:
         """Begin to listen.
@@ -71,6 +73,7 @@ class StreamServer:
             writer.close()
             return
         self._tasks.add(task)
+        self.writers[reader] = writer
         peer, own = (writer.get_extra_info(name)[:2] for name in ("peername", "sockname"))
         try:
             await self._serve(reader, ConnectionAddresses(peer, own))
@@ -81,4 +84,5 @@ class StreamServer:
                 raise
         finally:
             self._tasks.discard(task)
+            del self.writers[reader]
             writer.close()

@@ -2,7 +2,7 @@
 
 from sextant.foundation.backoff import Backoff
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.errors import is_permanent
+from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.stanza.entry import Entry
@@ -19,7 +19,7 @@ class LogEmitter:
         self._next = next_
         self._settings = settings
         self._retry = retry
-        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, transport)
+        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, transport, settings.logger)
         self.is_ending = False
         """Set at shutdown, after which entries get one attempt and no retries."""
 
@@ -37,12 +37,12 @@ class LogEmitter:
             except Exception as error:  # noqa: BLE001 - whatever it is, the receiver goes on
                 pause = pauses.next()
                 is_late = retry.max_elapsed_time and clock.monotonic() + pause > deadline
-                if not retry.enabled or is_permanent(error) or is_late or self.is_ending:
-                    self._counters.refused.add(len(entries))
+                if not retry.enabled or not is_retryable(error) or is_late or self.is_ending:
+                    self._counters.refuse(len(entries), error)
                     self._settings.logger.error(  # noqa: TRY400 - it says what happened
                         "ConsumeLogs() failed, %d records were not taken: %s", len(entries), error
                     )
-                    return not (self.is_ending and retry.enabled) or is_permanent(error)
+                    return not (self.is_ending and retry.enabled) or not is_retryable(error)
                 await clock.sleep(pause)
             else:
                 self._counters.accepted.add(len(entries))

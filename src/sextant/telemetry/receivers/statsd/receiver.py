@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.pdata.payload import Client
@@ -28,7 +28,7 @@ class StatsD:
         self._config = config
         self._settings = settings
         self._next = next_[Signal.METRICS]
-        self._counters = ReceiverCounters(settings.meter, Signal.METRICS, config.transport)
+        self._counters = ReceiverCounters(settings.meter, Signal.METRICS, config.transport, settings.logger)
         self._rng = random.Random()  # noqa: S311 - rounds numbers, guards no secret
         self._aggregator = Aggregator(config, self._now(), self._rounded)
         self._tasks = TaskSet(self._on_failure)
@@ -63,14 +63,7 @@ class StatsD:
         """Send the metrics aggregated since the last flush to the pipeline."""
         for address, message in self._aggregator.take(self._now()):
             payload = Payload.of(Signal.METRICS, message, Client(address))
-            count = payload.item_count
-            try:
-                await self._next.consume(payload)
-            except (SextantError, OSError) as error:
-                self._counters.refused.add(count)
-                self._settings.logger.warning("Error flushing metrics", extra={"error": one_sentence(error)})
-            else:
-                self._counters.accepted.add(count)
+            await self._counters.deliver(self._next, payload, "Error flushing metrics")
 
     def _receive(self, data: bytes, address: Any) -> None:
         host, port = address[:2] if isinstance(address, tuple) else (str(address or ""), 0)

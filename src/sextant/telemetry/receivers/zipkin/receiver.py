@@ -7,7 +7,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
-from sextant.telemetry.errors import is_permanent
+from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.net.config import HTTPServerConfig
 from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
@@ -33,7 +33,9 @@ class ZipkinReceiver:
         self._config = config
         self._settings = settings
         self._next = next_[Signal.TRACES]
-        self._counters = {name: ReceiverCounters(settings.meter, Signal.TRACES, name) for name in _TRANSPORTS}
+        self._counters = {
+            name: ReceiverCounters(settings.meter, Signal.TRACES, name, settings.logger) for name in _TRANSPORTS
+        }
         self._endpoint = HTTPEndpoint(config, settings, self._post)
 
     async def start(self, host: Host) -> None:
@@ -53,8 +55,8 @@ class ZipkinReceiver:
             if count:
                 await self._next.consume(payload)
         except Exception as error:  # noqa: BLE001 - the sender is told whether to try again
-            counters.refused.add(count)
-            if is_permanent(error):
+            counters.refuse(count, error)
+            if not is_retryable(error):
                 return Response(400, [], b'"Bad Request"')
             return Response(500, [], b'"Internal Server Error"')
         counters.accepted.add(count)

@@ -1,0 +1,1 @@
+"""The connector ``otlp_json``."""

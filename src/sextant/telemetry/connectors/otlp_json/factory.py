@@ -1,0 +1,42 @@
+"""The factory of the connector ``otlp_json``."""
+
+from sextant.foundation.component import Host
+from sextant.telemetry.component import Consumer, Level, NoConfig, Payload, Settings, Signal, Stability, connector
+from sextant.telemetry.pdata.batches import merged
+from sextant.telemetry.pdata.json_lines import payload_of, records_of, signal_of
+from sextant.telemetry.pdata.validation import MalformedError
+
+
+class OTLPJSON:
+    """The ``otlp_json`` connector for one signal."""
+
+    needs = Level.FULL
+    mutates = False
+
+    def __init__(self, _source: Signal, target: Signal, _config: NoConfig, settings: Settings, next_: Consumer) -> None:
+        self._target = target
+        self._logger = settings.logger
+        self._next = next_
+
+    async def start(self, host: Host) -> None:
+        """Do nothing."""
+
+    async def stop(self) -> None:
+        """Do nothing."""
+
+    async def consume(self, payload: Payload) -> None:
+        requests, problems = [], []
+        for record in records_of(payload):
+            text = record.body.string_value
+            try:
+                if signal_of(text) is self._target:
+                    requests.append(payload_of(self._target, text))
+            except MalformedError as error:
+                problems.append(str(error))
+        if problems:
+            self._logger.warning("Invalid otlp payload", extra={"error": problems[0], "dropped_items": len(problems)})
+        if requests:
+            await self._next.consume(merged(requests, payload.client))
+
+
+FACTORY = connector("otlp_json", NoConfig, OTLPJSON, {(Signal.LOGS, signal): Stability.ALPHA for signal in Signal})

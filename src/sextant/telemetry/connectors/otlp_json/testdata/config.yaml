@@ -1,0 +1,2 @@
+connectors:
+  otlp_json:

@@ -1,0 +1,1 @@
+"""The extension ``headers_setter``."""

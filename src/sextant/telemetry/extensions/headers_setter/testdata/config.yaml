@@ -1,0 +1,5 @@
+extensions:
+  headers_setter:
+    headers:
+      - {key: X-Scope-OrgID, from_context: tenant, default_value: anonymous}
+      - {key: User-Agent, action: delete}

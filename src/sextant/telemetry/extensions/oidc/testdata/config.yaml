@@ -1,0 +1,4 @@
+extensions:
+  oidc:
+    issuer_url: https://login.example.com
+    audience: collector

@@ -1,0 +1,1 @@
+"""What the Kafka receivers and exporter share: client settings, and librdkafka through ``confluent-kafka``."""

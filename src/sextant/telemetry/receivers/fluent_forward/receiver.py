@@ -1,0 +1,61 @@
+"""The ``fluent_forward`` receiver."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from sextant.foundation.component import Host
+from sextant.telemetry.component import Config, Consumer, Payload, Settings, Signal
+from sextant.telemetry.errors import is_retryable
+from sextant.telemetry.net.listeners import host_and_port
+from sextant.telemetry.receivers.fluent_forward.protocol import Framing, acknowledgement, read_event
+from sextant.telemetry.receivers.obsreport import ReceiverCounters
+from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
+from sextant.telemetry.receivers.stanza.records import log_records
+
+_READ_BYTES: Final = 1 << 16
+
+
+class FluentForwardConfig(Config, frozen=True):
+    """Configuration of the ``fluent_forward`` receiver: the TCP address to listen on."""
+
+    endpoint: str = "localhost:24224"
+
+    def __post_init__(self) -> None:
+        if self.endpoint.startswith("unix://"):
+            raise ValueError("'unix://' endpoints are not supported: use host:port")
+        host_and_port(self.endpoint)
+
+
+class FluentForward:
+    """The ``fluent_forward`` receiver. A chunk is acknowledged only once it need not be sent again."""
+
+    def __init__(self, config: FluentForwardConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
+        self._next = next_[Signal.LOGS]
+        self._logger = settings.logger
+        self._counters = ReceiverCounters(settings.meter, Signal.LOGS, "tcp", settings.logger)
+        self.tcp = StreamServer(settings, config.endpoint, self._serve)
+
+    async def start(self, host: Host) -> None:
+        del host
+        await self.tcp.start()
+
+    async def stop(self) -> None:
+        await self.tcp.stop()
+
+    async def _serve(self, reader: asyncio.StreamReader, ends: ConnectionAddresses) -> None:
+        framing, writer = Framing(), self.tcp.writers[reader]
+        try:
+            while data := await reader.read(_READ_BYTES):
+                for value in framing.feed(data):
+                    event = read_event(value)
+                    payload = Payload.of(Signal.LOGS, log_records(event.entries))
+                    error = await self._counters.deliver(self._next, payload, "Events were refused")
+                    if not event.chunk:
+                        continue
+                    if error is not None and is_retryable(error):
+                        return
+                    writer.write(acknowledgement(event))
+                    await writer.drain()
+        except ValueError as error:
+            self._logger.warning("Failed to parse an event", extra={"error": str(error), "client": ends.peer[0]})

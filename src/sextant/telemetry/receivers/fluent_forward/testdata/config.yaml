@@ -1,0 +1,3 @@
+receivers:
+  fluent_forward:
+    endpoint: 127.0.0.1:0

@@ -1,0 +1,4 @@
+receivers:
+  kafka:
+    brokers: ["127.0.0.1:0"]
+    logs: {topics: [app-logs], encoding: text}

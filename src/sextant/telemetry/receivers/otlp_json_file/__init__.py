@@ -1,0 +1,1 @@
+"""The receiver ``otlp_json_file``."""

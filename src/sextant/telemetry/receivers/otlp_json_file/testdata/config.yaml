@@ -1,0 +1,3 @@
+receivers:
+  otlp_json_file:
+    include: ["${env:TELEMETRY_TEST_DIRECTORY}/*.json"]
