@@ -116,8 +116,8 @@ def test_grok_patterns(pattern, line, some):
 
 def test_the_collectors_other_feature_gates_are_noted():
     gates = Gates()
-    gates.parse("service.profilesSupport,-receiver.filelog.mtimeSortType")
-    assert gates.without_effect == ["service.profilesSupport", "receiver.filelog.mtimeSortType"]
+    gates.parse("service.profilesSupport,filelog.allowFileDeletion,-receiver.filelog.mtimeSortType")
+    assert gates.without_effect == ["filelog.allowFileDeletion", "receiver.filelog.mtimeSortType"]
     with pytest.raises(GateError, match="no such feature gate"):
         gates.parse("servise.profilesSupport")
 
