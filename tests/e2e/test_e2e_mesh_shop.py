@@ -109,6 +109,8 @@ def test_canary_strict_mtls_and_authorization(shop):
     cart = shop.path("pods -l app=cart", "{.items[0].status.podIP}")
     assert re.search("ConnectionReset|RemoteDisconnected", fetch(shop, f"http://{cart}:8080/").err)
     assert "\nistio_requests_total{" in fetch(shop, f"http://{cart}:15090/stats/prometheus").out
+    labels = 'destination_service="cart.shop.svc.cluster.local".*destination_workload="cart".*reporter="destination"'
+    assert re.search(labels, fetch(shop, f"http://{cart}:15020/stats/prometheus").out)
     # Envoy leaves a new cluster's first seconds out of its reports, so the calls go on
     until(
         lambda: (

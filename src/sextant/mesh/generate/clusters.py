@@ -30,6 +30,7 @@ from sextant.mesh.generate.schema.cluster import (
 )
 from sextant.mesh.generate.schema.core import Http2ProtocolOptions, HttpProtocolOptions, TcpKeepalive
 from sextant.mesh.generate.schema.tls import ProxyProtocolUpstreamTransport
+from sextant.mesh.generate.stats import service_metadata
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import endpoints_of, identities_of
 from sextant.mesh.model.graph import derived
@@ -114,7 +115,9 @@ def _clusters(
         passes_host = policy.get("tls", {}).get("mode") in ("SIMPLE", "MUTUAL") and not policy["tls"].get("sni")
         cluster: Cluster = {
             "name": name,
-            "metadata": provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None,
+            "metadata": service_metadata(
+                service, provenance(rule, f"spec.subsets[{subset}]" if subset else "spec") if rule else None
+            ),
             **connection_pool(
                 world, policy.get("connectionPool", {}), protocol, policy.get("retryBudget"), passes_host=passes_host
             ),

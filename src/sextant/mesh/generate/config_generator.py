@@ -9,7 +9,9 @@ from sextant.mesh.generate.gateways import gateway_resources
 from sextant.mesh.generate.inbound import inbound_clusters, inbound_listeners
 from sextant.mesh.generate.outbound import outbound_listeners, outbound_routes
 from sextant.mesh.generate.proxyless import proxyless_resources
+from sextant.mesh.generate.readiness import with_expected_counts
 from sextant.mesh.generate.secrets import user_secrets
+from sextant.mesh.generate.telemetry import collector_clusters
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.patches import Patch
@@ -42,6 +44,9 @@ def snapshot_for(world: World, workload: Workload, patches: tuple[Patch, ...]) -
         type_url: _collection(world, workload, type_url, patches)
         for type_url in (CLUSTER, LISTENER, ROUTES, SECRET, EXTENSION, RUNTIME)
     }
+    if workload.is_injected:
+        counts = (len(snapshot[type_url].resources) for type_url in (CLUSTER, LISTENER))
+        snapshot[RUNTIME] = with_expected_counts(world, snapshot[RUNTIME], *counts)
     return snapshot | {
         ENDPOINTS: _collection(world, workload if patches else scope_of(world, workload), ENDPOINTS, patches)
     }
@@ -52,6 +57,7 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
     if type_url == CLUSTER:
         return [
             *outbound_clusters(world, scope),
+            *collector_clusters(world, scope),
             *(inbound_clusters(world, workload) if workload.type == SIDECAR else ()),
         ]
     if type_url == ENDPOINTS:

@@ -17,7 +17,7 @@ from sextant.mesh.model.services import Port, Service, cluster_name
 from sextant.mesh.model.sidecar_scope import subsets_of, traffic_policy
 from sextant.mesh.model.workloads import Workload
 
-_MUTUAL: Final[Metadata] = {"filter_metadata": {"envoy.transport_socket_match": {"tlsMode": "istio"}}}
+_MUTUAL: Final = {"envoy.transport_socket_match": {"tlsMode": "istio"}}
 
 
 def takes_mtls(world: World, service: Service, endpoint: Endpoint, port: Port) -> bool:
@@ -55,7 +55,7 @@ def load_assignment(
                 "endpoint": {"address": address(endpoint.address, endpoint.ports[port.name])},
                 "health_status": "HEALTHY",
                 "load_balancing_weight": endpoint.weight,
-                "metadata": _MUTUAL if takes_mtls(world, service, endpoint, port) else None,
+                "metadata": _metadata(endpoint.peer, is_mutual=takes_mtls(world, service, endpoint, port)),
             }
     ranks = sorted({rank for rank, _ in groups})
     weights = {
@@ -73,6 +73,11 @@ def load_assignment(
         if shares is None or shares.get(locality)
     ]
     return {"cluster_name": cluster_name(service.hostname, port.number, subset), "endpoints": endpoints}
+
+
+def _metadata(peer: str, *, is_mutual: bool) -> Metadata | None:
+    found = {**(_MUTUAL if is_mutual else {}), **({"istio": {"workload": peer}} if peer else {})}
+    return {"filter_metadata": found} if found else None
 
 
 def _rank(setting: JSONMapping, client: Workload, endpoint: Endpoint) -> tuple[int, int]:

@@ -133,6 +133,8 @@ def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str =
         "max_downstream_connection_duration": duration(pool.get("maxConnectionDuration")),
     }
     logs = access_logs(world, proxy, mode, is_http=False)
+    if proxy.reports_metrics:
+        fields["access_log_options"] = {"flush_access_log_on_connected": True}
     filters.append(
         extension("filters.network.tcp_proxy.v3.TcpProxy", **TcpProxy(stat_prefix=first, access_log=logs, **fields))
     )

@@ -28,6 +28,7 @@ from sextant.mesh.generate.schema.listener import (
     ListenerFilterChainMatchPredicate,
 )
 from sextant.mesh.generate.schema.route import RouteAction, RouteConfiguration, VirtualHost
+from sextant.mesh.generate.stats import service_metadata
 from sextant.mesh.generate.telemetry import SERVER
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH
 from sextant.mesh.model.graph import derived
@@ -107,7 +108,9 @@ def inbound_clusters(world: World, workload: Workload) -> Sequence[Resource]:
         pool = inlet.spec.get("connectionPool", {})
         # an upgrade is between proxies; the application speaks what its port says
         pool = {**pool, "http": {**pool.get("http", {}), "h2UpgradePolicy": "DEFAULT"}}
-        found.append(resource("Cluster", _cluster(inlet) | connection_pool(world, pool, inlet.protocol)))
+        cluster = _cluster(inlet) | connection_pool(world, pool, inlet.protocol)
+        named = (service_metadata(service) for service, _, target in own_ports(world, workload) if target == inlet.port)
+        found.append(resource("Cluster", cluster | {"metadata": next(named, None)}))
     return found
 
 

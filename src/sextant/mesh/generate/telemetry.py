@@ -1,14 +1,16 @@
 """Generates access logs, tracing and Istio's standard metrics from MeshConfig and Telemetry objects."""
 
-from collections.abc import Iterator
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, cast
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.generate.envoy import duration, extension, header_values
+from sextant.mesh.generate import stats
+from sextant.mesh.generate.envoy import duration, extension, header_values, http_options, static_cluster
 from sextant.mesh.generate.schema.core import GrpcService, HeaderValue, HttpUri, SubstitutionFormatString
 from sextant.mesh.generate.schema.listener import Tracing
 from sextant.mesh.generate.schema.observability import (
     AccessLog,
+    AccessLogFilter,
     AnyValue,
     CommonGrpcAccessLogConfig,
     ExpressionFilter,
@@ -16,21 +18,20 @@ from sextant.mesh.generate.schema.observability import (
     KeyValueList,
     OpenTelemetryAccessLogConfig,
     OpenTelemetryConfig,
-    Stat,
-    StatCounter,
-    StatsAccessLog,
     StdoutAccessLog,
     ZipkinConfig,
 )
+from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import cluster_name
 from sextant.mesh.model.settings import log_labels
-from sextant.mesh.model.workloads import Workload
-from sextant.mesh.xds.resources import PREFIX
+from sextant.mesh.model.workloads import ROUTER, Workload
+from sextant.mesh.xds.documents import message, resource
+from sextant.mesh.xds.resources import PREFIX, Resource
 
-CLIENT: Final = "CLIENT"
-SERVER: Final = "SERVER"
+CLIENT: Final = stats.CLIENT
+SERVER: Final = stats.SERVER
 _FIELDS: Final = {
     "method": "%REQ(:METHOD)%",
     "path": "%REQ(X-ENVOY-ORIGINAL-PATH?:PATH)%",
@@ -57,34 +58,12 @@ _LINE: Final = (
     "{upstream_cluster} {upstream_local_address} {downstream_local_address} {downstream_remote_address} "
     "{requested_server_name} {route_name}"
 ).format_map(_FIELDS)
-_Metrics = dict[str, tuple[str, str, str]]
-"""Maps an Istio metric name to its type, its Envoy stat name and its value format.
-
-An empty format increments by one.
-"""
-_HTTP_METRICS: Final[_Metrics] = {
-    "REQUEST_COUNT": ("counters", "requests_total", ""),
-    "REQUEST_DURATION": ("histograms", "request_duration_milliseconds", "%DURATION%"),
-    "REQUEST_SIZE": ("histograms", "request_bytes", "%BYTES_RECEIVED%"),
-    "RESPONSE_SIZE": ("histograms", "response_bytes", "%BYTES_SENT%"),
-}
-_TCP_METRICS: Final[_Metrics] = {
-    "TCP_CLOSED_CONNECTIONS": ("counters", "tcp_connections_closed_total", ""),
-    "TCP_SENT_BYTES": ("counters", "tcp_sent_bytes_total", "%BYTES_SENT%"),
-    "TCP_RECEIVED_BYTES": ("counters", "tcp_received_bytes_total", "%BYTES_RECEIVED%"),
-}
-_TAGS: Final = {
-    CLIENT: {
-        "reporter": "source",
-        "source_principal": "%UPSTREAM_LOCAL_URI_SAN%",
-        "destination_principal": "%UPSTREAM_PEER_URI_SAN%",
-    },
-    SERVER: {
-        "reporter": "destination",
-        "source_principal": "%DOWNSTREAM_PEER_URI_SAN%",
-        "destination_principal": "%DOWNSTREAM_LOCAL_URI_SAN%",
-    },
-}
+_COLLECTOR: Final = ("kube-system", "otel-collector")
+_BUNDLED: Final = {"app.kubernetes.io/managed-by": "sextant"}
+_COLLECTOR_CLUSTER: Final = "bundled-collector"
+_FROM_ENVIRONMENT: Final = extension(
+    "tracers.opentelemetry.resource_detectors.v3.EnvironmentResourceDetectorConfig"
+) | {"name": "envoy.tracers.opentelemetry.resource_detectors.environment"}
 
 
 def provider_cluster(spec: JSONMapping) -> str:
@@ -116,15 +95,17 @@ def access_logs(world: World, workload: Workload, mode: str, *, is_http: bool) -
         for entry in entries:
             for name in [provider["name"] for provider in entry.get("providers", ())] or list(chosen) or ["envoy"]:
                 chosen[name] = {"filter": chosen.get(name, {}).get("filter", {}), **entry}
-    logs = list(_metrics(world, workload, mode, is_http=is_http)) if workload.reports_metrics else []
+    logs = list(_metrics(world, workload, mode, is_http)) if workload.reports_metrics else []
     for name, entry in chosen.items():
         if not entry.get("disabled") and (log := _log(world, name)):
+            filters: list[AccessLogFilter] = [stats.AT_TCP_END] if workload.reports_metrics and not is_http else []
             if expression := entry.get("filter", {}).get("expression"):
-                log["filter"] = {
-                    "extension_filter": extension(
-                        "access_loggers.filters.cel.v3.ExpressionFilter", **ExpressionFilter(expression=expression)
-                    )
-                }
+                fields = ExpressionFilter(expression=expression)
+                filters.append(
+                    {"extension_filter": extension("access_loggers.filters.cel.v3.ExpressionFilter", **fields)}
+                )
+            if filters:
+                log["filter"] = filters[0] if len(filters) == 1 else {"and_filter": {"filters": filters}}
             logs.append(log)
     return logs
 
@@ -165,38 +146,43 @@ def _log(world: World, name: str) -> AccessLog | None:
     return _logger("access_loggers.file.v3.FileAccessLog", **FileAccessLog(path=path, log_format=form))
 
 
-def _metrics(world: World, workload: Workload, mode: str, *, is_http: bool) -> Iterator[AccessLog]:
-    """Yield the configuration for Istio's standard metrics. It uses the stats logger, as Envoy lacks Istio's filter."""
+@derived
+def _metrics(world: World, workload: Workload, mode: str, is_http: bool) -> Sequence[AccessLog]:
+    """Return the loggers of the standard metrics, already encoded, since every filter chain has them."""
     overrides = [
         override
         for entry in _entries(world, workload, "metrics", mode)
         for override in entry.get("overrides", ())
         if _is_for(override, mode)
     ]
-    common = ("upstream_cluster", "response_flags", *(["response_code"] if is_http else []))
-    fields: StatsAccessLog = {}
-    for metric, (kind, name, value) in (_HTTP_METRICS if is_http else _TCP_METRICS).items():
-        tags, is_disabled = _TAGS[mode] | {key: _FIELDS[key] for key in common}, False
-        for one in overrides:
-            match = one.get("match", {})
-            if match.get("metric", match.get("customMetric", metric)) in (metric, name, "ALL_METRICS"):
-                is_disabled = one.get("disabled", is_disabled)
-                tags |= {
-                    tag: f"%CEL({change['value']})%" if "value" in change else ""
-                    for tag, change in one.get("tagOverrides", {}).items()
-                }
-        if not is_disabled:
-            stat: Stat = {
-                "name": name,
-                "tags": [{"name": tag, "value_format": text} for tag, text in sorted(tags.items()) if text],
-            }
-            if kind == "histograms":
-                fields.setdefault("histograms", []).append({"stat": stat, "value_format": value})
-            else:
-                counter = StatCounter(stat=stat, value_format=value) if value else StatCounter(stat=stat, value_fixed=1)
-                fields.setdefault("counters", []).append(counter)
-    if fields:
-        yield _logger("access_loggers.stats.v3.Config", **StatsAccessLog(stat_prefix="istio", **fields))
+    loggers = stats.stats_loggers(overrides, mode, is_http=is_http, is_gateway=workload.type == ROUTER)
+    return [cast("AccessLog", message("envoy.config.accesslog.v3.AccessLog", logger)) for logger in loggers]
+
+
+@derived
+def _collector_address(world: World) -> tuple[str, int] | None:
+    """Return the OTLP address of the OpenTelemetry Collector of ``sextant up``, if the cluster has one."""
+    service = world.get("Service", *_COLLECTOR)
+    if service is None or not _BUNDLED.items() <= service.labels.items():
+        return None
+    ports = (port["port"] for port in service.spec.get("ports", ()) if port.get("name") == "grpc-otlp")
+    return next(((host, port) for port in ports if (host := service.spec.get("clusterIP", "None")) != "None"), None)
+
+
+def collector_clusters(world: World, workload: Workload) -> list[Resource]:
+    """Return the cluster for spans to the bundled collector. No Sidecar hides it, and no DestinationRule changes it."""
+    if not (workload.is_injected and (address := _collector_address(world))):
+        return []
+    http2 = http_options(explicit_http_config={"http2_protocol_options": {}})
+    return [resource("Cluster", static_cluster(_COLLECTOR_CLUSTER, *address, typed_extension_protocol_options=http2))]
+
+
+def _tracer(world: World, workload: Workload, names: Sequence[JSONMapping]) -> JSONMapping:
+    """Return the first of the named providers. The bundled collector is the default, unless the mesh lists others."""
+    if names:
+        return world.settings.provider(names[0]["name"])
+    is_bundled = "tracing" not in world.settings.default_providers and workload.is_injected
+    return {"bundled": {}} if is_bundled and _collector_address(world) else {}
 
 
 def _otlp_exporter(target: JSONMapping) -> OpenTelemetryConfig:
@@ -223,13 +209,20 @@ def tracing(world: World, workload: Workload, mode: str) -> Tracing | None:
     spec: JSONObject = {"providers": [{"name": name} for name in world.settings.default_providers.get("tracing", ())]}
     for entry in _entries(world, workload, "tracing", mode):
         spec |= {key: value for key, value in entry.items() if value != []}
-    if spec.get("disableSpanReporting") or not spec["providers"]:
+    if spec.get("disableSpanReporting"):
         return None
     fields: OpenTelemetryConfig | ZipkinConfig
-    match world.settings.provider(spec["providers"][0]["name"]):
+    naming: OpenTelemetryConfig = (
+        {"resource_detectors": [_FROM_ENVIRONMENT]}
+        if workload.is_injected
+        else {"service_name": f"{workload.name}.{workload.namespace}"}
+    )
+    match _tracer(world, workload, spec["providers"]):
         case {"opentelemetry": target}:
-            name = "OpenTelemetry"
-            fields = _otlp_exporter(target) | {"service_name": f"{workload.name}.{workload.namespace}"}
+            name, fields = "OpenTelemetry", _otlp_exporter(target) | naming
+        case {"bundled": target}:
+            service: GrpcService = {"envoy_grpc": {"cluster_name": _COLLECTOR_CLUSTER}}
+            name, fields = "OpenTelemetry", naming | {"grpc_service": service}
         case {"zipkin": target}:
             name = "Zipkin"
             fields = ZipkinConfig(

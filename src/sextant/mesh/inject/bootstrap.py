@@ -7,28 +7,14 @@ import orjson
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate import tls
-from sextant.mesh.generate.envoy import (
-    ADS,
-    INBOUND_SOURCE,
-    ROUTER_FILTER,
-    address,
-    extension,
-    http_options,
-    static_cluster,
-    typed,
-)
-from sextant.mesh.generate.filters import CONNECTION_MANAGER
-from sextant.mesh.generate.schema.cluster import Cluster
-from sextant.mesh.generate.schema.core import ConfigSource, Extension
-from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK
+from sextant.mesh.generate.envoy import ADS, address, extension, http_options, static_cluster, typed
+from sextant.mesh.generate.readiness import READINESS_LAYER
+from sextant.mesh.generate.schema.core import ConfigSource
+from sextant.mesh.inject.agent import ADMIN_PORT as ADMIN_PORT  # noqa: PLC0414 - also public here
+from sextant.mesh.inject.agent import Agent, agent_clusters, agent_listeners
+from sextant.mesh.model.workloads import LOOPBACK
 from sextant.mesh.xds.resources import SECRET
 
-ADMIN_PORT: Final = 15000
-PROBE_PORT: Final = 15020
-STATUS_PORT: Final = 15021
-METRICS_PORT: Final = 15090
-READY_PATH: Final = "/healthz/ready"
-METRICS_PATH: Final = "/stats/prometheus"
 TRUST_BUNDLE: Final = "istio-ca-root-cert"
 TRUST_DIRECTORY: Final = "/var/run/secrets/istio"
 TOKEN_DIRECTORY: Final = "/var/run/secrets/tokens"  # noqa: S105 - a path
@@ -41,18 +27,6 @@ _NO_CONNECTION_LIMIT: Final = {
         max_active_downstream_connections=2**31 - 1,
     ),
 }
-_ISTIO_NAMES: Final = """function envoy_on_response(handle)
-  local body = handle:body()
-  if body then body:setBytes((body:getBytes(0, body:length()):gsub("envoy_istio_", "istio_"))) end
-end"""
-_PROBE_FILTER: Final = """function envoy_on_request(handle)
-  local body = handle:body()
-  if body and body:length() > 0 then handle:respond({[":status"] = "400"}, "") end
-end
-function envoy_on_response(handle)
-  if handle:headers():get(":status"):sub(1, 1) == "3" then handle:headers():replace(":status", "200") end
-end"""
-"""Refuses bodies, and turns a redirect into success: the kubelet would follow it on the probe port, in vain."""
 
 
 def trust_bundle(roots: str) -> dict[str, str]:
@@ -105,7 +79,9 @@ def bootstrap(node: JSONMapping, server: str, admin: JSONMapping, *, token: str 
     }
 
 
-def pod_bootstrap(node: JSONMapping, server: str, probes: Mapping[str, JSONMapping]) -> JSONObject:
+def pod_bootstrap(
+    node: JSONMapping, server: str, probes: Mapping[str, JSONMapping], agent: Agent | None = None
+) -> JSONObject:
     """Build the Envoy bootstrap for a proxy in a pod.
 
     ``probes`` are the application's original probes, keyed by the path at which the proxy serves them.
@@ -128,79 +104,10 @@ def pod_bootstrap(node: JSONMapping, server: str, probes: Mapping[str, JSONMappi
     found = bootstrap(
         node, server, address(LOOPBACK, ADMIN_PORT), transport_socket=socket, typed_extension_protocol_options=options
     )
-    static = found["static_resources"]
-    static["clusters"] += [
-        static_cluster("admin", LOOPBACK, ADMIN_PORT),
-        *(_probe_cluster(*pair) for pair in probes.items()),
-    ]
-    renaming = extension("filters.http.lua.v3.Lua", default_source_code={"inline_string": _ISTIO_NAMES})
-    static["listeners"] = [
-        _listener(STATUS_PORT, [_route(READY_PATH, "admin", "/ready")], []),
-        _listener(METRICS_PORT, [_route(METRICS_PATH, "admin", f"{METRICS_PATH}?usedonly")], [renaming])
-        | {"per_connection_buffer_limit_bytes": 64 << 20},
-        _probe_listener(probes),
-    ]
+    if agent is not None:
+        layer = {"name": READINESS_LAYER, "rtds_layer": {"name": READINESS_LAYER, "rtds_config": ADS}}
+        found["layered_runtime"]["layers"].append(layer)
+    static, agent = found["static_resources"], agent or Agent()
+    static["clusters"] += agent_clusters(agent, probes)
+    static["listeners"] = agent_listeners(agent, probes)
     return found
-
-
-def _route(path: str, cluster: str, target: str) -> JSONObject:
-    return {"match": {"path": path}, "route": {"cluster": cluster, "prefix_rewrite": target, "timeout": "0s"}}
-
-
-def _listener(port: int, routes: list[JSONObject], filters: list[Extension]) -> JSONObject:
-    table = {"virtual_hosts": [{"name": "local", "domains": ["*"], "routes": routes}]}
-    manager = extension(
-        CONNECTION_MANAGER, stat_prefix="agent", route_config=table, http_filters=[*filters, ROUTER_FILTER]
-    )
-    return {"name": f"agent_{port}", "address": address(ANY_ADDRESS, port), "filter_chains": [{"filters": [manager]}]}
-
-
-def _probe_cluster(path: str, probe: JSONMapping) -> Cluster:
-    fields: JSONObject = {"upstream_bind_config": {"source_address": {"address": INBOUND_SOURCE, "port_value": 0}}}
-    check = {
-        "timeout": "1s",
-        "interval": "2s",
-        "no_traffic_interval": "2s",
-        "healthy_threshold": 1,
-        "unhealthy_threshold": 1,
-        "reuse_connection": False,
-    }
-    if probe["kind"] == "tcpSocket":
-        fields["health_checks"] = [check | {"tcp_health_check": {}}]
-    elif probe["kind"] == "grpc":
-        fields["health_checks"] = [
-            check | {"grpc_health_check": {"service_name": probe.get("service") or "", "authority": "localhost"}}
-        ]
-        fields["typed_extension_protocol_options"] = http_options(explicit_http_config={"http2_protocol_options": {}})
-    elif probe.get("scheme") == "HTTPS":
-        fields["transport_socket"] = tls.upstream({})
-    return static_cluster(path, "$(INSTANCE_IP)", probe["port"], **fields)
-
-
-def _probe_listener(probes: Mapping[str, JSONMapping]) -> JSONObject:
-    """Return the listener for rewritten probes and hooks. HTTP ones are proxied, and Envoy performs the others itself.
-
-    The port is outside mutual TLS and authorization, so it passes only a GET of the fixed path, without body or query.
-    """
-    routes = [
-        _route(path, path, "/" + one.get("path", "").removeprefix("/")) | {"match": _plain_get(path)}
-        for path, one in probes.items()
-        if one["kind"] == "httpGet"
-    ]
-    verdicts = [
-        extension(
-            "filters.http.health_check.v3.HealthCheck",
-            pass_through_mode=False,
-            headers=[{"name": ":path", "string_match": {"exact": path}}],
-            cluster_min_healthy_percentages={path: {"value": 100}},
-        )
-        for path, one in probes.items()
-        if one["kind"] != "httpGet"
-    ]
-    guard = extension("filters.http.lua.v3.Lua", default_source_code={"inline_string": _PROBE_FILTER})
-    return _listener(PROBE_PORT, routes, [*verdicts, guard])
-
-
-def _plain_get(path: str) -> JSONObject:
-    wanted = {":method": "GET", ":path": path}
-    return {"path": path, "headers": [{"name": name, "string_match": {"exact": wanted[name]}} for name in wanted]}

@@ -1,11 +1,12 @@
 """The manifests that run a gateway's proxies."""
 
 from collections.abc import Mapping, Sequence
+from hashlib import sha256
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.gatewayapi.listeners import CONTROLLER, deployment_name, listeners_of
-from sextant.mesh.inject.bootstrap import STATUS_PORT
+from sextant.mesh.inject.agent import STATUS_PORT
 from sextant.mesh.inject.pods import INJECT, InjectionConfig, inject
 from sextant.mesh.model.config import PROXY_CONTAINER, Config
 from sextant.mesh.model.graph import derived
@@ -105,7 +106,12 @@ def managed_gateway(world: World, gateway: Config, installation: InjectionConfig
     }
     account, entrance, deployment = _manifests(meta, selector, service, deployment_name(gateway))
     template = deployment["spec"]["template"] = inject(
-        world, installation, deployment["spec"]["template"], gateway.namespace
+        world,
+        installation,
+        deployment["spec"]["template"],
+        gateway.namespace,
+        owner=deployment_name(gateway),
+        drain_token=sha256(gateway.uid.encode()).hexdigest()[:32],  # the same at every reconciliation
     )
     template["metadata"]["labels"][INJECT] = "false"
     # the Service is last, so a gateway that is Programmed has its Deployment

@@ -2,6 +2,7 @@
 
 import copy
 import re
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -14,33 +15,18 @@ from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.envoy import seconds
-from sextant.mesh.inject.bootstrap import (
-    METRICS_PATH,
-    METRICS_PORT,
-    PROBE_PORT,
-    READY_PATH,
-    STATUS_PORT,
-    TOKEN_DIRECTORY,
-    TRUST_BUNDLE,
-    TRUST_DIRECTORY,
-    pod_bootstrap,
-)
-from sextant.mesh.inject.capture import PROXY_USER, InjectionError, ruleset
+from sextant.mesh.inject.agent import METRICS_PORT, PROBE_PORT, READY_PATH, STATUS_PORT, Agent
+from sextant.mesh.inject.bootstrap import TOKEN_DIRECTORY, TRUST_BUNDLE, TRUST_DIRECTORY, pod_bootstrap
+from sextant.mesh.inject.capture import PROXY_USER, InjectionError, flag, ruleset
+from sextant.mesh.inject.prometheus import merge_metrics
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
 from sextant.mesh.model.ingress import Topology
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
+from sextant.mesh.model.peers import CANONICAL_NAME, CANONICAL_REVISION, Peer, workload_name
 from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import (
-    CANONICAL_NAME,
-    CANONICAL_REVISION,
-    PROXY_CONFIG,
-    ROUTER,
-    SIDECAR,
-    TEMPLATES,
-    Workload,
-)
+from sextant.mesh.model.workloads import PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
 
 INJECT: Final = "sidecar.istio.io/inject"
 NAMESPACE_LABEL: Final = "istio-injection"
@@ -49,9 +35,18 @@ DEFAULT_IMAGE: Final = f"sextant.local/proxy:{__version__}"
 HTTP_PROXY_PORT: Final = 15002
 _STATUS: Final = "sidecar.istio.io/status"
 _IDLE_ANNOTATIONS: Final = re.compile(
-    r"(readiness\.)?status\.sidecar\.istio\.io/.*|traffic\.sidecar\.istio\.io/.*Interfaces"
+    r"status\.sidecar\.istio\.io/.*|traffic\.sidecar\.istio\.io/kubevirtInterfaces|istio\.io/reroute-virtual-interfaces"
     r"|sidecar\.istio\.io/(agentLogLevel|bootstrapOverride|capNetBindService|extraStatTags|nativeSidecar|stats.*)"
 )
+_SPAN_ATTRIBUTES: Final = "OTEL_RESOURCE_ATTRIBUTES"
+_INIT_CONTAINER: Final = "istio-init"
+_READINESS: Final = {"initialDelaySeconds": 0, "periodSeconds": 5, "failureThreshold": 4}
+_RESOURCES: Final = {
+    "proxyCPU": ("requests", "cpu", "10m"),
+    "proxyMemory": ("requests", "memory", "40Mi"),
+    "proxyCPULimit": ("limits", "cpu", "2"),
+    "proxyMemoryLimit": ("limits", "memory", "1Gi"),
+}
 _PROBES: Final = {"readinessProbe": "readyz", "livenessProbe": "livez", "startupProbe": "startupz"}
 _HOOKS: Final = {"preStop": "prestopz", "postStart": "poststartz"}
 _DOWNWARD: Final = {"POD_NAME": "metadata.name", "POD_NAMESPACE": "metadata.namespace", "INSTANCE_IP": "status.podIP"}
@@ -113,16 +108,32 @@ def injection_inputs(world: World) -> World:
 def inject_manifest(world: World, installation: InjectionConfig, manifest: JSONObject, namespace: str) -> JSONObject:
     """Inject the sidecar into a Pod or a workload's pod template. Other manifests are returned unchanged."""
     result = holder = copy.deepcopy(manifest)
+    if result.get("kind") == "List":
+        return result | {
+            "items": [inject_manifest(world, installation, item, namespace) for item in result.get("items") or ()]
+        }
     match result.get("spec"):
         case {"template": dict(template)} | {"jobTemplate": {"spec": {"template": dict(template)}}}:
             holder = template
     if "containers" in (holder.get("spec") or ()):
-        holder |= inject(world, installation, holder, manifest.get("metadata", {}).get("namespace") or namespace)
+        meta = manifest.get("metadata") or {}
+        owner = "" if holder is result else meta.get("name", "")
+        holder |= inject(world, installation, holder, meta.get("namespace") or namespace, owner=owner)
     return result
 
 
-def inject(world: World, installation: InjectionConfig, original: JSONObject, namespace: str) -> JSONObject:
+def inject(
+    world: World,
+    installation: InjectionConfig,
+    original: JSONObject,
+    namespace: str,
+    *,
+    owner: str = "",
+    drain_token: str = "",
+) -> JSONObject:
     """Inject the sidecar into a pod or pod template, unless it has one, opts out or uses the host network.
+
+    ``owner`` is the name of the object that holds a template. ``drain_token`` is random by default.
 
     Raises:
         InjectionError: an annotation cannot be used.
@@ -131,55 +142,71 @@ def inject(world: World, installation: InjectionConfig, original: JSONObject, na
     pod = copy.deepcopy(original)
     meta, spec = pod.get("metadata") or {}, pod["spec"]
     labels, annotations = meta.get("labels") or {}, meta.get("annotations") or {}
-    own: JSONObject = next(
-        (
-            container
-            for container in (*spec["containers"], *(spec.get("initContainers") or ()))
-            if container["name"] == PROXY_CONTAINER
-        ),
-        {},
-    )
-    if (
-        (own and _STATUS in annotations)
-        or spec.get("hostNetwork")
-        or not is_wanted(labels, annotations, {NAMESPACE_LABEL: "enabled"})
-    ):
+    own, own_init = _take_container(spec, PROXY_CONTAINER), _take_container(spec, _INIT_CONTAINER)
+    is_injected = own and _STATUS in annotations
+    if is_injected or spec.get("hostNetwork") or not is_wanted(labels, annotations, {NAMESPACE_LABEL: "enabled"}):
         return original
-    template = annotations.get(TEMPLATES, "sidecar")
-    if template not in ("sidecar", "gateway"):
+    workload = _workload(pod, namespace, owner)
+    config = _proxy_config(world, workload, annotations)
+    config.proxy_metadata |= {entry["name"]: entry["value"] for entry in own.get("env") or () if "value" in entry}
+    captures = workload.type == SIDECAR and config.interception_mode != "NONE"
+    rewrites = captures and flag(annotations.get("sidecar.istio.io/rewriteAppHTTPProbers"), default=True)
+    annotations, targets = merge_metrics(annotations, by_default=world.settings.enable_prometheus_merge)
+    linger = min(seconds(config.termination_drain_duration), spec.get("terminationGracePeriodSeconds", 30))
+    agent = Agent(
+        peer=workload.peer._replace(namespace="").text.replace(";", ";$(POD_NAMESPACE)", 1),
+        targets=targets,
+        drain_token=drain_token or secrets.token_hex(16),
+        linger_seconds=max(linger, 0) if workload.type == ROUTER else None,
+    )
+    server = config.discovery_address or installation.discovery_address
+    document = pod_bootstrap(_node(world, workload, config), server, _take_probes(spec) if rewrites else {}, agent)
+    config.proxy_metadata[_SPAN_ATTRIBUTES] = _span_attributes(workload, config)
+    proxy = _proxy(installation, config, annotations, document) | {"lifecycle": {"preStop": agent.drain_hook}}
+    proxy = _customized(proxy, own)
+    if workload.type == ROUTER:
+        _add_gateway(spec, proxy)
+    else:
+        _add_sidecar(spec, proxy, _init_container(proxy, annotations, own_init) if captures else None)
+    volumes = [*(spec.get("volumes") or ()), *_VOLUMES.values(), *_named_items(annotations, "userVolume")]
+    spec["volumes"] = list({volume.get("name"): volume for volume in volumes}.values())
+    labels = {**({TLS_MODE: "istio"} if captures else {}), **workload.labels}
+    pod["metadata"] = meta | {"labels": labels, "annotations": _annotated(annotations, spec)}
+    return pod
+
+
+def _take_container(spec: JSONObject, name: str) -> JSONObject:
+    """Remove the pod's own container of this name, which customizes the injected one, and return it, if any."""
+    found: JSONObject = {}
+    for key in ("containers", "initContainers"):
+        containers = spec.get(key) or ()
+        found = next((container for container in containers if container["name"] == name), found)
+        spec[key] = [container for container in containers if container["name"] != name]
+    return found
+
+
+def _workload(pod: JSONMapping, namespace: str, owner: str) -> Workload:
+    """Return the workload of a pod or template, with the canonical labels that injection adds."""
+    meta = pod.get("metadata") or {}
+    labels, template = meta.get("labels") or {}, (meta.get("annotations") or {}).get(TEMPLATES, "sidecar")
+    names = {name.strip() for name in template.split(",")}
+    if names not in ({"sidecar"}, {"gateway"}):
         raise InjectionError(
             f"invalid value {template!r} for annotation {TEMPLATES}: the templates are sidecar and gateway"
         )
-    workload = Workload(
-        ROUTER if template == "gateway" else SIDECAR,
-        namespace,
-        frozenset(labels.items()),
-        spec.get("serviceAccountName") or "default",
+    account = pod["spec"].get("serviceAccountName") or "default"
+    peer = Peer.of(workload_name(meta, owner) or account, namespace, labels)
+    labels = {CANONICAL_NAME: peer.service, CANONICAL_REVISION: peer.revision} | labels
+    kind = ROUTER if "gateway" in names else SIDECAR
+    return Workload(
+        kind, namespace, frozenset(labels.items()), account, owner=workload_name({**meta, "labels": labels}, owner)
     )
-    config = _proxy_config(world, workload, annotations)
-    captures = workload.type == SIDECAR and config.interception_mode != "NONE"
-    for key in ("containers", "initContainers"):
-        spec[key] = [container for container in spec.get(key) or () if container is not own]
-    probes = (
-        _take_probes(spec) if captures and annotations.get("sidecar.istio.io/rewriteAppHTTPProbers") != "false" else {}
-    )
-    document = pod_bootstrap(
-        _node(world, workload, config), config.discovery_address or installation.discovery_address, probes
-    )
-    proxy = _customized(_proxy(installation, config, annotations, document), own)
-    if workload.type == ROUTER:
-        _add_gateway(spec, proxy, config)
-    else:
-        _add_sidecar(spec, proxy, ruleset(annotations) if captures else "")
-    spec["volumes"] = [*(spec.get("volumes") or ()), *_VOLUMES.values(), *_named_items(annotations, "userVolume")]
-    revision = labels.get("app.kubernetes.io/version") or labels.get("version") or "latest"
-    canonical = {
-        CANONICAL_NAME: workload.name[:63].rstrip("-."),
-        CANONICAL_REVISION: revision,
-        **({TLS_MODE: "istio"} if captures else {}),
-    }
-    pod["metadata"] = meta | {"labels": canonical | labels, "annotations": _annotated(annotations, spec)}
-    return pod
+
+
+def _span_attributes(workload: Workload, config: _ProxyConfig) -> str:
+    """Return the resource attributes of the proxy's spans. The user's own come last, and so take precedence."""
+    ours = f"service.name={workload.name}.$(POD_NAMESPACE),k8s.namespace.name=$(POD_NAMESPACE),k8s.pod.name=$(POD_NAME)"
+    return ",".join(filter(None, (ours, config.proxy_metadata.get(_SPAN_ATTRIBUTES))))
 
 
 def _annotated(annotations: Mapping[str, str], spec: JSONMapping) -> dict[str, str]:
@@ -187,15 +214,10 @@ def _annotated(annotations: Mapping[str, str], spec: JSONMapping) -> dict[str, s
         key: [container["name"] for container in spec[key] if container["name"].startswith("istio")]
         for key in ("initContainers", "containers", "volumes")
     }
-    found = dict(annotations)
-    if spec["containers"]:
-        found.setdefault("kubectl.kubernetes.io/default-container", spec["containers"][0]["name"])
-    if "prometheus.io/scrape" not in found:
-        found |= {
-            "prometheus.io/scrape": "true",
-            "prometheus.io/port": str(METRICS_PORT),
-            "prometheus.io/path": METRICS_PATH,
-        }
+    found = {REVISION: "default", **annotations}
+    if names := [container["name"] for container in spec["containers"] if container["name"] != PROXY_CONTAINER]:
+        found.setdefault("kubectl.kubernetes.io/default-container", names[0])
+        found.setdefault("kubectl.kubernetes.io/default-logs-container", names[0])
     return found | {_STATUS: orjson.dumps({**added, "revision": "default"}).decode()}
 
 
@@ -236,7 +258,9 @@ def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, st
 
 
 def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:
-    metadata = {"INTERCEPTION_MODE": config.interception_mode, "STANDARD_METRICS": "true"}
+    variables = config.proxy_metadata.items()
+    metadata = {name.removeprefix("ISTIO_META_"): value for name, value in variables if name.startswith("ISTIO_META_")}
+    metadata |= {"INTERCEPTION_MODE": config.interception_mode, "STANDARD_METRICS": "true", "INJECTED": "true"}
     if config.interception_mode == "NONE":
         metadata["HTTP_PROXY_PORT"] = str(HTTP_PROXY_PORT)
     return {
@@ -247,14 +271,14 @@ def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:
 
 
 def _take_probes(spec: JSONObject) -> dict[str, JSONObject]:
-    """Send probes and HTTP hooks through the proxy, as the kubelet has no mesh certificate. Return the originals."""
+    """Send probes and hooks through the proxy, as the kubelet has no mesh certificate. Return the originals."""
     found = {}
     for container in (*spec["initContainers"], *spec["containers"]):
         ports = {port.get("name"): port["containerPort"] for port in container.get("ports") or ()}
         name, hooks = container["name"], container.get("lifecycle") or {}
         handlers = {f"/app-health/{name}/{word}": container.get(field) or {} for field, word in _PROBES.items()}
         for field, word in _HOOKS.items():
-            if "httpGet" in (hooks.get(field) or {}):
+            if (hooks.get(field) or {}).keys() & {"httpGet", "tcpSocket"}:
                 handlers[f"/app-lifecycle/{name}/{word}"] = hooks[field]
         for path, probe in handlers.items():
             for kind in probe.keys() & {"httpGet", "tcpSocket", "grpc"}:
@@ -305,11 +329,8 @@ def _proxy(
         ],
         "ports": [{"name": "http-envoy-prom", "containerPort": METRICS_PORT, "protocol": "TCP"}],
         "startupProbe": ready | {"periodSeconds": 1, "failureThreshold": 600},
-        "readinessProbe": ready | {"periodSeconds": 5, "failureThreshold": 4},
-        "resources": {
-            "requests": {"cpu": option("proxyCPU", "10m"), "memory": option("proxyMemory", "40Mi")},
-            "limits": {"cpu": option("proxyCPULimit", "2"), "memory": option("proxyMemoryLimit", "1Gi")},
-        },
+        "readinessProbe": ready | _readiness(annotations),
+        "resources": _resources(annotations),
         "securityContext": _CONFINED
         | {"runAsUser": PROXY_USER, "runAsGroup": PROXY_USER, "runAsNonRoot": True, "capabilities": {"drop": ["ALL"]}},
         "volumeMounts": [
@@ -319,69 +340,89 @@ def _proxy(
     }
 
 
-def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
-    """Return the generated sidecar container ``proxy`` with the overrides from ``own`` applied.
+def _readiness(annotations: Mapping[str, str]) -> dict[str, int]:
+    found = {}
+    for field, default in _READINESS.items():
+        key = f"readiness.status.sidecar.istio.io/{field}"
+        if not re.fullmatch(r"[0-9]{1,9}", text := annotations.get(key, str(default))):
+            raise InjectionError(f"invalid value {text!r} for annotation {key}: it is not a whole number")
+        found[field] = int(text)
+    return found
 
-    ``own`` is the ``istio-proxy`` container that the pod itself declares. Its image may be the placeholder ``auto``.
+
+def _resources(annotations: Mapping[str, str]) -> JSONObject:
+    """Return the proxy's resources. As in Istio, one annotation drops all defaults, so no request exceeds a limit."""
+    given = {name: annotations.get(f"sidecar.istio.io/{name}") for name in _RESOURCES}
+    found: JSONObject = {}
+    for name, (section, resource, default) in _RESOURCES.items():
+        if amount := given[name] if any(given.values()) else default:
+            found.setdefault(section, {})[resource] = amount
+    return found
+
+
+def _customized(proxy: JSONObject, own: JSONMapping) -> JSONObject:
+    """Return the generated container ``proxy`` with the overrides from ``own`` applied.
+
+    ``own`` is the container of that name that the pod itself declares. Its image may be the placeholder ``auto``.
     """
     for key, value in own.items():
-        if key in ("env", "ports", "volumeMounts"):
+        if key in ("env", "ports", "volumeMounts") and value:
             proxy[key] = list(
                 {
-                    str(entry.get("mountPath") or entry.get("name") or entry): entry for entry in (*proxy[key], *value)
+                    str(entry.get("mountPath") or entry.get("name") or entry): entry
+                    for entry in (*proxy.get(key, ()), *value)
                 }.values()
             )
-        elif key == "securityContext":
-            proxy[key] |= value
+        elif key in ("securityContext", "lifecycle") and value:
+            proxy[key] = proxy.get(key, {}) | value
+        elif key == "resources" and value:
+            sections = {
+                name: proxy[key].get(name, {}) | value[name] for name in ("requests", "limits") if value.get(name)
+            }
+            proxy[key] = proxy[key] | value | sections
         elif value and not (key.startswith("image") and own.get("image") == "auto"):
             proxy[key] = value
     return proxy
 
 
-def _add_gateway(spec: JSONObject, proxy: JSONObject, config: _ProxyConfig) -> None:
-    proxy.setdefault(
-        "lifecycle",
-        {
-            "preStop": {
-                "sleep": {
-                    "seconds": min(
-                        int(seconds(config.termination_drain_duration)), spec.get("terminationGracePeriodSeconds", 30)
-                    )
-                }
-            }
-        },
-    )
-    spec["containers"].insert(0, proxy)
+def _add_gateway(spec: JSONObject, proxy: JSONObject) -> None:
+    spec["containers"].append(proxy)
     spec["securityContext"] = {
         "sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}],
         **(spec.get("securityContext") or {}),
     }
 
 
-def _add_sidecar(spec: JSONObject, proxy: JSONObject, rules: str) -> None:
+def _init_container(proxy: JSONMapping, annotations: Mapping[str, str], own: JSONMapping) -> JSONObject:
+    """Return the init container that redirects the pod's traffic, except that of the proxy's user."""
+    user = proxy["securityContext"]["runAsUser"]
+    if not isinstance(user, int) or user <= 0:
+        raise InjectionError(f"{PROXY_CONTAINER} cannot run as user {user!r}: that user's traffic bypasses the proxy")
+    rights = {
+        "runAsUser": 0,
+        "runAsGroup": 0,
+        "runAsNonRoot": False,
+        "capabilities": {"add": ["NET_ADMIN"], "drop": ["ALL"]},
+    }
+    container = {
+        "name": _INIT_CONTAINER,
+        "image": proxy["image"],
+        "command": ["nft", ruleset(annotations, user)],
+        "resources": proxy["resources"],
+        "securityContext": _CONFINED | rights,
+    }
+    return _customized(container, own)
+
+
+def _add_sidecar(spec: JSONObject, proxy: JSONObject, init: JSONObject | None) -> None:
     """Add the container ``proxy`` to a pod spec as a native sidecar, which starts before the application.
 
-    It also stops after the application. If there are nftables ``rules`` for traffic capture, an init container that
-    installs them is added before it.
+    It also stops after the application. Without an ``init`` container that captures traffic, the application is told
+    to use it as an HTTP proxy.
     """
     ours = [proxy | {"restartPolicy": "Always"}]
-    if rules:
-        rights = _CONFINED | {
-            "runAsUser": 0,
-            "runAsGroup": 0,
-            "runAsNonRoot": False,
-            "capabilities": {"add": ["NET_ADMIN"], "drop": ["ALL"]},
-        }
-        ours.insert(
-            0,
-            {
-                "name": "istio-init",
-                "image": proxy["image"],
-                "command": ["nft", rules],
-                "resources": proxy["resources"],
-                "securityContext": rights,
-            },
-        )
+    if init:
+        ours.insert(0, init)
     else:
         variables = [
             {"name": name, "value": f"http://127.0.0.1:{HTTP_PROXY_PORT}"} for name in ("http_proxy", "HTTP_PROXY")

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.kinds import KINDS
+from sextant.mesh.model.peers import workload_name
 
 PROXY_CONTAINER: Final = "istio-proxy"
 _METADATA_PREFIX: Final = "ISTIO_META_"
@@ -90,6 +91,7 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
             ports = [port for container in containers for port in container.get("ports") or ()]
             return {
                 "serviceAccountName": spec.get("serviceAccountName") or "default",
+                "workloadName": workload_name(document["metadata"]),
                 "nodeName": spec.get("nodeName", ""),
                 "ports": {port["name"]: port["containerPort"] for port in ports if "name" in port},
                 "hasProxy": any(container.get("name") == PROXY_CONTAINER for container in containers),

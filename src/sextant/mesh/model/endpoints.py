@@ -8,6 +8,7 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.locality import Locality, augmented, pod_locality
+from sextant.mesh.model.peers import Peer
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
 from sextant.mesh.model.services import Service
@@ -25,6 +26,8 @@ class Endpoint(NamedTuple):
     account: str = ""
     has_proxy: bool = False
     weight: int = 1
+    peer: str = ""
+    """The workload's peer metadata, if it is known."""
 
 
 @derived
@@ -60,7 +63,8 @@ def _own_endpoints(world: World, service: Service) -> list[Endpoint]:
         if _is_usable(service, entry.spec.get("address", "")) and service.selects(
             {**entry.spec.get("labels", {}), **entry.labels}
         ):
-            found.append(_from_entry(world, service, entry.spec, entry.labels))
+            endpoint = _from_entry(world, service, entry.spec, entry.labels)
+            found.append(endpoint._replace(peer=Peer.of(entry.name, entry.namespace, endpoint.labels).text))
     if not found and not service.selector and service.resolution.startswith("DNS"):
         return [Endpoint(service.hostname, _target_ports(service, {}), {})]
     return found
@@ -103,7 +107,8 @@ def _from_pod(world: World, pod: Config, address: str, ports: Mapping[str, int])
     has_proxy = pod.labels.get(TLS_MODE) == "istio"
     locality = pod_locality(world, pod)
     labels = augmented(world, pod.labels, locality, pod.spec["nodeName"])
-    return Endpoint(address, ports, labels, locality, pod.spec["serviceAccountName"], has_proxy)
+    account, peer = pod.spec["serviceAccountName"], Peer.of(pod.spec["workloadName"], pod.namespace, pod.labels)
+    return Endpoint(address, ports, labels, locality, account, has_proxy, peer=peer.text)
 
 
 def _from_entry(world: World, service: Service, spec: JSONMapping, own_labels: Mapping[str, str]) -> Endpoint:

@@ -92,6 +92,7 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     default_config: dict[str, Any] = {}
     default_providers: dict[str, list[str]] = {}
     extension_providers: tuple[dict[str, Any], ...] = ()
+    enable_prometheus_merge: bool = True
 
     @property
     def trust_domains(self) -> tuple[str, ...]:

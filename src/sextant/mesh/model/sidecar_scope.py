@@ -52,8 +52,6 @@ def _outbound_label_keys(world: World, namespace: str) -> frozenset[str]:
     )
     keys = {key for config in selecting for key in config.selector}
     keys.update(world.settings.locality_lb_setting.get("failoverPriority", ()))
-    if any(extension_provider.keys() & {"opentelemetry"} for extension_provider in world.settings.extension_providers):
-        keys.update(NAME_LABELS)
     configs = (*world.all("VirtualService"), *world.all("DestinationRule"))
     return frozenset(keys.union(*(_source_label_keys(world, config) for config in configs)))
 
@@ -72,11 +70,14 @@ def _source_label_keys(_world: World, config: Config) -> set[str]:
 def scope_of(world: World, workload: Workload) -> Workload:
     """Strip a workload to what affects its clusters and routes, so that many workloads can share them."""
     keys = _outbound_label_keys(world, workload.namespace) | {GATEWAY_NAME, NODE_LABEL}
+    if not workload.is_injected and any("opentelemetry" in provider for provider in world.settings.extension_providers):
+        keys |= frozenset(NAME_LABELS)
     labels = frozenset(item for item in workload.label_items if item[0] in keys)
     return replace(
         workload,
         label_items=labels,
         service_account="",
+        owner="",
         named_ports=frozenset(),
         metadata_items=frozenset(),
         is_authenticated=False,

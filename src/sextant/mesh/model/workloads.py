@@ -8,6 +8,8 @@ from typing import Final
 from sextant.foundation.errors import SextantError
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.locality import Locality, augmented, pod_locality
+from sextant.mesh.model.peers import NAME_LABELS as NAME_LABELS  # noqa: PLC0414 - also public here
+from sextant.mesh.model.peers import Peer
 from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.messages import Node
 
@@ -15,9 +17,6 @@ SIDECAR: Final = "sidecar"
 ROUTER: Final = "router"
 PROXYLESS: Final = "grpc"
 GATEWAY_NAME: Final = "gateway.networking.k8s.io/gateway-name"
-CANONICAL_NAME: Final = "service.istio.io/canonical-name"
-CANONICAL_REVISION: Final = "service.istio.io/canonical-revision"
-NAME_LABELS: Final = (CANONICAL_NAME, "app.kubernetes.io/name", "app")
 TEMPLATES: Final = "inject.istio.io/templates"
 PROXY_CONFIG: Final = "proxy.istio.io/config"
 INSTANCE_METADATA: Final = frozenset({"INSTANCE_IPS", "NAME", "NODE_NAME", "POD_NAME"})
@@ -59,6 +58,10 @@ class Workload:
     """The value of a gateway pod's proxy configuration annotation (``PROXY_CONFIG``)."""
     metadata_items: frozenset[tuple[str, str]] = frozenset()
     """The node metadata that EnvoyFilters can match."""
+    owner: str = ""
+    """The name of the Deployment or other controller of the proxy's pod."""
+    is_injected: bool = False
+    """Whether the proxy's bootstrap and environment name it in traces, and check its readiness."""
 
     def __hash__(self) -> int:
         """Hash only the namespace and labels, for speed: a workload is part of most memoization keys."""
@@ -72,6 +75,10 @@ class Workload:
     def name(self) -> str:
         """The canonical service name."""
         return next((self.labels[key] for key in NAME_LABELS if key in self.labels), self.service_account)
+
+    @property
+    def peer(self) -> Peer:
+        return Peer.of(self.owner or self.name, self.namespace, self.labels)
 
 
 def proxy_name(node: Node) -> str:
@@ -119,6 +126,8 @@ def workload_of(world: World, node: Node) -> Workload:
         has_agent="ENVOY_STATUS_PORT" in metadata,
         reports_metrics="STANDARD_METRICS" in metadata,
         metadata_items=_shared_metadata(metadata),
+        owner=str(metadata.get("WORKLOAD_NAME") or ""),
+        is_injected="INJECTED" in metadata,
     )
     pod = world.peek("Pod", namespace, name)
     return claimed if pod is None else with_pod(world, claimed, pod)
@@ -138,6 +147,7 @@ def with_pod(world: World, workload: Workload, pod: Config) -> Workload:
         label_items=frozenset(augmented(world, pod.labels, locality, pod.spec["nodeName"]).items()),
         metadata_items=_shared_metadata(dict(workload.metadata_items) | pod.spec["proxyMetadata"]),
         service_account=pod.spec["serviceAccountName"],
+        owner=pod.spec["workloadName"],
         named_ports=frozenset(pod.spec["ports"].items()),
         locality=locality if any(locality) else workload.locality,
         proxy_config=pod.annotations.get(PROXY_CONFIG, "") if workload.type == ROUTER else "",

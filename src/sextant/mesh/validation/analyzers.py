@@ -12,6 +12,7 @@ from sextant.mesh.generate.config_generator import filtered
 from sextant.mesh.generate.envoyfilters import is_addition
 from sextant.mesh.generate.gateways import admitted_hosts
 from sextant.mesh.generate.secrets import credential_names
+from sextant.mesh.generate.stats import peer_label
 from sextant.mesh.generate.virtual_service_routes import delegated_matches, qualified
 from sextant.mesh.inject.pods import is_wanted
 from sextant.mesh.model.config import Config, walk
@@ -314,6 +315,16 @@ def _targets(world: World, config: Config) -> Iterator[Finding]:
             yield _missing("Gateway of the Gateway API", target["name"])
 
 
+def _peer_attributes(_world: World, config: Config) -> Iterator[Finding]:
+    for path, name, value in walk(config.spec.get("metrics", []), "spec.metrics"):
+        if name == "value" and isinstance(value, str) and peer_label(value) == "":
+            yield Finding(
+                "SchemaWarning",
+                f"{path} is not supported and gives 'unknown': a peer's attribute must be the whole expression, and "
+                "one of workload, namespace, service, revision, app, version and cluster",
+            )
+
+
 def _providers(world: World, config: Config) -> Iterator[Finding]:
     for _, name, value in fields_of(config):
         if name in ("provider", "providers") and world.settings.provider(value.get("name", "")).keys().isdisjoint(
@@ -400,6 +411,6 @@ _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]
     "EnvoyFilter": (_selection, _envoy_filter),
     "AuthorizationPolicy": (_selection, _providers, _targets),
     "RequestAuthentication": (_selection, _targets),
-    "Telemetry": (_selection, _shadowing, _providers),
+    "Telemetry": (_peer_attributes, _selection, _shadowing, _providers),
     **dict.fromkeys(("Sidecar", "PeerAuthentication", "ProxyConfig"), (_selection, _shadowing)),
 }

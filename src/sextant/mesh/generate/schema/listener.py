@@ -177,6 +177,12 @@ class TunnelingConfig(TypedDict, total=False):
     use_post: bool
 
 
+class TcpAccessLogOptions(TypedDict, total=False):
+    """envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy.TcpAccessLogOptions"""
+
+    flush_access_log_on_connected: bool
+
+
 class TcpProxy(TypedDict, total=False):
     """envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy"""
 
@@ -185,6 +191,7 @@ class TcpProxy(TypedDict, total=False):
     weighted_clusters: TcpWeightedCluster
     idle_timeout: str | None
     access_log: Sequence[AccessLog]
+    access_log_options: TcpAccessLogOptions
     hash_policy: Sequence[TcpHashPolicy]
     tunneling_config: TunnelingConfig
     max_downstream_connection_duration: str | None

@@ -7,17 +7,32 @@ from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.generate.schema.core import Extension, GrpcService, HttpService, SubstitutionFormatString
 
 
+class LogTypeFilter(TypedDict, total=False):
+    """envoy.config.accesslog.v3.LogTypeFilter"""
+
+    types: Sequence[str]
+    exclude: bool
+
+
+class AndFilter(TypedDict, total=False):
+    """envoy.config.accesslog.v3.AndFilter"""
+
+    filters: Sequence["AccessLogFilter"]
+
+
 class AccessLogFilter(TypedDict, total=False):
     """envoy.config.accesslog.v3.AccessLogFilter"""
 
+    and_filter: AndFilter
     extension_filter: Extension
+    log_type_filter: LogTypeFilter
 
 
 class AccessLog(TypedDict, total=False):
     """envoy.config.accesslog.v3.AccessLog"""
 
     name: str
-    filter: AccessLogFilter
+    filter: AccessLogFilter | None
     typed_config: JSONMapping
 
 
@@ -27,6 +42,7 @@ class OpenTelemetryConfig(TypedDict, total=False):
     grpc_service: GrpcService
     http_service: HttpService
     service_name: str
+    resource_detectors: Sequence[Extension]
 
 
 class ZipkinConfig(TypedDict, total=False):

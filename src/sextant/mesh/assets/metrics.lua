@@ -1,0 +1,73 @@
+-- Port 15090: expands the tags that generate/stats.py records to Istio's standard labels.
+-- OWN is this workload's peer metadata.
+local FIELDS = {"workload", "workload_namespace", "canonical_service", "canonical_revision", "app", "version"}
+
+local function split(text)
+  local parts = {}
+  for part in ((text or "") .. ";"):gmatch("([^;]*);") do parts[#parts + 1] = part end
+  return parts
+end
+
+local function describe(labels, side, text, principal)
+  local values = split(text)
+  for index, field in ipairs(FIELDS) do labels[side .. field] = values[index] or "" end
+  labels[side .. "cluster"] = values[2] and "Kubernetes" or ""
+  labels[side .. "canonical_revision"] = values[4] or "latest"
+  labels[side .. "workload_namespace"] = values[2] or (principal or ""):match("/ns/([^/]+)") or ""
+end
+
+local function expand(text, is_tcp)
+  local tags, labels, pairs_of = {}, {}, {}
+  -- An escaped quote is hidden while the values are split, and restored at the end.
+  for name, value in text:gsub("\\(.)", {['"'] = "\\\1"}):gmatch('([%w_]+)="([^"]*)"') do tags[name] = value end
+  local is_server, cluster = tags.reporter == "destination", tags.upstream_cluster or ""
+  describe(labels, "source_", is_server and tags.mesh_peer or OWN, tags.source_principal)
+  describe(labels, "destination_", is_server and OWN or tags.mesh_peer, tags.destination_principal)
+  local service = split(tags.mesh_service)
+  if is_server and service[1] == "" then service[1] = labels.destination_canonical_service end
+  -- REGISTRY_ONLY answers 502 without choosing a cluster.
+  if cluster == "" and tags.response_code == "502" then cluster = "BlackHoleCluster" end
+  labels.destination_service = service[1]
+  labels.destination_service_name = service[2] or cluster:match("^%a+Cluster") or service[1]
+  labels.destination_service_namespace = service[3] or labels.destination_workload_namespace
+  labels.request_protocol = is_tcp and "tcp" or (tags.grpc_response_status or "") ~= "" and "grpc" or "http"
+  labels.connection_security_policy = not is_server and "" or tags.source_principal ~= "" and "mutual_tls" or "none"
+  local edits = tags.mesh_edits or ""
+  tags.mesh_peer, tags.mesh_service, tags.mesh_edits = nil, nil, nil
+  for name, value in pairs(tags) do labels[name] = value end
+  local edited = {}
+  for name, source in edits:gmatch("([%w_]+)=([%w_]*)") do edited[name] = source ~= "" and (labels[source] or "") end
+  for name, value in pairs(edited) do labels[name] = value or nil end
+  for name, value in pairs(labels) do
+    if value == "" and name ~= "grpc_response_status" and name ~= "upstream_cluster" then value = "unknown" end
+    pairs_of[#pairs_of + 1] = name .. '="' .. value .. '"'
+  end
+  table.sort(pairs_of)
+  return (table.concat(pairs_of, ","):gsub("\1", '"'))
+end
+
+function envoy_on_response(handle)
+  local body = handle:body()
+  if not body then return end
+  local lines, totals, expanded = {}, {}, {}
+  for line in body:getBytes(0, body:length()):gmatch("[^\n]+") do
+    local name, tags, value = line:match("^envoy_(istio_[%w_]+){(.*)} (%S+)")
+    if name then
+      local le, is_tcp = tags:match(',le="[^"]*"$') or "", name:find("^istio_tcp_")
+      tags = tags:sub(1, #tags - #le)
+      local key = (is_tcp and "tcp " or "") .. tags
+      expanded[key] = expanded[key] or expand(tags, is_tcp)
+      -- Series that differ only in a removed label become one.
+      line = name .. "{" .. expanded[key] .. le .. "}"
+      if not totals[line] then lines[#lines + 1] = line end
+      totals[line] = (totals[line] or 0) + tonumber(value)
+    else
+      lines[#lines + 1] = line:gsub("^# TYPE envoy_istio_", "# TYPE istio_")
+    end
+  end
+  for index, line in ipairs(lines) do
+    if totals[line] then lines[index] = string.format("%s %.17g", line, totals[line]) end
+  end
+  body:setBytes(table.concat(lines, "\n") .. "\n")
+  handle:headers():remove("content-length")
+end
