@@ -17,6 +17,7 @@ from sextant.telemetry.ottl.signature import (
     Function,
     Functions,
     Parameter,
+    Type,
     converted,
 )
 from sextant.telemetry.ottl.syntax import (
@@ -75,7 +76,7 @@ class Compiler:
                 return self._logic(node)
             case _:
                 get = self.value(node).get
-                return lambda context: _boolean(get(context))
+                return lambda context: boolean(get(context))
 
     def _comparison(self, node: Comparison) -> Callable[[Context], bool]:
         left, right, sign = self.value(node.left).get, self.value(node.right).get, node.operator
@@ -132,6 +133,9 @@ class Compiler:
             options = ", ".join(f'"{name}.{node}"' for name in self._context.names if name != SENDER)
             message = f'missing context name for path "{node}", possibly valid options are: {options}'
             raise GrammarError(message, node.offset)
+        return self._field(node)
+
+    def _field(self, node: Path) -> Expression:
         return find(node, self._context, self.value)
 
     def _local(self, node: Path, cell: Cell) -> Expression:
@@ -175,14 +179,16 @@ class Compiler:
             message = f'error while parsing arguments for call to "{node.function}": {error.message}'
             raise GrammarError(message, error.offset) from error
         try:
-            made = Expression(function.build(self._environment, *arguments))
+            made = self._built(function, arguments)
         except EvalError as error:
             raise GrammarError(f"couldn't create function: {error}", node.offset) from error
-        if function.is_pure:
-            made = _folded(arguments, made)
         if not node.keys:
             return made
         return Expression(indexed_result(made.get, [self.value(key) for key in node.keys]))
+
+    def _built(self, function: Function, arguments: list[Expression]) -> Expression:
+        made = Expression(function.build(self._environment, *arguments))
+        return _folded(arguments, made) if function.is_pure else made
 
     def _arguments(self, function: Function, node: Call) -> list[Expression]:
         given = _by_parameter(function, node)
@@ -211,7 +217,10 @@ class Compiler:
             case _:
                 if parameter.type.form is Form.PATH and not isinstance(node, Path):
                     _fail("must be a path", node)
-                return converted(self.value(node), parameter.type)
+                return self._converted(self.value(node), parameter.type)
+
+    def _converted(self, expression: Expression, kind: Type) -> Expression:
+        return converted(expression, kind)
 
     def _function(self, node: Node) -> Callable[[Context, Value], Value]:
         """Compile an argument that names a one-argument converter, such as ``SHA256``, to a callable."""
@@ -311,7 +320,8 @@ def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:
     return constant(value) if type(value) in IMMUTABLE else whole
 
 
-def _boolean(value: Value) -> bool:
+def boolean(value: Value) -> bool:
+    """Return the value of a converter that is used as a condition, which must be a bool."""
     if type(value) is not bool:
         raise EvalError(f"value returned from Converter in constant expression must be bool but got {type_name(value)}")
     return value

@@ -74,6 +74,8 @@ class Function:
     parameters: tuple[Parameter, ...]
     build: Build
     is_pure: bool
+    call: Callable[..., Value] | None = None
+    """For a function that needs only the values of its arguments, the Python function to call with them."""
 
 
 Functions: TypeAlias = dict[str, Function]
@@ -91,7 +93,8 @@ def declare(
         def build(_: Environment, *arguments: Expression) -> Getter:
             return _caller(function, [argument.get for argument in arguments])
 
-        registry[name] = Function(name, tuple(Parameter(*parameter) for parameter in parameters), build, is_pure=True)
+        signature = tuple(Parameter(*parameter) for parameter in parameters)
+        registry[name] = Function(name, signature, build, is_pure=True, call=function)
         return function
 
     return register

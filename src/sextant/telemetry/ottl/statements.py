@@ -35,17 +35,17 @@ class Statement:
     ``execute`` returns whether the condition was met.
     """
 
-    __slots__ = ("_condition", "_edit", "text")
+    __slots__ = ("condition", "edit", "text")
 
     def __init__(self, text: str, edit: Getter, condition: Callable[[Context], bool] | None) -> None:
         self.text = text
-        self._edit = edit
-        self._condition = condition
+        self.edit = edit
+        self.condition = condition
 
     def execute(self, context: Context) -> bool:
-        if self._condition is not None and not self._condition(context):
+        if self.condition is not None and not self.condition(context):
             return False
-        self._edit(context)
+        self.edit(context)
         return True
 
 
@@ -63,8 +63,15 @@ class Parser:
     """Parses and compiles statements, conditions and expressions for one context."""
 
     def __init__(
-        self, context: str, functions: Functions, environment: Environment, *, needs_context_names: bool = False
+        self,
+        context: str,
+        functions: Functions,
+        environment: Environment,
+        *,
+        needs_context_names: bool = False,
+        compiler: type[Compiler] = Compiler,
     ) -> None:
+        self._compiler_type = compiler
         self._paths = CONTEXTS[context]
         self._functions = functions
         self._environment = environment
@@ -102,7 +109,7 @@ class Parser:
         return _all(texts, self.condition, "condition")
 
     def _compiler(self) -> Compiler:
-        return Compiler(self._paths, self._functions, self._environment, is_strict=self._needs_names)
+        return self._compiler_type(self._paths, self._functions, self._environment, is_strict=self._needs_names)
 
 
 def _all(texts: Iterable[str], parse: Callable[[str], T], kind: str) -> list[T]:
@@ -126,22 +133,26 @@ def _quoted(text: str) -> str:
 class StatementSequence:
     """A list of OTTL statements that run in order on each item."""
 
-    __slots__ = ("_logger", "_mode", "_statements")
+    __slots__ = ("_logger", "_mode", "statements")
 
     def __init__(self, statements: Sequence[Statement], mode: ErrorMode, logger: logging.Logger) -> None:
-        self._statements = statements
+        self.statements = statements
         self._mode = mode
         self._logger = logger
 
     def execute(self, context: Context) -> None:
-        for statement in self._statements:
+        for statement in self.statements:
             try:
                 statement.execute(context)
             except _DATA_ERRORS as error:
-                if self._mode is ErrorMode.PROPAGATE:
-                    raise OttlError(f"failed to execute statement: {statement.text}, {error}") from error
-                if self._mode is ErrorMode.IGNORE:
-                    self._logger.warning("failed to execute statement: %s: %s", statement.text, error)
+                self.failed(statement.text, error)
+
+    def failed(self, text: str, error: Exception) -> None:
+        """Raise, log or ignore the error of a statement, according to the error mode."""
+        if self._mode is ErrorMode.PROPAGATE:
+            raise OttlError(f"failed to execute statement: {text}, {error}") from error
+        if self._mode is ErrorMode.IGNORE:
+            self._logger.warning("failed to execute statement: %s: %s", text, error)
 
 
 class ConditionSequence:
@@ -150,27 +161,31 @@ class ConditionSequence:
     A condition that fails to evaluate counts as false. With the error mode ``PROPAGATE``, the error is raised instead.
     """
 
-    __slots__ = ("_conditions", "_logger", "_mode")
+    __slots__ = ("_logger", "_mode", "conditions")
 
     def __init__(self, conditions: Sequence[Condition], mode: ErrorMode, logger: logging.Logger) -> None:
-        self._conditions = conditions
+        self.conditions = conditions
         self._mode = mode
         self._logger = logger
 
     def __bool__(self) -> bool:
-        return bool(self._conditions)
+        return bool(self.conditions)
 
     def matches(self, context: Context) -> bool:
-        for condition in self._conditions:
+        for condition in self.conditions:
             try:
                 if condition.matches(context):
                     return True
             except _DATA_ERRORS as error:
-                if self._mode is ErrorMode.PROPAGATE:
-                    raise OttlError(f"failed to eval condition: {condition.text}, {error}") from error
-                if self._mode is ErrorMode.IGNORE:
-                    self._logger.warning("failed to eval condition: %s: %s", condition.text, error)
+                self.failed(condition.text, error)
         return False
+
+    def failed(self, text: str, error: Exception) -> None:
+        """Raise, log or ignore the error of a condition, according to the error mode."""
+        if self._mode is ErrorMode.PROPAGATE:
+            raise OttlError(f"failed to eval condition: {text}, {error}") from error
+        if self._mode is ErrorMode.IGNORE:
+            self._logger.warning("failed to eval condition: %s: %s", text, error)
 
 
 def evaluate(get: Getter, context: Context) -> Value:

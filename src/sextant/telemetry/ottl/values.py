@@ -320,5 +320,10 @@ def to_text(value: Value) -> str:
             return base64.b64encode(value).decode()
         case float():
             return float_text(value)
+        case Map() | Slice():
+            try:
+                return to_json(value)
+            except EvalError:
+                return ""  # it holds an infinity or NaN, which JSON lacks
         case _:
             return to_json(value)

@@ -67,7 +67,7 @@ class Payload:
     are kept, so that one bad request can be separated from the others.
     """
 
-    __slots__ = ("_counts", "_is_lent", "_is_shared", "_message", "_parts", "_resources", "client", "signal")
+    __slots__ = ("_counts", "_is_lent", "_is_shared", "_message", "_parts", "_resources", "_view", "client", "signal")
 
     def __init__(
         self,
@@ -91,6 +91,7 @@ class Payload:
         has_resources = isinstance(message, ResourcesData)
         self._message: Any = None if has_resources else message
         self._resources: Any = message if has_resources else None
+        self._view: Any = None
         self._is_shared = False
         self._is_lent = is_lent
 
@@ -105,6 +106,8 @@ class Payload:
     @property
     def parts(self) -> tuple[bytes, ...]:
         """The encoded OTLP requests that the payload consists of. Concatenated, they form one OTLP message."""
+        if self._parts is None and self._view is not None:
+            self._parts, self._view = tuple(self._view.parts()), None
         if self._parts is None:
             message = self._message if self._message is not None else self._resources
             if message is None:
@@ -181,6 +184,19 @@ class Payload:
         Pass the result on only once: the next component may reuse the same message.
         """
         return Payload(self.signal, None, self.client, message=message, is_lent=True)
+
+    def with_view(self, view: Any, counts: Sequence[int]) -> "Payload":
+        """Return a payload for a ``wireplan`` view with these item ``counts``. It is encoded unless it is taken."""
+        made = Payload(self.signal, None, self.client, counts=counts, is_lent=True)
+        made._view = view
+        return made
+
+    def taken_view(self) -> Any:
+        """Return the view from ``with_view``, which the caller then owns, or None if there is none to take over."""
+        if self._is_shared:
+            return None
+        view, self._view = self._view, None
+        return view
 
     def with_client(self, client: Client) -> "Payload":
         """Return the same telemetry with another client."""

@@ -53,10 +53,14 @@ def _file() -> descriptor_pb2.FileDescriptorProto:
     )
     for name, fields in _MESSAGES.items():
         message = file.message_type.add(name=name)
+        is_oneof = name == "MetricData"
+        if is_oneof:
+            message.oneof_decl.add(name="data")
         for field, number, kind, is_repeated in fields:
             message.field.add(
                 name=field,
                 number=number,
+                oneof_index=0 if is_oneof else None,
                 label=_Field.LABEL_REPEATED if is_repeated else _Field.LABEL_OPTIONAL,
                 type=_SCALARS.get(kind, _Field.TYPE_MESSAGE),
                 type_name=None if kind in _SCALARS else kind if kind[0] == "." else f".{_PACKAGE}.{kind}",

@@ -1,6 +1,7 @@
 """The ``include`` and ``exclude`` matching that several processors share."""
 
 from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
 from typing import Any, Final, Literal
 
 import msgspec
@@ -8,13 +9,20 @@ import msgspec
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config, Signal
 from sextant.telemetry.ottl.comparison import compare
-from sextant.telemetry.ottl.context import Context
+from sextant.telemetry.ottl.compiler import Compiler
+from sextant.telemetry.ottl.context import Context, Getter
 from sextant.telemetry.ottl.paths.traces import KINDS
+from sextant.telemetry.ottl.statements import Parser
 from sextant.telemetry.ottl.values import Map, get_value, to_text
+from sextant.telemetry.processors.ottl_environment import TIMELESS
+from sextant.telemetry.wireplan.compiler import ROLES, PlanCompiler
+from sextant.telemetry.wireplan.nodes import Matcher
+from sextant.telemetry.wireplan.paths import Present
 
 Predicate = Callable[[Context], bool]
 MatchType = Literal["strict", "regexp"]
 SPAN_KINDS: Final = tuple(f"SPAN_KIND_{name.upper()}" for name in KINDS)
+ITEM_CONTEXTS: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}
 _SPAN_ONLY: Final = ("services", "span_names", "span_kinds")
 _LOG_ONLY: Final = ("log_bodies", "log_severity_texts", "log_severity_number")
 _COMMON: Final = ("attributes", "libraries", "resources")
@@ -106,11 +114,10 @@ def text_test(texts: Sequence[str], match_type: str) -> Callable[[str], bool]:
         patterns = [Regex(text) for text in texts]
     except PatternError as error:
         raise ValueError(str(error)) from error
-    return lambda text: any(pattern.search(text) for pattern in patterns)
+    return Matcher(lambda text: any(pattern.search(text) for pattern in patterns)).matches
 
 
-def attributes_test(wanted: Iterable[AttributeMatch], match_type: str) -> Callable[[Any], bool]:
-    """Return a predicate that is true if an attribute list has all the wanted attributes."""
+def _value_tests(wanted: Iterable[AttributeMatch], match_type: str) -> list[tuple[str, Callable[[Any], bool]]]:
     tests: list[tuple[str, Callable[[Any], bool]]] = []
     for matcher in wanted:
         if not matcher.key:
@@ -123,6 +130,12 @@ def attributes_test(wanted: Iterable[AttributeMatch], match_type: str) -> Callab
             tests.append((matcher.key, _as_text(text_test([matcher.value], match_type))))
         else:
             raise ValueError(f'match_type=regexp for "{matcher.key}" only supports Str, but found {matcher.value}')
+    return tests
+
+
+def attributes_test(wanted: Iterable[AttributeMatch], match_type: str) -> Callable[[Any], bool]:
+    """Return a predicate that is true if an attribute list has all the wanted attributes."""
+    tests = _value_tests(wanted, match_type)
 
     def matches(pairs: Any) -> bool:
         attributes = Map(pairs)
@@ -143,37 +156,49 @@ def _as_text(test: Callable[[str], bool]) -> Callable[[Any], bool]:
     return lambda value: isinstance(value, str | bool | int | float) and test(to_text(value))
 
 
-def item_test(properties: MatchProperties, signal: Signal) -> Predicate:
-    """Return a predicate that is true if a span, metric or log record has the properties."""
-    kind = properties.match_type
+def item_test(properties: MatchProperties, signal: Signal, *, is_planned: bool = False) -> Predicate:
+    """Return a predicate that is true if a span, metric or log record has the properties.
+
+    It takes an OTTL context or, with ``is_planned``, the cursor of a wire plan.
+    """
+    kind, item = properties.match_type, ITEM_CONTEXTS[signal]
+    read = Parser(item, {}, TIMELESS, compiler=PlanCompiler if is_planned else Compiler).value
     tests: list[Predicate] = []
-    for names, read in (
-        (properties.services, lambda c: to_text(Map(c.resource.attributes).get("service.name"))),
-        (properties.span_names, lambda c: c.span.name),
-        (properties.span_kinds, lambda c: SPAN_KINDS[c.span.kind]),
-        (properties.log_bodies, lambda c: to_text(get_value(c.log.body))),
-        (properties.log_severity_texts, lambda c: c.log.severity_text),
-        (properties.metric_names, lambda c: c.metric.name),
+    for names, path in (
+        (properties.services, 'resource.attributes["service.name"]'),
+        (properties.span_names, "span.name"),
+        (properties.span_kinds, "span.kind.deprecated_string"),
+        (properties.log_bodies, "log.body"),
+        (properties.log_severity_texts, "log.severity_text"),
+        (properties.metric_names, "metric.name"),
     ):
         if names:
-            tests.append(_on(read, text_test(names, kind)))
-    if properties.resources:
-        tests.append(_on(lambda c: c.resource.attributes, attributes_test(properties.resources, kind)))
-    if properties.attributes:
-        of_item = (lambda c: c.span.attributes) if signal is Signal.TRACES else (lambda c: c.log.attributes)
-        tests.append(_on(of_item, attributes_test(properties.attributes, kind)))
+            tests.append(_text_at(read(path), text_test(names, kind)))
+    for owner, wanted in (("resource", properties.resources), (item, properties.attributes)):
+        if is_planned:
+            tests += [_present(Present(ROLES[owner], key).get, test) for key, test in _value_tests(wanted, kind)]
+        elif wanted:
+            tests.append(_on(attrgetter(f"{owner}.attributes"), attributes_test(wanted, kind)))
     if properties.libraries:
-        tests.append(_on(lambda c: c.scope, _library_test(properties.libraries, kind)))
+        tests.append(_library_test(properties.libraries, kind, read("scope.name"), read("scope.version")))
     if properties.log_severity_number is not None:
-        tests.append(_severity_test(properties.log_severity_number))
-    return lambda context: all(test(context) for test in tests)
+        tests.append(_severity_test(properties.log_severity_number, read("log.severity_number")))
+    return tests[0] if len(tests) == 1 else lambda context: all(test(context) for test in tests)
 
 
-def _on(read: Callable[[Context], Any], test: Callable[[Any], bool]) -> Predicate:
+def _on(read: Getter, test: Callable[[Any], bool]) -> Predicate:
     return lambda context: test(read(context))
 
 
-def _library_test(wanted: Sequence[LibraryMatch], match_type: str) -> Callable[[Any], bool]:
+def _text_at(read: Getter, test: Callable[[str], bool]) -> Predicate:
+    return lambda context: test(value if type(value := read(context)) is str else to_text(value))
+
+
+def _present(read: Callable[[Any], Any], test: Callable[[Any], bool]) -> Predicate:
+    return lambda context: (found := read(context)) is not None and test(found[0])
+
+
+def _library_test(wanted: Sequence[LibraryMatch], match_type: str, name_of: Getter, version_of: Getter) -> Predicate:
     tests = [
         (
             text_test([matcher.name], match_type),
@@ -181,8 +206,8 @@ def _library_test(wanted: Sequence[LibraryMatch], match_type: str) -> Callable[[
         )
         for matcher in wanted
     ]
-    return lambda scope: any(
-        name(scope.name) and (version is None or version(scope.version)) for name, version in tests
+    return lambda context: any(
+        name(name_of(context)) and (version is None or version(version_of(context))) for name, version in tests
     )
 
 
@@ -190,21 +215,23 @@ def _version_test(wanted: str, match_type: str) -> Callable[[str], bool]:
     return text_test([wanted], match_type if wanted else "strict")
 
 
-def _severity_test(wanted: SeverityMatch) -> Predicate:
+def _severity_test(wanted: SeverityMatch, read: Getter) -> Predicate:
     def matches(context: Context) -> bool:
-        severity = context.log.severity_number
+        severity = read(context)
         return wanted.match_undefined if not severity else bool(severity >= wanted.min)
 
     return matches
 
 
-def chosen(include: MatchProperties | None, exclude: MatchProperties | None, signal: Signal) -> Predicate | None:
+def chosen(
+    include: MatchProperties | None, exclude: MatchProperties | None, signal: Signal, *, is_planned: bool = False
+) -> Predicate | None:
     """Return a predicate for the items that match ``include`` and do not match ``exclude``.
 
-    Return None if neither filter is set, so that every item is selected.
+    Return None if neither filter is set, so that every item is selected. ``is_planned`` is as for ``item_test``.
     """
     if include is None and exclude is None:
         return None
-    wanted = None if include is None else item_test(include, signal)
-    unwanted = None if exclude is None else item_test(exclude, signal)
+    wanted = None if include is None else item_test(include, signal, is_planned=is_planned)
+    unwanted = None if exclude is None else item_test(exclude, signal, is_planned=is_planned)
     return lambda context: (wanted is None or wanted(context)) and not (unwanted is not None and unwanted(context))

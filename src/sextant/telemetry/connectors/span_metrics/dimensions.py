@@ -93,6 +93,10 @@ class Dimensions:
     def __bool__(self) -> bool:
         return bool(self._named or self._globs)
 
+    def selects(self, key: str) -> bool:
+        """Whether the attribute ``key`` is one of the dimensions."""
+        return any(key == name for name, _ in self._named) or any(pattern.fullmatch(key) for pattern in self._globs)
+
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
         """Yield each dimension's name and value, from the first attribute list in ``owners`` that has the attribute."""
         for name, default in self._named:

@@ -65,6 +65,13 @@ class Table(Generic[V]):
             series.exemplars.append(Exemplar(trace_id=span.trace_id, span_id=span.span_id, as_double=value))
         return series.value
 
+    def settled(self, key: Key) -> Series[V] | None:
+        """Return the series that ``get`` has just used for ``key``, or None while it has room for exemplars."""
+        series = self._series.get(key)
+        if series is None:
+            return self._series[OVERFLOW,]
+        return series if len(series.exemplars) >= self._max_exemplars else None
+
     def items(self) -> Iterator[tuple[Key, Series[V]]]:
         return iter(self._series.items())
 

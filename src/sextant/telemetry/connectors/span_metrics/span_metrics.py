@@ -1,5 +1,6 @@
 """The ``span_metrics`` connector."""
 
+import math
 import random
 import uuid
 from collections import OrderedDict
@@ -12,17 +13,26 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import Outlets, Payload, Settings, Signal
+from sextant.telemetry.component import Level, Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
 from sextant.telemetry.connectors.span_metrics.config import SpanMetricsConfig
 from sextant.telemetry.connectors.span_metrics.dimensions import Dimensions
 from sextant.telemetry.connectors.span_metrics.selftime import self_times
-from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Table
+from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Series, Table
+from sextant.telemetry.connectors.span_metrics.signatures import (
+    Signature,
+    dimension_values,
+    duration_of,
+    span_signature,
+)
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
+from sextant.telemetry.wireplan.nodes import Matcher
+from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_form
+from sextant.telemetry.wireplan.views import PayloadView, View, is_compiled
 
 _TEMPORALITIES: Final = {
     True: AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA,
@@ -31,6 +41,7 @@ _TEMPORALITIES: Final = {
 _KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
 _CODES: Final = {number: name for name, number in Status.StatusCode.items()}
 AnyHistogram = ExplicitHistogram | ExponentialHistogram
+_Shortcuts = dict[Signature, tuple[Series[Counter], Series[AnyHistogram] | None]]
 
 
 class ResourceSeries:
@@ -45,6 +56,9 @@ class ResourceSeries:
         self.duration: Table[AnyHistogram] = Table(make, *sizes)
         self.events: Table[Counter] = Table(Counter, *sizes)
         self.self_time: Table[AnyHistogram] = Table(make, *sizes)
+        self.shortcuts: dict[Signature, _Shortcuts] = {}
+        """The series of calls and durations until the next flush, by the signatures of scope and span."""
+        self.shortcut_count = 0
 
     @property
     def tables(self) -> tuple[Table[Counter] | Table[AnyHistogram], ...]:
@@ -70,6 +84,12 @@ class SpanMetrics(Connector):
         self._resources: OrderedDict[bytes, ResourceSeries] = OrderedDict()
         self._evicted: dict[bytes, ResourceSeries] = {}
         self._last_times: OrderedDict[tuple[bytes, Key], int] = OrderedDict()
+        every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
+        self._is_dimension = Matcher(every.selects) if every else None
+        reasons = ["self times need the decoded spans"] if config.histogram.self_time else []
+        reasons += [] if is_compiled() else [NOT_COMPILED]
+        log_form(settings.logger, reasons)
+        self.needs = Level.FULL if reasons else Level.COUNT
 
     async def start(self, host: Host) -> None:
         host.spawn(self._flush_on(), name="span metrics")
@@ -81,8 +101,52 @@ class SpanMetrics(Connector):
             await self._flush()
 
     async def consume(self, payload: Payload) -> None:
-        message = payload.message()
         now = self._settings.clock.now()
+        if self.needs is Level.FULL:
+            self._count_decoded(payload.message(), now)
+            return
+        for group in PayloadView(Signal.TRACES.value, payload.parts).resources():
+            resource = group.head().decoded()
+            service = Map(resource.attributes).get("service.name")
+            if service is not None:
+                series = self._series(resource.attributes)
+                series.seen_at = now
+                for scope in group.children():
+                    around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
+                    self._count_encoded(series, around, dimension_values(group.head(), self._is_dimension), scope, now)
+
+    def _count_encoded(
+        self, series: ResourceSeries, around: "_Span", of_resource: list[object], scope: View, now: float
+    ) -> None:
+        """Count the spans of a scope. Only those with a new signature are decoded."""
+        config, is_dimension = self._config, self._is_dimension
+        is_named = around.scope.name in config.include_instrumentation_scope
+        outer = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
+        shortcuts = series.shortcuts.get(outer, {})
+        room = 2 * config.aggregation_cardinality_limit or math.inf  # overflowing spans have signatures without end
+        counts_events, unit = config.events.enabled, config.histogram.nanoseconds
+        for span in scope.children():
+            signature = span_signature(span, is_dimension, counts_events)
+            found = None if signature is None else shortcuts.get(signature)
+            if found is not None:
+                calls, duration = found
+                calls.value.value += 1
+                calls.seen_at = now
+                if duration is not None:
+                    duration.value.observe(duration_of(span) / unit)
+                    duration.seen_at = now
+                continue
+            around.span = span.decoded()
+            of_calls, of_durations = self._count(series, around, now, None)
+            settled = series.calls.settled(of_calls)
+            duration = None if of_durations is None else series.duration.settled(of_durations)
+            is_settled = duration is not None or of_durations is None
+            if signature is not None and settled is not None and is_settled and series.shortcut_count < room:
+                shortcuts[signature] = settled, duration
+                series.shortcuts[outer] = shortcuts
+                series.shortcut_count += 1
+
+    def _count_decoded(self, message: Any, now: float) -> None:
         own_times = self_times(message) if self._config.histogram.self_time else {}
         for holder in message.resource_spans:
             service = Map(holder.resource.attributes).get("service.name")
@@ -108,7 +172,10 @@ class SpanMetrics(Connector):
             self._evicted[old] = gone
         return series
 
-    def _count(self, series: ResourceSeries, around: "_Span", now: float, own_time: int | None) -> None:
+    def _count(
+        self, series: ResourceSeries, around: "_Span", now: float, own_time: int | None
+    ) -> tuple[Key, Key | None]:
+        """Count a span, and return the keys of its series of calls and, unless that is disabled, of durations."""
         span, histogram = around.span, self._config.histogram
         times, is_adjusted = self._adjusted(span)
         taken = max(0, span.end_time_unix_nano - span.start_time_unix_nano) / histogram.nanoseconds
@@ -116,7 +183,7 @@ class SpanMetrics(Connector):
         def about(dimensions: Dimensions, event: Any = None) -> tuple[Key, Callable[[], list[KeyValue]]]:
             return self._described(around, dimensions, event, is_adjusted=is_adjusted)
 
-        of_calls = about(self._of_calls)
+        of_calls, of_durations = about(self._of_calls), None
         series.calls.get(*of_calls, now, span, taken).value += times
         if not histogram.disable:
             of_durations = (
@@ -129,6 +196,7 @@ class SpanMetrics(Connector):
         if self._config.events.enabled:
             for event in span.events:
                 series.events.get(*about(self._of_events, event), now, span, taken).value += times
+        return of_calls[0], None if of_durations is None else of_durations[0]
 
     def _adjusted(self, span: Any) -> tuple[int, bool]:
         """Return how many spans a sampled span represents, and whether that came from a sampling threshold.
@@ -252,6 +320,8 @@ class SpanMetrics(Connector):
             return
         now, expiration = self._settings.clock.now(), self._config.metrics_expiration
         for key, series in list(self._resources.items()):
+            series.shortcuts.clear()
+            series.shortcut_count = 0
             for table in series.tables:
                 table.finish(now, self._config.series_expiration)
             if expiration and now - series.seen_at >= expiration:

@@ -19,11 +19,14 @@ def _refuse_constant(name: str) -> Value:
     raise ValueError(f"invalid character in {name}")
 
 
+_JSON: Final = json.JSONDecoder(parse_int=float, parse_constant=_refuse_constant)
+
+
 @declare(PARSING, "ParseJSON", _TARGET)
 def parse_json(target: str) -> Value:
     """OTTL's ``ParseJSON``: parse a JSON object or array. All numbers become doubles."""
     try:
-        found = json.loads(target, parse_int=float, parse_constant=_refuse_constant)
+        found = _JSON.decode(target)
     except (ValueError, RecursionError) as error:
         raise EvalError(f"could not parse JSON: {error}") from error
     if not isinstance(found, dict | list):

@@ -75,7 +75,7 @@ _OPTIONS: Final = (("function", optional(FUNCTION), None), ("replacement_format"
 Replace = Callable[[Context, str], str | None]
 
 
-def _whole(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
+def replace_whole(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
     """Return a function that replaces a whole string if it matches, and otherwise returns None."""
     call = function.constant
 
@@ -90,7 +90,7 @@ def _whole(pattern: Expression, replacement: Expression, function: Expression, f
     return replace
 
 
-def _parts(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
+def replace_parts(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
     """Return a function that replaces every match in a string, and returns None if there is none."""
     call = function.constant
 
@@ -133,21 +133,21 @@ def _edit_one(target: Expression, replace: Replace) -> Getter:
 
 @declare_builder(REPLACING, "replace_match", ("target", TARGET), ("pattern", GLOB), ("replacement", STRING), *_OPTIONS)
 def build_replace_match(_: Environment, target: Expression, *how: Expression) -> Getter:
-    return _edit_one(target, _whole(*how))
+    return _edit_one(target, replace_whole(*how))
 
 
 @declare_builder(
     REPLACING, "replace_pattern", ("target", TARGET), ("regex", PATTERN), ("replacement", STRING), *_OPTIONS
 )
 def build_replace_pattern(_: Environment, target: Expression, *how: Expression) -> Getter:
-    return _edit_one(target, _parts(*how))
+    return _edit_one(target, replace_parts(*how))
 
 
 @declare_builder(
     REPLACING, "replace_all_matches", ("target", MAP_TARGET), ("pattern", GLOB), ("replacement", STRING), *_OPTIONS
 )
 def build_replace_all_matches(_: Environment, target: Expression, *how: Expression) -> Getter:
-    replace = _whole(*how)
+    replace = replace_whole(*how)
 
     def run(context: Context) -> None:
         for value in _strings(target.get(context)):
@@ -168,7 +168,7 @@ def build_replace_all_matches(_: Environment, target: Expression, *how: Expressi
     *_OPTIONS,
 )
 def build_replace_all_patterns(_: Environment, target: Expression, mode: Expression, *how: Expression) -> Getter:
-    replace = _parts(*how)
+    replace = replace_parts(*how)
 
     def run(context: Context) -> None:
         attributes = target.get(context)

@@ -74,14 +74,20 @@ CONTEXTS: Final = {
 }
 
 
+def owner_of(path: Path, context: ContextPaths) -> tuple[ContextPaths, Sequence[Segment]]:
+    """Return the context that a path belongs to, and its segments after that context's name."""
+    first = path.segments[0]
+    owner = CONTEXTS[first.name] if first.name in context.names and not first.keys else context
+    return owner, path.segments[1:] if owner.name == first.name and not first.keys else path.segments
+
+
 def find(path: Path, context: ContextPaths, compile_key: Callable[[Node], Expression]) -> Expression:
     """Resolve an OTTL ``path`` to its getter and setter. A path without a context prefix belongs to ``context``.
 
     ``compile_key`` compiles the path's index keys.
     """
     first = path.segments[0]
-    owner = CONTEXTS[first.name] if first.name in context.names and not first.keys else context
-    rest = path.segments[1:] if owner.name == first.name and not first.keys else path.segments
+    owner, rest = owner_of(path, context)
     if rest and rest[0].name == "cache" and owner is context:
         return _walk(path, CACHE, rest[0], rest[1:], owner, compile_key)
     if rest and rest[0].name == "cache" and owner.name != SENDER:

@@ -30,12 +30,12 @@ def indexed_map(pairs_of: Callable[[Context], Any], keys: Sequence[Expression]) 
         return _one_key(pairs_of, first.constant)
 
     def get(context: Context) -> Value:
-        found = Map(pairs_of(context)).find(_name(first, context))
-        return None if found is None else _get_inner(found, rest, context)
+        found = Map(pairs_of(context)).find(key_name(first, context))
+        return None if found is None else get_inner(found, rest, context)
 
     def set_(context: Context, value: Value) -> None:
-        entry = Map(pairs_of(context)).entry(_name(first, context))
-        set_value(_entry_for(entry, rest, context), value)
+        entry = Map(pairs_of(context)).entry(key_name(first, context))
+        set_value(entry_for(entry, rest, context), value)
 
     return Expression(get, set_)
 
@@ -60,13 +60,13 @@ def indexed_value(value_of: Callable[[Context], AnyValue], keys: Sequence[Expres
         value = value_of(context)
         if value.WhichOneof("value") not in {"kvlist_value", "array_value"}:
             raise EvalError("log bodies of type " + _type(value) + " cannot be indexed")
-        return _get_inner(value, keys, context)
+        return get_inner(value, keys, context)
 
     def set_(context: Context, value: Value) -> None:
         target = value_of(context)
         if target.WhichOneof("value") not in {"kvlist_value", "array_value"}:
             raise EvalError("log bodies of type " + _type(target) + " cannot be indexed")
-        set_value(_entry_for(target, keys, context), value)
+        set_value(entry_for(target, keys, context), value)
 
     return Expression(get, set_)
 
@@ -102,11 +102,12 @@ def _element(value: Value, key: Value) -> Value:
     return get_value(value.values[key]) if isinstance(value, Slice) else value[key]
 
 
-def _get_inner(value: AnyValue, keys: Sequence[Expression], context: Context) -> Value:
+def get_inner(value: AnyValue, keys: Sequence[Expression], context: Context) -> Value:
+    """Return the value at ``keys`` within a map or list, or None if a map lacks its key."""
     for key in keys:
         kind = value.WhichOneof("value")
         if kind == "kvlist_value":
-            found = Map(value.kvlist_value.values).find(_name(key, context))
+            found = Map(value.kvlist_value.values).find(key_name(key, context))
             if found is None:
                 return None
             value = found
@@ -119,12 +120,12 @@ def _get_inner(value: AnyValue, keys: Sequence[Expression], context: Context) ->
     return get_value(value)
 
 
-def _entry_for(value: AnyValue, keys: Sequence[Expression], context: Context) -> AnyValue:
+def entry_for(value: AnyValue, keys: Sequence[Expression], context: Context) -> AnyValue:
     """Return the value at ``keys``, creating missing maps and lists along the way."""
     for key in keys:
         kind = value.WhichOneof("value")
         if kind == "kvlist_value":
-            value = Map(value.kvlist_value.values).entry(_name(key, context))
+            value = Map(value.kvlist_value.values).entry(key_name(key, context))
         elif kind == "array_value":
             index = _index(key, context)
             _check_bounds(index, len(value.array_value.values))
@@ -153,7 +154,8 @@ def _check_bounds(index: int, length: int) -> None:
         raise EvalError(f"index {index} out of bounds")
 
 
-def _name(key: Expression, context: Context) -> str:
+def key_name(key: Expression, context: Context) -> str:
+    """Evaluate the key of a map, which must be a string."""
     value = key.get(context)
     if isinstance(value, str):
         return value

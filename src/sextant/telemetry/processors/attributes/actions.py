@@ -15,6 +15,9 @@ from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.signature import parse_float
 from sextant.telemetry.ottl.values import Map, get_value, set_value, to_text
 from sextant.telemetry.pdata.payload import Client
+from sextant.telemetry.wireplan.actions import Convert, Extract, Hash, Put
+from sextant.telemetry.wireplan.editors import DeleteKey, KeepKeys
+from sextant.telemetry.wireplan.nodes import Constant, Matcher, Node
 
 _SETTING: Final = ("insert", "update", "upsert")
 _SOURCES: Final = ("value", "from_attribute", "from_context", "default_value")
@@ -105,6 +108,26 @@ def compile_actions(actions: Sequence[Action]) -> Change:
     return apply
 
 
+def plan_actions(actions: Sequence[Action], role: int) -> list[Node]:
+    """Compile actions to the nodes of a wire plan, which edit the attributes that ``role`` selects."""
+    nodes: list[Node] = []
+    for action in actions:
+        name, pattern = action.action.lower(), Regex(action.pattern)
+        matcher = Matcher(pattern.search) if action.pattern else None
+        if name in _SETTING:
+            nodes.append(Put(role, action, from_client))
+        elif name == "hash":
+            nodes.append(Hash(role, action.key, matcher, _digest))
+        elif name == "extract":
+            nodes.append(Extract(role, action.key, pattern.named_groups))
+        elif name == "convert":
+            nodes.append(Convert(role, action.key, action.converted_type, _converted))
+        else:
+            nodes += [DeleteKey(role, Constant(action.key))] if action.key else []
+            nodes += [] if matcher is None else [KeepKeys(role, matcher, kept=False)]
+    return nodes
+
+
 def from_client(key: str, client: Client) -> str | None:
     """Return the client's value for a ``from_context`` key, or None if it has none.
 
@@ -186,7 +209,11 @@ def _hash(action: Action) -> Change:
 
 def hashed(value: AnyValue) -> str:
     """Return a value's SHA-256 for the ``hash`` action, encoding the value to bytes as the Collector does."""
-    match get_value(value):
+    return _digest(get_value(value))
+
+
+def _digest(value: Any) -> str:
+    match value:
         case str() as text:
             data = text.encode()
         case bool() as flag:

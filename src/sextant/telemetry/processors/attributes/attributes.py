@@ -2,16 +2,19 @@
 
 from typing import Any
 
-from sextant.telemetry.component import Consumer, Payload, Processor, Signal
+from sextant.telemetry.component import Consumer, Payload, Signal
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import logs, metrics, points_of, spans
 from sextant.telemetry.pdata.payload import Client
-from sextant.telemetry.processors.attributes.actions import compile_actions
+from sextant.telemetry.processors.attributes.actions import compile_actions, plan_actions
 from sextant.telemetry.processors.attributes.config import AttributesConfig
 from sextant.telemetry.processors.matching import chosen
+from sextant.telemetry.wireplan.nodes import INNER, ITEM, node_of
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Edit, Step
 
 
-class Attributes(Processor):
+class Attributes(PlannedProcessor):
     """The ``attributes`` processor, for spans, log records and data points."""
 
     def __init__(self, signal: Signal, config: AttributesConfig, next_: Consumer) -> None:
@@ -22,11 +25,18 @@ class Attributes(Processor):
         self._change = compile_actions(config.actions)
         self._is_chosen = chosen(config.include, config.exclude, signal)
         self._walk = {Signal.TRACES: spans, Signal.METRICS: metrics, Signal.LOGS: logs}[signal]
+        self._signal = signal
+        self._config = config
 
-    async def consume(self, payload: Payload) -> None:
+    def plan(self) -> list[Step]:
+        role = INNER if self._signal is Signal.METRICS else ITEM
+        is_chosen = chosen(self._config.include, self._config.exclude, self._signal, is_planned=True)
+        return [Edit(role, None if is_chosen is None else node_of(is_chosen), plan_actions(self._config.actions, role))]
+
+    def process_decoded(self, payload: Payload) -> Payload:
         message = payload.editable()
         self._apply(message, payload.client)
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
     def _apply(self, message: Any, client: Client) -> None:
         for context in self._walk(message):

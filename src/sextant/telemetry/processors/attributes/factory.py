@@ -6,8 +6,7 @@ from sextant.telemetry.processors.attributes.config import AttributesConfig
 
 
 def build(signal: Signal, config: AttributesConfig, settings: Settings, next_: Consumer) -> Attributes:
-    del settings
-    return Attributes(signal, config, next_)
+    return Attributes(signal, config, next_).planned(settings.logger)
 
 
 FACTORY = processor("attributes", AttributesConfig, build, dict.fromkeys(Signal, Stability.BETA))

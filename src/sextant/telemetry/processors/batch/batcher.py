@@ -85,7 +85,7 @@ class BatchProcessor(Processor):
 
     def _shard(self, payload: Payload) -> Shard:
         metadata = payload.client.metadata
-        key = tuple(metadata.get(name, ()) for name in self._keys)
+        key = tuple(metadata.get(name, ()) for name in self._keys) if self._keys else ()
         shard = self._shards.get(key)
         if shard is None:
             limit = self._config.metadata_cardinality_limit

@@ -1,18 +1,22 @@
 """The ``filter`` processor: drops matching items, and any containers left empty."""
 
 from collections.abc import Mapping
+from itertools import count
 from typing import Any, Final
 
-from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.ottl.context import Context
-from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ConditionSequence
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of, remove_if
 from sextant.telemetry.processors.filter.config import FilterConfig
+from sextant.telemetry.processors.filter.functions import functions_for
 from sextant.telemetry.processors.filter.properties import unwanted
-from sextant.telemetry.processors.matching import Predicate
+from sextant.telemetry.processors.matching import ITEM_CONTEXTS, Predicate
 from sextant.telemetry.processors.ottl_environment import environment
+from sextant.telemetry.wireplan.compiler import Planner
+from sextant.telemetry.wireplan.nodes import node_of
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Drop, Step
 
 _COUNTERS: Final = {
     Signal.TRACES: ("spans", "spans"),
@@ -27,7 +31,7 @@ class MessageFilter:
     def __init__(self, signal: Signal, tests: Mapping[str, Predicate]) -> None:
         self._signal = signal
         self._tests = tests
-        self._item = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}[signal]
+        self._item = ITEM_CONTEXTS[signal]
         self._looks_inside = bool(tests.keys() - {"resource"})
         self._looks_at_items = bool(tests.keys() - {"resource", "scope"})
 
@@ -60,31 +64,39 @@ class MessageFilter:
         if self._meets(self._item, context):
             return True
         if "spanevent" in self._tests:
-            remove_if(item.events, lambda event: self._drops_inner(context, "event", "spanevent", event))
+            places = count()
+            remove_if(item.events, lambda event: self._drops_inner(context, "event", "spanevent", event, next(places)))
         if "datapoint" in self._tests and item.WhichOneof("data") is not None:
             points = points_of(item)
             remove_if(points, lambda point: self._drops_inner(context, "point", "datapoint", point))
             return not points
         return False
 
-    def _drops_inner(self, outer: Context, role: str, name: str, inner: Any) -> bool:
+    def _drops_inner(self, outer: Context, role: str, name: str, inner: Any, index: int = 0) -> bool:
         context = outer.inner()
+        context.event_index = index
         setattr(context, self._item, getattr(outer, self._item))
         setattr(context, role, inner)
         return self._meets(name, context)
 
 
-class Filter(Processor):
+class Filter(PlannedProcessor):
     """Drops spans, metrics, data points or log records."""
+
+    drops = True
 
     def __init__(self, signal: Signal, config: FilterConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
-        surroundings = environment(settings.clock)
+        self._signal = signal
+        self._config = config
+        self._environment = environment(settings.clock)
+        self._groups: list[dict[str, ConditionSequence]] = []
         self._sieves = [MessageFilter(signal, tests) for tests in unwanted(signal, config) if tests]
         for group in config.groups(signal):
             mode = group.error_mode or config.error_mode
-            found = group.read(signal, surroundings)
+            found = group.read(signal, self._environment)
             sequences = {name: ConditionSequence(texts, mode, settings.logger) for name, texts in found.items()}
+            self._groups.append(sequences)
             self._sieves.append(MessageFilter(signal, {name: one.matches for name, one in sequences.items()}))
         name, text = _COUNTERS[signal]
         self._dropped = settings.meter.counter(
@@ -93,19 +105,30 @@ class Filter(Processor):
             filter=str(settings.id),
         )
 
-    async def consume(self, payload: Payload) -> None:
-        if not self._sieves:
-            await self.next.consume(payload)
-            return
+    def plan(self) -> list[Step]:
+        planner = Planner(functions_for, self._environment)
+        steps: list[Step] = [
+            Drop({planner.role(name): node_of(test) for name, test in tests.items()})
+            for tests in unwanted(self._signal, self._config, is_planned=True)
+            if tests
+        ]
+        steps += [
+            Drop({planner.role(name): planner.conditions(name, one) for name, one in sequences.items()})
+            for sequences in self._groups
+        ]
+        planner.check()
+        return steps
+
+    def process(self, payload: Payload) -> Payload | None:
         before = payload.item_count
-        SENDER.set(payload.client)
+        result = super().process(payload)
+        self._dropped.add(before - (0 if result is None else result.item_count))
+        return result
+
+    def process_decoded(self, payload: Payload) -> Payload | None:
+        if not self._sieves:
+            return payload
         message = payload.editable()
-        try:
-            for sieve in self._sieves:
-                sieve.apply(message)
-        except OttlError as error:
-            raise PermanentError(str(error)) from error
-        result = payload.replaced(message)
-        self._dropped.add(before - result.item_count)
-        if getattr(message, RESOURCES[payload.signal]):
-            await self.next.consume(result)
+        for sieve in self._sieves:
+            sieve.apply(message)
+        return payload.replaced(message) if getattr(message, RESOURCES[payload.signal]) else None

@@ -12,33 +12,36 @@ from sextant.telemetry.processors.filter.config import (
 from sextant.telemetry.processors.filter.labels import label_test
 from sextant.telemetry.processors.matching import (
     MatchProperties,
+    MatchType,
     Predicate,
     SeverityMatch,
-    attributes_test,
     chosen,
     item_test,
-    text_test,
 )
+from sextant.telemetry.wireplan.compiler import UnplannedError
 
 
-def unwanted(signal: Signal, config: FilterConfig) -> Iterator[Mapping[str, Predicate]]:
-    """Yield the drop predicates of the legacy filters, by OTTL context. An item is dropped if any is true."""
+def unwanted(signal: Signal, config: FilterConfig, *, is_planned: bool = False) -> Iterator[Mapping[str, Predicate]]:
+    """Yield the drop predicates of the legacy filters, by OTTL context. An item is dropped if any is true.
+
+    With ``is_planned``, they take the cursor of a wire plan.
+    """
     if signal is Signal.TRACES:
         for properties in (config.spans.include, config.spans.exclude):
             if properties is not None:
                 properties.check(signal)
-        keeps = chosen(config.spans.include, config.spans.exclude, signal)
+        keeps = chosen(config.spans.include, config.spans.exclude, signal, is_planned=is_planned)
         yield {} if keeps is None else {"span": _negated(keeps)}
     elif signal is Signal.LOGS:
         if config.logs.include is not None and _has_any(config.logs.include):
-            yield {"log": _negated(_log_test(config.logs.include))}
+            yield {"log": _negated(_log_test(config.logs.include, is_planned))}
         if config.logs.exclude is not None and _has_any(config.logs.exclude):
-            yield {"log": _log_test(config.logs.exclude)}
+            yield {"log": _log_test(config.logs.exclude, is_planned)}
     else:
         if config.metrics.include is not None:
-            yield {name: _negated(test) for name, test in _metric_tests(config.metrics.include).items()}
+            yield {name: _negated(test) for name, test in _metric_tests(config.metrics.include, is_planned).items()}
         if config.metrics.exclude is not None:
-            yield _metric_tests(config.metrics.exclude)
+            yield _metric_tests(config.metrics.exclude, is_planned)
 
 
 def _negated(test: Predicate) -> Predicate:
@@ -49,7 +52,7 @@ def _has_any(properties: LogProperties) -> bool:
     return properties != LogProperties(match_type=properties.match_type)
 
 
-def _log_test(properties: LogProperties) -> Predicate:
+def _log_test(properties: LogProperties, is_planned: bool) -> Predicate:
     severity = properties.severity_number
     return item_test(
         MatchProperties(
@@ -63,20 +66,23 @@ def _log_test(properties: LogProperties) -> Predicate:
             else SeverityMatch(min=SEVERITIES.get(severity.min.upper(), 0), match_undefined=severity.match_undefined),
         ),
         Signal.LOGS,
+        is_planned=is_planned,
     )
 
 
-def _metric_tests(properties: MetricProperties) -> dict[str, Predicate]:
+def _metric_tests(properties: MetricProperties, is_planned: bool) -> dict[str, Predicate]:
     """Return the predicates for the metric and resource contexts, omitting one that has no criteria."""
     tests: dict[str, Predicate] = {}
+    kind: MatchType = "regexp" if properties.match_type == "regexp" else "strict"
     if properties.match_type == "expr":
+        if properties.expressions and is_planned:
+            raise UnplannedError("match_type: expr reads whole metrics")
         if properties.expressions:
             tests["metric"] = label_test(properties.expressions)
     elif properties.metric_names:
-        names = text_test(properties.metric_names, properties.match_type)
-        tests["metric"] = lambda context: names(context.metric.name)
+        by_name = MatchProperties(match_type=kind, metric_names=properties.metric_names)
+        tests["metric"] = item_test(by_name, Signal.METRICS, is_planned=is_planned)
     if properties.resource_attributes:
-        kind = "regexp" if properties.match_type == "regexp" else "strict"
-        attributes = attributes_test(properties.resource_attributes, kind)
-        tests["resource"] = lambda context: attributes(context.resource.attributes)
+        by_resource = MatchProperties(match_type=kind, resources=properties.resource_attributes)
+        tests["resource"] = item_test(by_resource, Signal.METRICS, is_planned=is_planned)
     return tests

@@ -7,14 +7,16 @@ from sextant.telemetry.component import (
     Consumer,
     Level,
     Payload,
-    Processor,
     Settings,
     Signal,
     Stability,
     processor,
 )
 from sextant.telemetry.ottl.values import Map
-from sextant.telemetry.processors.attributes.actions import Action, check, compile_actions
+from sextant.telemetry.processors.attributes.actions import Action, check, compile_actions, plan_actions
+from sextant.telemetry.wireplan.nodes import RESOURCE
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Edit, Step
 
 
 class ResourceConfig(Config, frozen=True):
@@ -28,7 +30,7 @@ class ResourceConfig(Config, frozen=True):
         check(self.attributes)
 
 
-class Resource(Processor):
+class Resource(PlannedProcessor):
     """The ``resource`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
@@ -36,17 +38,21 @@ class Resource(Processor):
     def __init__(self, config: ResourceConfig, next_: Consumer) -> None:
         super().__init__(next_)
         self._change = compile_actions(config.attributes)
+        self._actions = config.attributes
 
-    async def consume(self, payload: Payload) -> None:
+    def plan(self) -> list[Step]:
+        return [Edit(RESOURCE, None, plan_actions(self._actions, RESOURCE))]
+
+    def process_decoded(self, payload: Payload) -> Payload:
         message = payload.editable_resources()
         for entry in message.resources:
             self._change(Map(entry.resource.attributes), payload.client)
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
 
 def build(signal: Signal, config: ResourceConfig, settings: Settings, next_: Consumer) -> Resource:
-    del signal, settings
-    return Resource(config, next_)
+    del signal
+    return Resource(config, next_).planned(settings.logger)
 
 
 FACTORY = processor("resource", ResourceConfig, build, dict.fromkeys(Signal, Stability.BETA))

@@ -2,21 +2,27 @@
 
 from collections import OrderedDict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from typing import final
+
+from mypy_extensions import mypyc_attr
 
 from sextant.telemetry.processors.tail_sampling.config import DecisionCache
 from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment
 
 
-@dataclass(slots=True)
+@final
+@mypyc_attr(acyclic=True)
 class PendingTrace:
     """A buffered trace, with the tick of the once-per-second timer at which its sampling decision is due."""
 
-    due: int
-    arrived_at: float
-    fragments: list[Fragment] = field(default_factory=list)
-    span_count: int = 0
-    size: int = 0
+    def __init__(
+        self, due: int, arrived_at: float, fragments: list[Fragment] | None = None, span_count: int = 0, size: int = 0
+    ) -> None:
+        self.due = due
+        self.arrived_at = arrived_at
+        self.fragments = [] if fragments is None else fragments
+        self.span_count = span_count
+        self.size = size
 
     def add(self, arrival: Arrival) -> None:
         self.fragments += arrival.fragments
@@ -28,7 +34,7 @@ class PendingTraces:
     """The buffer of undecided traces, indexed by trace ID (oldest first) and by the tick when each is due."""
 
     def __init__(self) -> None:
-        self._traces: dict[bytes, PendingTrace] = {}
+        self._traces: OrderedDict[bytes, PendingTrace] = OrderedDict()
         self._due: dict[int, dict[bytes, None]] = {}
 
     def __len__(self) -> int:
@@ -74,13 +80,15 @@ class PendingTraces:
             del self._due[due]
 
 
-@dataclass(frozen=True, slots=True)
+@final
+@mypyc_attr(acyclic=True)
 class CachedDecision:
     """A sampling decision, kept for late spans."""
 
-    is_sampled: bool
-    at: float
-    is_cached: bool = False
+    def __init__(self, is_sampled: bool, at: float, is_cached: bool = False) -> None:
+        self.is_sampled = is_sampled
+        self.at = at
+        self.is_cached = is_cached
 
 
 class Decisions:
@@ -96,7 +104,7 @@ class Decisions:
 
     def get(self, id_: bytes) -> CachedDecision | None:
         for cache in self._caches.values():
-            if id_ in cache:
+            if cache and id_ in cache:
                 cache.move_to_end(id_)
                 return cache[id_]
         return self.recent.get(id_)

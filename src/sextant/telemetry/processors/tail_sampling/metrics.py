@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sextant.telemetry.component import Settings
+from sextant.telemetry.meter import Series
 from sextant.telemetry.processors.tail_sampling.trace import Decision
 
 _PREFIX: Final = "otelcol_processor_tail_sampling_"
@@ -18,6 +19,8 @@ class SamplerMetrics:
         self._meter = settings.meter
         meter, name = settings.meter, settings.id.name
         self._labels = {policy: f"{name}.{policy}" if name else policy for policy in policies}
+        self._by_decision: dict[str, Series] = {}
+        self._by_policy: dict[str, dict[str, tuple[Series, Series, Series]]] = {policy: {} for policy in policies}
         self._arrived = meter.counter(f"{_PREFIX}new_trace_id_received", "Counts the arrival of new traces")
         self._held = meter.gauge(f"{_PREFIX}sampling_traces_on_memory", "Tracks the number of traces current on memory")
         self._forgotten = meter.counter(
@@ -75,18 +78,36 @@ class SamplerMetrics:
         self._held.set(held)
 
     def decided(self, decision: Decision) -> None:
-        text = "Global count of traces that were sampled or not by at least one policy"
-        self._meter.counter(f"{_PREFIX}global_count_traces_sampled", text, **_attributes(decision)).add()
+        name = _name(decision)
+        series = self._by_decision.get(name)
+        if series is None:
+            text = "Global count of traces that were sampled or not by at least one policy"
+            series = self._meter.counter(f"{_PREFIX}global_count_traces_sampled", text, **_attributes(decision))
+            self._by_decision[name] = series
+        series.value += 1
 
     def asked(self, policy: str, decision: Decision, seconds: float) -> None:
         """Record one evaluation of a sampling policy in the self-metrics, with its decision and duration."""
-        label, meter = self._labels[policy], self._meter
+        known, name = self._by_policy[policy], _name(decision)
+        if name not in known:
+            known[name] = self._policy_series(self._labels[policy], decision)
+        traces, executions, microseconds = known[name]
+        traces.value += 1
+        executions.value += 1
+        microseconds.value += seconds * 1e6
+
+    def _policy_series(self, label: str, decision: Decision) -> tuple[Series, Series, Series]:
         text = "Count of traces that were sampled or not per sampling policy"
-        meter.counter(f"{_PREFIX}count_traces_sampled", text, policy=label, **_attributes(decision)).add()
+        traces = self._meter.counter(f"{_PREFIX}count_traces_sampled", text, policy=label, **_attributes(decision))
         text = "Total number of executions of a specific sampling policy"
-        meter.counter(f"{_PREFIX}sampling_policy_execution_count", text, policy=label).add()
+        executions = self._meter.counter(f"{_PREFIX}sampling_policy_execution_count", text, policy=label)
         text = "Total time spent (in microseconds) executing a specific sampling policy"
-        meter.counter(f"{_PREFIX}sampling_policy_execution_time_sum", text, "µs", policy=label).add(seconds * 1e6)
+        time = self._meter.counter(f"{_PREFIX}sampling_policy_execution_time_sum", text, "µs", policy=label)
+        return traces, executions, time
+
+
+def _name(decision: Decision) -> str:
+    return decision._value_  # an enum's own hash and ``value`` are calls in Python
 
 
 def _attributes(decision: Decision) -> dict[str, str]:

@@ -1,12 +1,13 @@
 """The tail sampler: buffers traces, decides once per second, and applies decisions to late spans."""
 
 import asyncio
-from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
+
+from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
 
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings, Signal
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.processors.tail_sampling.config import TailSamplingConfig
 from sextant.telemetry.processors.tail_sampling.decision_cache import (
@@ -15,10 +16,11 @@ from sextant.telemetry.processors.tail_sampling.decision_cache import (
     PendingTrace,
     PendingTraces,
 )
-from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment, joined, split
+from sextant.telemetry.processors.tail_sampling.fragments import Arrival, encoded, split, split_encoded
 from sextant.telemetry.processors.tail_sampling.metrics import SamplerMetrics
 from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
 from sextant.telemetry.processors.tail_sampling.trace import Decision, Trace
+from sextant.telemetry.wireplan.views import is_compiled
 
 _TICK: Final = 1.0
 
@@ -41,6 +43,7 @@ class TailSampler(Processor):
         self._tick = 0
         self._wait = max(1, int(config.decision_wait))
         self._has_room = asyncio.Event()
+        self.needs = Level.COUNT if is_compiled() else Level.FULL
 
     async def start(self, host: Host) -> None:
         host.spawn(self._tick_on(), name="sampling decisions")
@@ -52,7 +55,8 @@ class TailSampler(Processor):
                 await self._decide_due(tick)
 
     async def consume(self, payload: Payload) -> None:
-        for id_, arrival in split(payload.message()).items():
+        arrivals = split(payload.message()) if self.needs is Level.FULL else split_encoded(payload.parts)
+        for id_, arrival in arrivals.items():
             decided = self._decisions.get(id_)
             if decided is None and self._waiting.get(id_) is None:
                 await self._make_room()
@@ -86,7 +90,7 @@ class TailSampler(Processor):
         else:
             self._measurements.late(self._clock.monotonic() - decided.at)
         if decided.is_sampled:
-            await self._release(joined(arrival.fragments))
+            await self._release(encoded(arrival.fragments), arrival.span_count)
 
     async def _take(self, id_: bytes, arrival: Arrival) -> None:
         trace = self._waiting.get(id_)
@@ -110,41 +114,42 @@ class TailSampler(Processor):
 
         Unless a policy samples or drops the trace, it stays buffered.
         """
-        decision = self._decide(id_, arrival.fragments, trace.span_count, trace.size)[0]
+        decision = self._decide(id_, encoded(arrival.fragments), trace)
         if decision is not Decision.NOT_SAMPLED:
             self._waiting.remove(id_)
             self._measurements.decided(decision)
             self._decisions.put(id_, self._clock.monotonic(), is_sampled=decision is Decision.SAMPLED)
             if decision is Decision.SAMPLED:
-                await self._release(joined(trace.fragments))
+                await self._release(encoded(trace.fragments), trace.span_count)
 
     async def _decide_due(self, tick: int) -> None:
         started = self._clock.monotonic()
         for id_, trace in self._waiting.take_due(tick):
-            decision, message = Decision.NOT_SAMPLED, None
+            decision, data = Decision.NOT_SAMPLED, b""
             if self._config.sampling_strategy == "trace-complete":
-                decision, message = self._decide(id_, trace.fragments, trace.span_count, trace.size)
+                data = encoded(trace.fragments)
+                decision = self._decide(id_, data, trace)
             self._measurements.decided(decision)
             self._decisions.put(id_, self._clock.monotonic(), is_sampled=decision is Decision.SAMPLED)
             if decision is Decision.SAMPLED:
-                await self._release(message)
+                await self._release(data, trace.span_count)
         self._measurements.ticked(self._clock.monotonic() - started, len(self._waiting) + len(self._decisions.recent))
 
-    def _decide(self, id_: bytes, fragments: Sequence[Fragment], span_count: int, size: int) -> tuple[Decision, Any]:
-        """Evaluate the policies, and return the decision and the decoded trace.
+    def _decide(self, id_: bytes, data: bytes, pending: PendingTrace) -> Decision:
+        """Evaluate the policies on the encoded spans ``data`` of a trace.
 
         A drop by any policy wins; otherwise one sampling policy is enough.
         """
-        trace = Trace(id_, joined(fragments), span_count, size)
+        trace = Trace(id_, TracesData.FromString(data), pending.span_count, pending.size)
         is_sampled = False
         for policy in self._policies:
             decision = self._ask(policy, trace)
             if decision is Decision.DROPPED:
-                return decision, trace.message
+                return decision
             is_sampled = is_sampled or decision is Decision.SAMPLED
             if is_sampled and self._config.sample_on_first_match:
                 break
-        return (Decision.SAMPLED if is_sampled else Decision.NOT_SAMPLED), trace.message
+        return Decision.SAMPLED if is_sampled else Decision.NOT_SAMPLED
 
     def _ask(self, policy: NamedPolicy, trace: Trace) -> Decision | None:
         started = self._clock.monotonic()
@@ -157,9 +162,9 @@ class TailSampler(Processor):
         self._measurements.asked(policy.name, decision, self._clock.monotonic() - started)
         return decision
 
-    async def _release(self, message: Any) -> None:
+    async def _release(self, data: bytes, span_count: int) -> None:
         """Forward sampled spans. Errors are only logged, as the senders were already acknowledged."""
         try:
-            await self.next.consume(Payload.of(Signal.TRACES, message))
+            await self.next.consume(Payload(Signal.TRACES, (data,), counts=(span_count,)))
         except (SextantError, ExceptionGroup) as error:
             self._settings.logger.warning("Error sending spans to destination: %s", error)

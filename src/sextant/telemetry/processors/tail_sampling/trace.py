@@ -1,7 +1,7 @@
 """The trace and decision types of tail sampling policies."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
@@ -14,7 +14,7 @@ class Decision(Enum):
     DROPPED = "dropped"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Trace:
     """A trace as policies see it: the spans received so far, as a ``TracesData``. ``size`` is in bytes."""
 
@@ -22,9 +22,15 @@ class Trace:
     message: Any
     span_count: int
     size: int
+    _spans: list[Any] | None = field(default=None, init=False, repr=False, compare=False)
 
     def spans(self) -> Iterator[Any]:
-        return (span for holder in self.message.resource_spans for scope in holder.scope_spans for span in scope.spans)
+        if self._spans is None:
+            self._spans = []
+            for holder in self.message.resource_spans[:]:  # a slice is read faster than the field is iterated
+                for scope in holder.scope_spans[:]:
+                    self._spans += scope.spans[:]
+        return iter(self._spans)
 
 
 Policy = Callable[[Trace], Decision]

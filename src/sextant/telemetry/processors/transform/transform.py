@@ -4,15 +4,17 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.ottl.context import Context
-from sextant.telemetry.ottl.errors import OttlError
-from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ConditionSequence, StatementSequence
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import contexts
 from sextant.telemetry.processors.ottl_environment import environment
 from sextant.telemetry.processors.transform.config import TransformConfig
+from sextant.telemetry.processors.transform.functions import functions_for
+from sextant.telemetry.wireplan.compiler import Planner
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Edit, Step
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,24 +25,35 @@ class _Group:
     shares_cache: bool
 
 
-class Transform(Processor):
+class Transform(PlannedProcessor):
     """The ``transform`` processor, which runs the OTTL statements of one signal."""
 
     def __init__(self, signal: Signal, config: TransformConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
         self._signal = signal
         self._groups = list(_read(signal, config, settings))
+        self._environment = environment(settings.clock)
 
-    async def consume(self, payload: Payload) -> None:
-        if self._groups:
-            SENDER.set(payload.client)
-            message = payload.editable()
-            try:
-                self._change(message)
-            except OttlError as error:
-                raise PermanentError(str(error)) from error
-            payload = payload.replaced(message)
-        await self.next.consume(payload)
+    def plan(self) -> list[Step]:
+        planner = Planner(functions_for, self._environment)
+        steps: list[Step] = [
+            Edit(
+                planner.role(group.context),
+                planner.conditions(group.context, group.conditions) if group.conditions else None,
+                [planner.statements(group.context, group.statements)],
+                group.shares_cache,
+            )
+            for group in self._groups
+        ]
+        planner.check()
+        return steps
+
+    def process_decoded(self, payload: Payload) -> Payload:
+        if not self._groups:
+            return payload
+        message = payload.editable()
+        self._change(message)
+        return payload.replaced(message)
 
     def _change(self, message: Any) -> None:
         caches: dict[str, Map] = {}

@@ -1,0 +1,206 @@
+"""Reads fields from protobuf's wire format in place, without message objects.
+
+Each function takes the bytes, a position in them and the ``end`` of the enclosing message, and never reads past that
+end. Malformed input raises protobuf's own ``DecodeError``. A ``tag`` is ``number << 3 | wire type``.
+
+The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is.
+"""
+
+from typing import Final, final
+
+from google.protobuf.message import DecodeError
+from librt.strings import read_i64_le
+from mypy_extensions import i64, mypyc_attr
+
+VARINT: Final = 0
+FIXED64: Final = 1
+DELIMITED: Final = 2
+FIXED32: Final = 5
+_GROUP_START: Final = 3
+_GROUP_END: Final = 4
+_CORRUPT: Final = "Error parsing message: the wire format was corrupt"
+_KEY_SLOTS: Final = 2048
+_LONGEST_CACHED_KEY: Final = 128
+
+
+def read_varint(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
+    """Return a tag or a length, and the position after it."""
+    if at < end:
+        byte: i64 = data[at]
+        if byte < 0x80:
+            return byte, at + 1
+    return _read_long_varint(data, at, end)
+
+
+def _read_long_varint(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
+    value: i64 = 0
+    shift: i64 = 0
+    while at < end and shift < 70:
+        byte: i64 = data[at]
+        at += 1
+        if shift < 35:
+            value |= (byte & 0x7F) << shift
+        elif byte & 0x7F:
+            break
+        if byte < 0x80:
+            return value, at
+        shift += 7
+    raise DecodeError(_CORRUPT)
+
+
+def read_int64(data: bytes, at: i64, end: i64) -> int:
+    """Return the value of a varint field as a signed 64-bit integer."""
+    value = 0
+    shift = 0
+    while at < end and shift < 70:
+        byte: int = data[at]
+        at += 1
+        value |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            return value if shift < 63 else (value + (1 << 63)) % (1 << 64) - (1 << 63)
+        shift += 7
+    raise DecodeError(_CORRUPT)
+
+
+def read_uint64(data: bytes, at: i64) -> int:
+    """Return the value of a ``fixed64`` field whose bounds ``skip`` has checked."""
+    value = int(read_i64_le(data, at))
+    return value if value >= 0 else value + (1 << 64)
+
+
+def read_delimited(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
+    """Return where the content of a length-delimited field starts and ends. ``at`` is after its tag."""
+    length, start = read_varint(data, at, end)
+    if length > end - start:
+        raise DecodeError(_CORRUPT)
+    return start, start + length
+
+
+def skip(data: bytes, tag: i64, at: i64, end: i64) -> i64:
+    """Return the position after the field with this ``tag``. ``at`` is after the tag."""
+    kind = tag & 7
+    if kind == DELIMITED:
+        length, at = read_varint(data, at, end)
+        at += length
+    elif kind == VARINT:
+        while at < end and data[at] >= 0x80:
+            at += 1
+        at += 1
+    elif kind == FIXED64:
+        at += 8
+    elif kind == FIXED32:
+        at += 4
+    elif kind == _GROUP_START:
+        at = _skip_group(data, at, end)
+    else:
+        raise DecodeError(_CORRUPT)
+    if at > end:
+        raise DecodeError(_CORRUPT)
+    return at
+
+
+def _skip_group(data: bytes, at: i64, end: i64) -> i64:
+    depth: i64 = 1
+    while depth:
+        tag, at = read_varint(data, at, end)
+        if tag & 7 == _GROUP_START:
+            depth += 1
+        elif tag & 7 == _GROUP_END:
+            depth -= 1
+        else:
+            at = skip(data, tag, at, end)
+    return at
+
+
+def find_last(data: bytes, wanted: i64, at: i64, end: i64) -> i64:
+    """Return the position after the last tag ``wanted`` in a message, or -1. Of a scalar field, the last one counts."""
+    found: i64 = -1
+    while at < end:
+        tag, at = read_varint(data, at, end)
+        if tag == wanted:
+            found = at
+        at = skip(data, tag, at, end)
+    return found
+
+
+def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i64, i64]:
+    """Return the bytes that hold a singular message field, and its start and end in them. A missing one is empty.
+
+    Protobuf merges the occurrences of such a field, which is the same as concatenating them.
+    """
+    first: i64 = -1
+    last: i64 = -1
+    pieces: list[bytes] | None = None
+    while at < end:
+        tag, at = read_varint(data, at, end)
+        if tag != wanted:
+            at = skip(data, tag, at, end)
+            continue
+        start, at = read_delimited(data, at, end)
+        if first < 0:
+            first, last = start, at
+        elif pieces is None:
+            pieces = [data[first:last], data[start:at]]
+        else:
+            pieces.append(data[start:at])
+    if pieces is not None:
+        whole = b"".join(pieces)
+        return whole, 0, len(whole)
+    if first < 0:
+        return data, 0, 0
+    return data, first, last
+
+
+def read_text(data: bytes, start: i64, end: i64) -> str:
+    """Return the content of a string field."""
+    try:
+        return data[start:end].decode()
+    except UnicodeDecodeError:
+        raise DecodeError("Error parsing message: a string field has invalid UTF-8") from None
+
+
+@final
+@mypyc_attr(acyclic=True)
+class _Key:
+    def __init__(self, data: bytes, text: str) -> None:
+        self.data = data
+        self.text = text
+
+
+_KEYS: Final = [_Key(b"", "")] * _KEY_SLOTS
+
+
+def read_key(data: bytes, start: i64, end: i64) -> str:
+    """Return a string that is likely to recur, such as an attribute's key, from a fixed-size cache if it is there."""
+    length = end - start
+    if length > _LONGEST_CACHED_KEY:
+        return read_text(data, start, end)
+    digest = length
+    if length >= 8:
+        digest += _folded(read_i64_le(data, start)) * 31 + _folded(read_i64_le(data, end - 8)) * 1021
+    else:
+        for at in range(start, end):
+            byte: i64 = data[at]
+            digest = digest * 31 + byte
+    slot = ((digest & 0x7FFF_FFFF) * 0x61C8_8647 >> 20) & (_KEY_SLOTS - 1)
+    key = _KEYS[slot]
+    if len(key.data) != length or not _is_at(key.data, data, start, length):
+        key = _KEYS[slot] = _Key(data[start:end], read_text(data, start, end))
+    return key.text
+
+
+def _folded(word: i64) -> i64:
+    return (word ^ (word >> 29)) & 0xFFFF_FFFF_FFFF
+
+
+def _is_at(known: bytes, data: bytes, start: i64, length: i64) -> bool:
+    at: i64 = 0
+    if length < 8:
+        while at < length and known[at] == data[start + at]:
+            at += 1
+        return at == length
+    while at < length - 8:
+        if read_i64_le(known, at) != read_i64_le(data, start + at):
+            return False
+        at += 8
+    return read_i64_le(known, length - 8) == read_i64_le(data, start + length - 8)

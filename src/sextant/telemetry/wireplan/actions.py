@@ -1,0 +1,103 @@
+"""The nodes of the ``attributes`` and ``resource`` processors' actions. ``delete`` uses OTTL's editors."""
+
+from collections.abc import Callable
+from typing import Any, final
+
+from mypy_extensions import i64
+
+from sextant.telemetry.wireplan.attributes import Attributes, Pair, empty_pair
+from sextant.telemetry.wireplan.editors import MapEditor
+from sextant.telemetry.wireplan.nodes import Cursor, Matcher
+
+
+def _pair_of(value: object) -> Pair | None:
+    if value is None:
+        return None
+    pair = empty_pair("")
+    pair.set(value)
+    return pair
+
+
+@final
+class Put(MapEditor):
+    """``insert``, ``update`` or ``upsert``, as ``action`` configures it. ``from_client`` reads its ``from_context``."""
+
+    def __init__(self, role: i64, action: Any, from_client: Callable[[str, Any], str | None]) -> None:
+        super().__init__(role)
+        self._key: str = action.key
+        self._inserts: bool = action.action.lower() != "update"
+        self._updates: bool = action.action.lower() != "insert"
+        self._from_attribute: str = action.from_attribute
+        self._from_context: str = action.from_context
+        self._fixed = _pair_of(action.value)
+        self._default = _pair_of(action.default_value)
+        self._from_client = from_client
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:
+        found = attributes.find(self._key)
+        if not (self._inserts if found is None else self._updates):
+            return
+        source, from_client = self._fixed, self._from_client
+        if self._from_attribute:
+            source = attributes.find(self._from_attribute)
+        elif self._from_context:
+            source = _pair_of(from_client(self._from_context, cursor.client))
+        if source is None:
+            source = self._default
+        if source is not None:
+            (attributes.add(self._key) if found is None else found).copy_from(source)
+
+
+@final
+class Hash(MapEditor):
+    """``hash``: replaces the values of ``key``, and those whose keys match, by their ``digest``."""
+
+    def __init__(self, role: i64, key: str, matcher: Matcher | None, digest: Callable[[Any], str]) -> None:
+        super().__init__(role)
+        self._key = key
+        self._matcher = matcher
+        self._digest = digest
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
+        digest, matcher = self._digest, self._matcher
+        for pair in attributes.pairs:
+            if pair.key == self._key:
+                pair.set(digest(pair.get()))
+            if matcher is not None and matcher.matches(pair.key):
+                pair.set(digest(pair.get()))
+
+
+@final
+class Extract(MapEditor):
+    """``extract``: adds the named ``groups`` of a string as attributes."""
+
+    def __init__(self, role: i64, key: str, groups: Callable[[str], dict[str, str | None] | None]) -> None:
+        super().__init__(role)
+        self._key = key
+        self._groups = groups
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
+        pair, groups = attributes.find(self._key), self._groups
+        text = None if pair is None else pair.text()
+        found = None if text is None else groups(text)
+        if found is not None:
+            for name, value in found.items():
+                attributes.entry(name).set(value or "")
+
+
+@final
+class Convert(MapEditor):
+    """``convert``: replaces a value by what ``convert`` makes of it for the type ``kind``, unless that is None."""
+
+    def __init__(self, role: i64, key: str, kind: str, convert: Callable[[Any, str], object]) -> None:
+        super().__init__(role)
+        self._key = key
+        self._kind = kind
+        self._convert = convert
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
+        pair, convert = attributes.find(self._key), self._convert
+        if pair is not None:
+            value = convert(pair.get(), self._kind)
+            if value is not None:
+                pair.set(value)

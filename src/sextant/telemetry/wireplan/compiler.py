@@ -1,0 +1,261 @@
+"""Compiles OTTL to the nodes of a wire plan.
+
+``PlanCompiler`` is OTTL's compiler with other paths. It also puts nodes in place of the most used closures; all the
+others, and every converter, are used as they are.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar, cast
+
+from sextant.foundation.errors import SextantError
+from sextant.telemetry.ottl import signature, syntax
+from sextant.telemetry.ottl.compiler import Compiler
+from sextant.telemetry.ottl.context import Context, Expression
+from sextant.telemetry.ottl.functions.replace import replace_parts, replace_whole
+from sextant.telemetry.ottl.functions.standard import STANDARD
+from sextant.telemetry.ottl.paths.contexts import SENDER, find, owner_of
+from sextant.telemetry.ottl.signature import Environment, Form, Function, Functions, Type
+from sextant.telemetry.ottl.statements import ConditionSequence, Parser, StatementSequence
+from sextant.telemetry.wireplan import editors, nodes, paths, steps
+from sextant.telemetry.wireplan.fields import ENCLOSING, field_node
+from sextant.telemetry.wireplan.nodes import Node, node_of
+
+T = TypeVar("T")
+ROLES: Final = {
+    "resource": nodes.RESOURCE,
+    "scope": nodes.SCOPE,
+    "span": nodes.ITEM,
+    "metric": nodes.ITEM,
+    "log": nodes.ITEM,
+    "spanevent": nodes.INNER,
+    "datapoint": nodes.INNER,
+}
+"""The role of each OTTL context's message."""
+_UNCHANGED: Final = {
+    signature.STRING: str,
+    signature.STRING_LIKE: str,
+    signature.INT: int,
+    signature.INT_LIKE: int,
+    signature.FLOAT: float,
+    signature.FLOAT_LIKE: float,
+    signature.BOOL: bool,
+    signature.LIST: list,
+}
+"""The type of the values that each parameter type takes as they are."""
+_FORWARDING: Final = {"Coalesce", "Filter", "Find", "MapEach", "MapKeys", "Reduce", "Sort", "When"}
+"""The converters whose result can contain an argument itself, rather than a copy."""
+
+
+class UnplannedError(SextantError):
+    """A wire plan cannot express part of a configuration. Each argument is one reason."""
+
+
+def _expression(node: Node) -> Expression:
+    return Expression(cast("Any", node.get), cast("Any", node.set))
+
+
+def _node(expression: Expression) -> Node:
+    return nodes.Constant(expression.constant) if expression.is_constant else node_of(expression.get)
+
+
+def _predicate(node: Node) -> Callable[[Context], bool]:
+    return cast("Any", node.test)  # type: ignore[no-any-return]
+
+
+def _map_role(expression: Expression) -> int | None:
+    """Return the role of the attribute map or cache that an argument names, or None if it is anything else."""
+    node = _node(expression)
+    node = node.source if isinstance(node, nodes.Converted) else node
+    return node.role if isinstance(node, paths.WholeMap) else None
+
+
+class PlanCompiler(Compiler):
+    """Compiles OTTL to getters and setters that take a ``Cursor``. Raises ``UnplannedError`` where it cannot."""
+
+    def condition(self, node: syntax.Node) -> Callable[[Context], bool]:
+        if isinstance(node, syntax.Call):
+            return _predicate(_node(self.value(node)))
+        return super().condition(node)
+
+    def _comparison(self, node: syntax.Comparison) -> Callable[[Context], bool]:
+        return _predicate(nodes.Comparison(_node(self.value(node.left)), node.operator, _node(self.value(node.right))))
+
+    def _logic(self, node: syntax.Logic) -> Callable[[Context], bool]:
+        operands = [node_of(self.condition(operand)) for operand in node.operands]
+        if node.operator == "not":
+            return _predicate(nodes.Not(operands[0]))
+        return _predicate(nodes.Junction(operands, node.operator == "or"))
+
+    def _items(self, items: Sequence[Expression]) -> Expression:
+        made = super()._items(items)
+        return made if made.is_constant else _expression(nodes.ListOf([_node(item) for item in items]))
+
+    def _converted(self, expression: Expression, kind: Type) -> Expression:
+        if kind is signature.ANY or kind is signature.TARGET:
+            return expression
+        if expression.is_constant:
+            return super()._converted(expression, kind)
+        return _expression(nodes.Converted(_node(expression), kind.convert, _UNCHANGED.get(kind)))
+
+    def _field(self, node: syntax.Path) -> Expression:
+        keys: list[Expression] = []
+
+        def compile_key(key: syntax.Node) -> Expression:
+            keys.append(self.value(key))
+            return keys[-1]
+
+        decoded = find(node, self._context, compile_key)
+        owner, segments = owner_of(node, self._context)
+        if owner.name == SENDER:
+            return decoded
+        context, path = owner.name.removeprefix("instrumentation_"), ".".join(segment.name for segment in segments)
+        if not path or f"{context}.{path}" in ENCLOSING or path == "metadata" or context not in ROLES:
+            raise UnplannedError(f"the path {node} needs the decoded message")
+        role = ROLES[context]
+        if path in {"attributes", "cache"}:
+            role = nodes.CACHE if path == "cache" else role
+            return _expression(paths.Keyed(role, keys) if keys else paths.WholeMap(role))
+        if path == "body":
+            return _expression(paths.KeyedBody(keys) if keys else paths.Body())
+        if path == "body.string":
+            return _expression(paths.BodyText(signature.STRING.convert))
+        return _expression(paths.Decoded(role, decoded) if keys else field_node(context, role, path, decoded))
+
+    def call(self, node: syntax.Call) -> Expression:
+        made = super().call(node)
+        if node.function in {"set", "append"}:
+            self._refuse_self_copy(node)
+        return made
+
+    def _refuse_self_copy(self, call: syntax.Call) -> None:
+        """Refuse to put a map under one of its own keys: the copy must have that key already, and ours is older."""
+        target = next((one for one in call.arguments if one.name.lower() == "target"), call.arguments[0])
+        place = _node(self.value(target.value))
+        pending = [one.value for one in call.arguments if one is not target]
+        while pending and isinstance(place, paths.Keyed):
+            node = pending.pop()
+            if isinstance(node, syntax.Path):
+                segments = owner_of(node, self._context)[1]
+                is_map = len(segments) == 1 and segments[0].name in {"attributes", "cache"} and not segments[0].keys
+                if is_map and _map_role(self.value(node)) == place.role:
+                    raise UnplannedError(f"it copies {node} into itself")
+            elif not isinstance(node, syntax.Call) or node.function in _FORWARDING:
+                pending += syntax.children(node)
+
+    def _built(self, function: Function, arguments: list[Expression]) -> Expression:
+        made = super()._built(function, arguments)
+        if made.is_constant:
+            return made
+        if function.call is not None:
+            return _expression(_converter(function.name, function.call, arguments))
+        if function.name == "IsRootSpan":
+            return _expression(paths.IsRootSpan())
+        if function is not STANDARD.get(function.name):
+            raise UnplannedError(f"the function {function.name} needs the decoded message")
+        is_editor = bool(arguments) and function.parameters[0].type.form is Form.PATH
+        editor = self._editor(function, arguments) if is_editor else None
+        return made if editor is None else _expression(editor)
+
+    def _editor(self, function: Function, arguments: list[Expression]) -> Node | None:
+        name, (target, *others) = function.name, arguments
+        if name == "set":
+            return editors.Set(_node(target), _node(others[0]))
+        if name in {"replace_pattern", "replace_match"}:
+            return editors.ReplaceOne(_node(target), _replacer(others, is_whole=name == "replace_match"))
+        role = _map_role(target)
+        if role is None or function.parameters[0].type is not signature.MAP_TARGET:
+            return None
+        editor = _map_editor(name, role, others)
+        if editor is not None:
+            return editor
+        lent = nodes.Constant(None)
+        return editors.OnDecodedMap(role, lent, function.build(self._environment, _expression(lent), *others))
+
+
+def _converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node:
+    given = [_node(argument) for argument in arguments]
+    if name == "Concat":
+        return nodes.Concat(call, *given)
+    if name == "IsMatch" and arguments[1].is_constant:
+        return nodes.IsMatch(given[0], nodes.Matcher(arguments[1].constant.search))
+    if name == "Len" and (role := _map_role(arguments[0])) is not None:
+        return paths.MapLength(role)
+    return nodes.Apply(call, given)
+
+
+def _replacer(how: Sequence[Expression], *, is_whole: bool) -> editors.Replacer:
+    replace = replace_whole(*how) if is_whole else replace_parts(*how)
+    return editors.Replacer(replace, all(argument.is_constant for argument in how))
+
+
+def _map_editor(name: str, role: int, arguments: list[Expression]) -> Node | None:
+    """Return the node of an editor of a whole attribute map, given its other ``arguments``, if it has one."""
+    if name == "delete_key":
+        return editors.DeleteKey(role, _node(arguments[0]))
+    if name == "merge_maps" and arguments[1].is_constant:
+        return editors.Merge(role, _node(arguments[0]), arguments[1].constant)
+    if name == "replace_all_matches":
+        return editors.ReplaceValues(role, _replacer(arguments, is_whole=True))
+    if name == "replace_all_patterns" and arguments[0].is_constant:
+        editor = editors.ReplaceKeys if arguments[0].constant == "key" else editors.ReplaceValues
+        return editor(role, _replacer(arguments[1:], is_whole=False))
+    if all(argument.is_constant for argument in arguments):
+        return _constant_map_editor(name, role, [argument.constant for argument in arguments])
+    return None
+
+
+def _constant_map_editor(name: str, role: int, values: list[Any]) -> Node | None:
+    if name in {"delete_matching_keys", "keep_matching_keys"}:
+        return editors.KeepKeys(role, nodes.Matcher(values[0].search), name == "keep_matching_keys")
+    if name == "keep_keys":
+        return editors.KeepKeys(role, nodes.Matcher(frozenset(values[0]).__contains__), kept=True)
+    if name == "limit":
+        return editors.Limit(role, values[0], values[1])
+    if name == "truncate_all" and len(values[2].encode()) <= values[0]:
+        return editors.Truncate(role, values[0], values[2])
+    return None
+
+
+class Planner:
+    """Compiles a processor's statements and conditions anew for its plan, and collects the reasons why it cannot."""
+
+    def __init__(self, functions_for: Callable[[str], Functions], environment: Environment) -> None:
+        self._functions_for = functions_for
+        self._environment = environment
+        self._reasons: list[str] = []
+
+    def role(self, context: str) -> int:
+        if context not in ROLES:
+            self._reasons.append(f"the context {context} needs the decoded message")
+        return ROLES.get(context, nodes.INNER)
+
+    def statements(self, context: str, sequence: StatementSequence) -> Node:
+        compiled = self._each([one.text for one in sequence.statements], self._parser(context).statement)
+        planned = [
+            steps.Statement(one.text, node_of(one.edit), None if one.condition is None else node_of(one.condition))
+            for one in compiled
+        ]
+        return steps.Statements(planned, sequence.failed)
+
+    def conditions(self, context: str, sequence: ConditionSequence) -> Node:
+        compiled = self._each([one.text for one in sequence.conditions], self._parser(context).condition)
+        return steps.Conditions(
+            [one.text for one in compiled], [node_of(one.matches) for one in compiled], sequence.failed
+        )
+
+    def check(self) -> None:
+        """Raise ``UnplannedError`` if anything could not be compiled."""
+        if self._reasons:
+            raise UnplannedError(*self._reasons)
+
+    def _parser(self, context: str) -> Parser:
+        return Parser(context, self._functions_for(context), self._environment, compiler=PlanCompiler)
+
+    def _each(self, texts: list[str], parse: Callable[[str], T]) -> list[T]:
+        found: list[T] = []
+        for text in texts:
+            try:
+                found.append(parse(text))
+            except UnplannedError as error:
+                self._reasons.append(f"{text}: {error}")
+        return found

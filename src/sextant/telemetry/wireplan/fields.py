@@ -1,0 +1,86 @@
+"""Which node gets and sets each OTTL path that is not an attribute map or a log body."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from google.protobuf.descriptor import FieldDescriptor
+from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
+from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, Span
+
+from sextant.telemetry.ottl.context import Expression
+from sextant.telemetry.ottl.paths.metrics import TYPES
+from sextant.telemetry.ottl.paths.traces import KINDS
+from sextant.telemetry.ottl.values import Identifier, Time
+from sextant.telemetry.wireplan import paths
+from sextant.telemetry.wireplan.nodes import RESOURCE_GROUP, SCOPE_GROUP, Node
+
+ENCLOSING: Final = {"span.events", "metric.data_points", "metric.aggregation_temporality", "metric.is_monotonic"}
+"""Paths to fields that hold, or are in a field that holds, messages with views of their own."""
+
+_MESSAGES: Final[dict[str, Any]] = {
+    "scope": InstrumentationScope,
+    "span": Span,
+    "spanevent": Span.Event,
+    "metric": Metric,
+    "log": LogRecord,
+}
+_GROUPS: Final[dict[str, tuple[int, Any]]] = {
+    "resource": (RESOURCE_GROUP, ResourceSpans),
+    "scope": (SCOPE_GROUP, ScopeSpans),
+}
+"""The messages that have the ``schema_url``. Its field number is the same for all signals."""
+_KINDS: Final = {
+    FieldDescriptor.TYPE_STRING: (paths.TEXT, 2),
+    FieldDescriptor.TYPE_ENUM: (paths.ENUM, 0),
+    FieldDescriptor.TYPE_FIXED64: (paths.FIXED64, 1),
+    FieldDescriptor.TYPE_FIXED32: (paths.FIXED32, 5),
+    FieldDescriptor.TYPE_BYTES: (paths.BINARY, 2),
+}
+"""The node's kind and the wire type, by field type."""
+Derive = Callable[[Any], object]
+
+
+def _named(names: list[str]) -> Derive:
+    return lambda number: names[number] if 0 <= number < len(names) else ""
+
+
+def _identifier(name: str, kind: str, length: int) -> dict[str, tuple[str, Derive]]:
+    none = bytes(length)
+    return {
+        name: (name, lambda data: Identifier(kind, data or none)),
+        f"{name}.string": (name, lambda data: (data or none).hex()),
+    }
+
+
+_DERIVED: Final[dict[str, tuple[str, Derive]]] = {
+    **{name: (f"{name}_unix_nano", Time) for name in ("time", "start_time", "end_time", "observed_time")},
+    **_identifier("trace_id", "TraceID", 16),
+    **_identifier("span_id", "SpanID", 8),
+    **_identifier("parent_span_id", "SpanID", 8),
+    "kind.string": ("kind", _named(list(KINDS))),
+    "kind.deprecated_string": ("kind", _named([f"SPAN_KIND_{name.upper()}" for name in KINDS])),
+}
+"""Paths whose value is made from a field's: the field, and how."""
+
+
+def field_node(context: str, role: int, path: str, decoded: Expression) -> Node:
+    """Return the node of a ``path`` without keys, such as ``status.code``. ``decoded`` is OTTL's own accessor."""
+    message = _MESSAGES.get(context)
+    if path == "schema_url":
+        role, message = _GROUPS[context]
+    if (context, path) == ("metric", "type"):
+        fields = Metric.DESCRIPTOR.fields_by_name
+        return paths.MetricType(role, decoded, {fields[name].number << 3 | 2: TYPES[name] for name in TYPES if name})
+    name, derive = _DERIVED.get(path, (path, None))
+    outer, _, name = name.rpartition(".")
+    descriptor, within = None if message is None else message.DESCRIPTOR, 0
+    if descriptor is not None and outer:
+        holder = descriptor.fields_by_name[outer]
+        descriptor, within = holder.message_type, holder.number << 3 | 2
+    field = None if descriptor is None else descriptor.fields_by_name.get(name)
+    if field is None or field.type not in _KINDS:
+        return paths.Decoded(role, decoded)
+    kind, wire_type = _KINDS[field.type]
+    return paths.Scalar(role, decoded, kind, (within, field.number << 3 | wire_type), derive)

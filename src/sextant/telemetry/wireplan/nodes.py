@@ -1,0 +1,297 @@
+"""The expression nodes of a wire plan, and the cursor that they are evaluated at.
+
+Values are OTTL's own, so any function can be called on them. What has no node of its own runs as a ``Closure`` from
+OTTL's compiler, with the cursor standing in for the transform context.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final, final
+
+from mypy_extensions import i64
+
+from sextant.telemetry.ottl.comparison import compare
+from sextant.telemetry.ottl.compiler import boolean
+from sextant.telemetry.wireplan.attributes import Attributes
+from sextant.telemetry.wireplan.views import View
+
+# which message a path refers to
+RESOURCE_GROUP: Final = 0
+RESOURCE: Final = 1
+SCOPE_GROUP: Final = 2
+SCOPE: Final = 3
+ITEM: Final = 4
+"""A span, a metric or a log record."""
+INNER: Final = 5
+"""A span event or a data point."""
+CACHE: Final = 6
+
+REMEMBERED_TEXTS: Final = 1024
+LONGEST_REMEMBERED: Final = 256
+
+
+@final
+class Cursor:
+    """The position of a walk over a payload. Its properties are those of OTTL's ``Context``, decoded on demand."""
+
+    def __init__(self, start: View, client: object) -> None:
+        self.resource_group = start
+        self.scope_group = start
+        self.item = start
+        self.inner = start
+        self.event_index = 0
+        self.client = client
+        self.item_cache: Attributes | None = None
+
+    def view(self, role: i64) -> View:
+        if role == ITEM:
+            return self.item
+        if role == INNER:
+            return self.inner
+        group = self.resource_group if role <= RESOURCE else self.scope_group
+        return group.head() if role in (RESOURCE, SCOPE) else group
+
+    def attributes(self, role: i64) -> Attributes:
+        if role != CACHE:
+            return self.view(role).attributes()
+        cache = self.item_cache
+        if cache is None:
+            cache = self.item_cache = Attributes([])
+        return cache
+
+    @property
+    def resource_holder(self) -> Any:
+        return self.resource_group.decoded()
+
+    @property
+    def resource(self) -> Any:
+        return self.resource_group.head().decoded()
+
+    @property
+    def scope_holder(self) -> Any:
+        return self.scope_group.decoded()
+
+    @property
+    def scope(self) -> Any:
+        return self.scope_group.head().decoded()
+
+    @property
+    def span(self) -> Any:
+        return self.item.decoded()
+
+    @property
+    def log(self) -> Any:
+        return self.item.decoded()
+
+    @property
+    def metric(self) -> Any:
+        return self.item.decoded()
+
+    @property
+    def event(self) -> Any:
+        return self.inner.decoded()
+
+    @property
+    def point(self) -> Any:
+        return self.inner.decoded()
+
+
+class Node:
+    """An expression. ``test`` evaluates it as a condition, and paths can be ``set``."""
+
+    def get(self, cursor: Cursor) -> object:
+        raise NotImplementedError
+
+    def test(self, cursor: Cursor) -> bool:
+        value = self.get(cursor)
+        return value if isinstance(value, bool) else boolean(value)
+
+    def set(self, cursor: Cursor, value: object) -> None:
+        raise NotImplementedError
+
+
+class Predicate(Node):
+    """A node whose value is always a bool."""
+
+    def get(self, cursor: Cursor) -> object:
+        return self.test(cursor)
+
+
+def node_of(function: Callable[[Any], object]) -> Node:
+    """Return the node whose ``get`` or ``test`` method ``function`` is, or else a node that calls it."""
+    owner = getattr(function, "__self__", None)
+    return owner if isinstance(owner, Node) else Closure(function)
+
+
+@final
+class Constant(Node):
+    """A value that is known at compile time."""
+
+    def __init__(self, value: object) -> None:
+        self.value = value
+
+    def get(self, cursor: Cursor) -> object:  # noqa: ARG002
+        return self.value
+
+
+@final
+class Closure(Node):
+    """A getter from OTTL's compiler."""
+
+    def __init__(self, function: Callable[[Any], object]) -> None:
+        self._function = function
+
+    def get(self, cursor: Cursor) -> object:
+        function = self._function
+        return function(cursor)
+
+
+@final
+class Converted(Node):
+    """An argument, converted to its parameter's type. Values of the ``unchanged`` type need no conversion."""
+
+    def __init__(self, source: Node, convert: Callable[[Any], object], unchanged: object) -> None:
+        self.source = source
+        self._convert = convert
+        self._unchanged = unchanged
+
+    def get(self, cursor: Cursor) -> object:
+        return self.converted(self.source.get(cursor))
+
+    def converted(self, value: object) -> object:
+        convert = self._convert
+        return value if type(value) is self._unchanged else convert(value)
+
+
+@final
+class ListOf(Node):
+    """A list literal."""
+
+    def __init__(self, items: list[Node]) -> None:
+        self._items = items
+
+    def get(self, cursor: Cursor) -> object:
+        return [item.get(cursor) for item in self._items]
+
+
+@final
+class Apply(Node):
+    """A call of a converter's Python function on the values of its arguments."""
+
+    def __init__(self, function: Callable[..., object], arguments: list[Node]) -> None:
+        self._function = function
+        self._arguments = arguments
+
+    def get(self, cursor: Cursor) -> object:
+        function, arguments = self._function, self._arguments
+        if len(arguments) == 1:
+            return function(arguments[0].get(cursor))
+        if len(arguments) == 2:
+            return function(arguments[0].get(cursor), arguments[1].get(cursor))
+        return function(*[argument.get(cursor) for argument in arguments])
+
+
+@final
+class Concat(Node):
+    """``Concat``, which needs its Python ``function`` only for values that are not strings."""
+
+    def __init__(self, function: Callable[..., object], values: Node, delimiter: Node) -> None:
+        self._function = function
+        self._values = values
+        self._delimiter = delimiter
+
+    def get(self, cursor: Cursor) -> object:
+        values, delimiter, function = self._values.get(cursor), self._delimiter.get(cursor), self._function
+        assert isinstance(values, list)
+        assert isinstance(delimiter, str)
+        for value in values:
+            if not isinstance(value, str):
+                return function(values, delimiter)
+        return delimiter.join(values)
+
+
+@final
+class Matcher:
+    """A test of strings that remembers its latest answers, as keys and names recur."""
+
+    def __init__(self, test: Callable[[str], object]) -> None:
+        self._test = test
+        self._answers: dict[str, bool] = {}
+
+    def matches(self, text: str) -> bool:
+        known = self._answers.get(text)
+        if known is not None:
+            return known
+        test = self._test
+        answer = bool(test(text))
+        if len(text) <= LONGEST_REMEMBERED:
+            if len(self._answers) >= REMEMBERED_TEXTS:
+                self._answers.clear()
+            self._answers[text] = answer
+        return answer
+
+
+@final
+class IsMatch(Predicate):
+    """``IsMatch`` with a constant pattern."""
+
+    def __init__(self, target: Node, matcher: Matcher) -> None:
+        self._target = target
+        self._matcher = matcher
+
+    def test(self, cursor: Cursor) -> bool:
+        text = self._target.get(cursor)
+        return isinstance(text, str) and self._matcher.matches(text)
+
+
+@final
+class Comparison(Predicate):
+    """A comparison. Those of two strings, of two integers and with nil are decided here, others by ``compare``."""
+
+    def __init__(self, left: Node, sign: str, right: Node) -> None:
+        self._left = left
+        self._sign = sign
+        self._right = right
+        self._if_less = sign in ("<", "<=", "!=")
+        self._if_equal = sign in ("==", "<=", ">=")
+        self._if_greater = sign in (">", ">=", "!=")
+        self._if_unordered = sign == "!="
+
+    def test(self, cursor: Cursor) -> bool:
+        left, right = self._left.get(cursor), self._right.get(cursor)
+        if left is None or right is None:
+            return self._if_equal if left is right else self._if_unordered
+        if isinstance(left, str) and isinstance(right, str):
+            if left == right:
+                return self._if_equal
+            return self._if_less if self._if_less == self._if_greater or left < right else self._if_greater
+        if isinstance(left, bool) or isinstance(right, bool) or not (isinstance(left, int) and isinstance(right, int)):
+            return compare(left, self._sign, right)
+        if left == right:
+            return self._if_equal
+        return self._if_less if left < right else self._if_greater
+
+
+@final
+class Not(Predicate):
+    """``not``."""
+
+    def __init__(self, operand: Node) -> None:
+        self._operand = operand
+
+    def test(self, cursor: Cursor) -> bool:
+        return not self._operand.test(cursor)
+
+
+@final
+class Junction(Predicate):
+    """``or``, whose result is decided by the first true operand, or ``and``, by the first false one."""
+
+    def __init__(self, operands: list[Node], deciding: bool) -> None:
+        self._operands = operands
+        self._deciding = deciding
+
+    def test(self, cursor: Cursor) -> bool:
+        for operand in self._operands:
+            if operand.test(cursor) == self._deciding:
+                return self._deciding
+        return not self._deciding

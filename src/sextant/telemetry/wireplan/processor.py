@@ -1,0 +1,81 @@
+"""The base class of processors that can run as a wire plan."""
+
+import logging
+from collections.abc import Sequence
+from typing import Final, Self
+
+from sextant.telemetry.component import Consumer, Level, Payload, PermanentError, Processor
+from sextant.telemetry.ottl.errors import OttlError
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
+from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.steps import Step, run_steps
+from sextant.telemetry.wireplan.views import PayloadView, is_compiled
+
+NOT_COMPILED: Final = "this installation is not compiled"
+
+
+def log_form(logger: logging.Logger, reasons: Sequence[str]) -> None:
+    """Log at debug level whether a component works on encoded messages, or the ``reasons`` why it does not."""
+    for reason in reasons:
+        logger.debug("Working on decoded messages, which is slower", extra={"reason": reason})
+    if not reasons:
+        logger.debug("Working on encoded messages")
+
+
+class PlannedProcessor(Processor):
+    """A processor that runs its ``steps`` on encoded payloads or, while those are None, works on decoded messages.
+
+    Neighbours with steps hand their view of a payload on, so that together they read it once and write it once.
+    """
+
+    drops = False
+    """Whether the steps can remove items."""
+
+    def __init__(self, next_: Consumer) -> None:
+        super().__init__(next_)
+        self.steps: list[Step] | None = None
+
+    def plan(self) -> list[Step]:
+        """Compile the steps. Raises ``UnplannedError`` for a configuration that they cannot express."""
+        raise NotImplementedError
+
+    def process_decoded(self, payload: Payload) -> Payload | None:
+        """Do what the steps do, on the decoded message."""
+        raise NotImplementedError
+
+    def planned(self, logger: logging.Logger) -> Self:
+        """Switch to a wire plan if there can be one, and log the reasons if not."""
+        reasons: Sequence[str] = [NOT_COMPILED]
+        if is_compiled():
+            try:
+                self.steps, self.needs, reasons = self.plan(), Level.COUNT, ()
+            except UnplannedError as error:
+                reasons = error.args
+        log_form(logger, reasons)
+        return self
+
+    async def consume(self, payload: Payload) -> None:
+        result = self.process(payload)
+        if result is not None:
+            await self.next.consume(result)
+
+    def process(self, payload: Payload) -> Payload | None:
+        """Return the processed payload, or None if nothing is left of it."""
+        SENDER.set(payload.client)
+        try:
+            return self.process_decoded(payload) if self.steps is None else self._run(self.steps, payload)
+        except OttlError as error:
+            raise PermanentError(str(error)) from error
+
+    def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
+        if not steps:
+            return payload
+        view = payload.taken_view() or PayloadView(payload.signal.value, payload.parts)
+        run_steps(steps, view, payload.client)
+        if self.drops and not view.requests:
+            return None
+        counts = view.counts() if self.drops else payload.counts
+        neighbour = getattr(self.next, "target", self.next)
+        if isinstance(neighbour, PlannedProcessor) and neighbour.steps:
+            return payload.with_view(view, counts)
+        return Payload(payload.signal, view.parts(), payload.client, counts=counts)

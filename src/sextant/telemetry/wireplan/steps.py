@@ -1,0 +1,183 @@
+"""The steps of a wire plan. Each walks a whole payload before the next starts, as processors and their groups do."""
+
+from collections.abc import Callable
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from sextant.telemetry.ottl.errors import EvalError
+from sextant.telemetry.wireplan.attributes import Attributes
+from sextant.telemetry.wireplan.nodes import INNER, ITEM, RESOURCE, SCOPE, Cursor, Node, Predicate
+from sextant.telemetry.wireplan.views import PayloadView, View
+
+Failed = Callable[[str, Exception], None]
+"""Handles the error of the statement or condition with this text, according to the ``error_mode``."""
+_NO_VIEWS: Final[list[View]] = []
+
+
+@final
+class Statement:
+    """An editor with its ``where`` clause."""
+
+    def __init__(self, text: str, edit: Node, condition: Node | None) -> None:
+        self.text = text
+        self.edit = edit
+        self.condition = condition
+
+
+@final
+class Statements(Node):
+    """OTTL's ``StatementSequence``."""
+
+    def __init__(self, statements: list[Statement], failed: Failed) -> None:
+        self._statements = statements
+        self._failed = failed
+
+    def get(self, cursor: Cursor) -> object:
+        for statement in self._statements:
+            try:
+                condition = statement.condition
+                if condition is None or condition.test(cursor):
+                    statement.edit.get(cursor)
+            except (EvalError, ValueError, OverflowError) as error:
+                failed = self._failed
+                failed(statement.text, error)
+        return None
+
+
+@final
+class Conditions(Predicate):
+    """OTTL's ``ConditionSequence``."""
+
+    def __init__(self, texts: list[str], conditions: list[Node], failed: Failed) -> None:
+        self._texts = texts
+        self._conditions = conditions
+        self._failed = failed
+
+    def test(self, cursor: Cursor) -> bool:
+        for index in range(len(self._conditions)):
+            try:
+                if self._conditions[index].test(cursor):
+                    return True
+            except (EvalError, ValueError, OverflowError) as error:
+                failed = self._failed
+                failed(self._texts[index], error)
+        return False
+
+
+def _inner_group(payload: PayloadView, item: View) -> View | None:
+    """Return the view whose children are a span's events or a metric's data points."""
+    if not payload.is_metrics:
+        return item
+    return item.head() if item.has_data() else None
+
+
+class Step:
+    """One walk over a payload. ``caches`` has the processor's shared caches, by role."""
+
+    def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:
+        raise NotImplementedError
+
+
+@final
+class Edit(Step):
+    """Runs ``edits`` on each message of the ``role`` that meets the ``condition``."""
+
+    def __init__(self, role: i64, condition: Node | None, edits: list[Node], shares_cache: bool = False) -> None:
+        self._role = role
+        self._condition = condition
+        self._edits = edits
+        self._shares_cache = shares_cache
+
+    def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:
+        cache = caches.setdefault(self._role, Attributes([])) if self._shares_cache else None
+        for resource in payload.resources():
+            cursor.resource_group = resource
+            if self._role == RESOURCE:
+                self._visit(cursor, cache)
+                continue
+            for scope in resource.children():
+                cursor.scope_group = scope
+                if self._role == SCOPE:
+                    self._visit(cursor, cache)
+                else:
+                    self._visit_items(payload, cursor, cache)
+
+    def _visit_items(self, payload: PayloadView, cursor: Cursor, cache: Attributes | None) -> None:
+        for item in cursor.scope_group.children():
+            cursor.item = item
+            if self._role == ITEM:
+                self._visit(cursor, cache)
+                continue
+            group = _inner_group(payload, item)
+            for index, inner in enumerate(_NO_VIEWS if group is None else group.children()):
+                cursor.inner = inner
+                cursor.event_index = index
+                self._visit(cursor, cache)
+
+    def _visit(self, cursor: Cursor, cache: Attributes | None) -> None:
+        cursor.item_cache = cache
+        condition = self._condition
+        if condition is None or condition.test(cursor):
+            for edit in self._edits:
+                edit.get(cursor)
+
+
+@final
+class Drop(Step):
+    """Removes the messages that meet the condition of their role, and the groups that are left empty."""
+
+    def __init__(self, conditions: dict[int, Node]) -> None:
+        self._of_resource = conditions.get(RESOURCE)
+        self._of_scope = conditions.get(SCOPE)
+        self._of_item = conditions.get(ITEM)
+        self._of_inner = conditions.get(INNER)
+        self._looks_at_items = ITEM in conditions or INNER in conditions
+        self._looks_inside = self._looks_at_items or SCOPE in conditions
+
+    def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:  # noqa: ARG002
+        for request in payload.requests:
+            request.keep_children([one for one in request.children() if self._keeps_resource(payload, cursor, one)])
+        payload.requests = [request for request in payload.requests if request.children()]
+
+    def _keeps_resource(self, payload: PayloadView, cursor: Cursor, resource: View) -> bool:
+        cursor.resource_group = resource
+        if self._of_resource is not None and self._of_resource.test(cursor):
+            return False
+        if self._looks_inside:
+            resource.keep_children([one for one in resource.children() if self._keeps_scope(payload, cursor, one)])
+        return bool(resource.children())
+
+    def _keeps_scope(self, payload: PayloadView, cursor: Cursor, scope: View) -> bool:
+        cursor.scope_group = scope
+        if self._of_scope is not None and self._of_scope.test(cursor):
+            return False
+        if self._looks_at_items:
+            scope.keep_children([one for one in scope.children() if self._keeps_item(payload, cursor, one)])
+        return bool(scope.children())
+
+    def _keeps_item(self, payload: PayloadView, cursor: Cursor, item: View) -> bool:
+        cursor.item = item
+        if self._of_item is not None and self._of_item.test(cursor):
+            return False
+        condition = self._of_inner
+        group = None if condition is None else _inner_group(payload, item)
+        if condition is None or group is None:
+            return True
+        kept: list[View] = []
+        for index, inner in enumerate(group.children()):
+            cursor.inner = inner
+            cursor.event_index = index
+            if not condition.test(cursor):
+                kept.append(inner)
+        group.keep_children(kept)
+        return bool(kept) or not payload.is_metrics
+
+
+def run_steps(steps: list[Step], payload: PayloadView, client: object) -> None:
+    """Run one processor's steps on a payload from ``client``."""
+    if payload.requests:
+        cursor = Cursor(payload.requests[0], client)
+        caches: dict[int, Attributes] = {}
+        for step in steps:
+            step.run(payload, cursor, caches)

@@ -1,0 +1,334 @@
+"""Editable views of encoded OTLP messages. A view reads only what is asked for, and copies the rest when written."""
+
+from collections.abc import Sequence
+from typing import Any, Final, final
+
+from librt.strings import BytesWriter, read_i32_le
+from mypy_extensions import i64, mypyc_attr
+from opentelemetry.proto.common.v1 import common_pb2
+from opentelemetry.proto.logs.v1 import logs_pb2
+from opentelemetry.proto.metrics.v1 import metrics_pb2
+from opentelemetry.proto.resource.v1 import resource_pb2
+from opentelemetry.proto.trace.v1 import trace_pb2
+
+from sextant.telemetry.pdata.wire_reader import (
+    find_last,
+    find_message,
+    read_delimited,
+    read_int64,
+    read_text,
+    read_uint64,
+    read_varint,
+    skip,
+)
+from sextant.telemetry.pdata.wire_writer import write_bytes
+from sextant.telemetry.wireplan.attributes import Attributes, Pair, read_attributes, value_pair
+
+_BODY: Final = 0x2A
+_NO_TAG: Final = -1
+
+
+@final
+class Layout:
+    """Where a message type has its attributes, its repeated ``children`` and its singular ``heads``.
+
+    A head is the resource or the scope of a group, or the data of a metric, which is one of five types.
+    """
+
+    def __init__(
+        self,
+        message_type: Any,
+        children: "tuple[str, Layout] | None" = None,
+        heads: "dict[str, Layout] | None" = None,
+    ) -> None:
+        self.message_type = message_type
+        self.attributes_tag = _tag_of(message_type, "attributes")
+        self.children_tag: i64 = _NO_TAG if children is None else _tag_of(message_type, children[0])
+        self.child = None if children is None else children[1]
+        self.heads: dict[int, Layout] = {_tag_of(message_type, name): head for name, head in (heads or {}).items()}
+
+
+def _tag_of(message_type: Any, name: str) -> i64:
+    field = message_type.DESCRIPTOR.fields_by_name.get(name)
+    if field is None:
+        return _NO_TAG
+    number: i64 = field.number
+    return number << 3 | 2
+
+
+def _request(module: Any, signal: str, items: str, item: Layout) -> Layout:
+    name = signal.capitalize()
+    scope = Layout(getattr(module, f"Scope{name}"), (items, item), {"scope": Layout(common_pb2.InstrumentationScope)})
+    heads = {"resource": Layout(resource_pb2.Resource)}
+    resource = Layout(getattr(module, f"Resource{name}"), (f"scope_{signal}", scope), heads)
+    data = module.TracesData if signal == "spans" else getattr(module, f"{name}Data")
+    return Layout(data, (f"resource_{signal}", resource))
+
+
+def _points(data: Any, point: Any) -> Layout:
+    return Layout(data, ("data_points", Layout(point)))
+
+
+_METRIC_DATA: Final = {
+    "gauge": _points(metrics_pb2.Gauge, metrics_pb2.NumberDataPoint),
+    "sum": _points(metrics_pb2.Sum, metrics_pb2.NumberDataPoint),
+    "histogram": _points(metrics_pb2.Histogram, metrics_pb2.HistogramDataPoint),
+    "exponential_histogram": _points(metrics_pb2.ExponentialHistogram, metrics_pb2.ExponentialHistogramDataPoint),
+    "summary": _points(metrics_pb2.Summary, metrics_pb2.SummaryDataPoint),
+}
+LAYOUTS: Final = {
+    "traces": _request(trace_pb2, "spans", "spans", Layout(trace_pb2.Span, ("events", Layout(trace_pb2.Span.Event)))),
+    "logs": _request(logs_pb2, "logs", "log_records", Layout(logs_pb2.LogRecord)),
+    "metrics": _request(metrics_pb2, "metrics", "metrics", Layout(metrics_pb2.Metric, None, _METRIC_DATA)),
+}
+
+
+@final
+@mypyc_attr(acyclic=True)
+class View:
+    """The message in ``data[start:end]``. Its attributes, body, head and children override the bytes once opened.
+
+    ``field`` is where the message's tag is in its parent's bytes, or -1 if its own bytes were replaced.
+    """
+
+    def __init__(self, layout: Layout, data: bytes, field: i64, start: i64, end: i64) -> None:
+        self.layout = layout
+        self.data = data
+        self.field = field
+        self.start = start
+        self.end = end
+        self.head_tag: i64 = _NO_TAG
+        self._head: View | None = None
+        self._attributes: Attributes | None = None
+        self._body: Pair | None = None
+        self._children: list[View] | None = None
+        self._has_lost_children = False
+        self._message: Any = None
+
+    # scalar fields, by tag
+
+    def text(self, tag: i64) -> str:
+        at = find_last(self.data, tag, self.start, self.end)
+        if at < 0:
+            return ""
+        start, end = read_delimited(self.data, at, self.end)
+        return read_text(self.data, start, end)
+
+    def binary(self, tag: i64) -> bytes:
+        at = find_last(self.data, tag, self.start, self.end)
+        if at < 0:
+            return b""
+        start, end = read_delimited(self.data, at, self.end)
+        return self.data[start:end]
+
+    def enum(self, tag: i64) -> int:
+        at = find_last(self.data, tag, self.start, self.end)
+        return 0 if at < 0 else ((read_int64(self.data, at, self.end) + 0x8000_0000) & 0xFFFF_FFFF) - 0x8000_0000
+
+    def fixed32(self, tag: i64) -> int:
+        at = find_last(self.data, tag, self.start, self.end)
+        return 0 if at < 0 else int(read_i32_le(self.data, at)) & 0xFFFF_FFFF
+
+    def fixed64(self, tag: i64) -> int:
+        at = find_last(self.data, tag, self.start, self.end)
+        return 0 if at < 0 else read_uint64(self.data, at)
+
+    def inner(self, tag: i64) -> "View":
+        """Return a singular message field, such as a span's status, for reading its scalar fields."""
+        data, start, end = find_message(self.data, tag, self.start, self.end)
+        return View(self.layout, data, -1, start, end)
+
+    def replace_field(self, tag: i64, field: bytes) -> None:
+        """Put an encoded ``field`` in place of those with the ``tag``."""
+        out = BytesWriter()
+        self._copy_except(out, tag, _NO_TAG, _NO_TAG)
+        out.write(field)
+        self._replace(out.getvalue())
+        self._message = None
+
+    # any other field
+
+    def decoded(self) -> Any:
+        """Return the decoded message. Whatever has been opened may be out of date in it."""
+        if self._message is None:
+            self._message = self.layout.message_type.FromString(self.data[self.start : self.end])
+        return self._message
+
+    def store_decoded(self) -> None:
+        """Keep the changes that were made to the message from ``decoded``."""
+        self._replace(self.decoded().SerializeToString())
+
+    def _replace(self, data: bytes) -> None:
+        self.data = data
+        self.field = -1
+        self.start = 0
+        self.end = len(data)
+
+    # parts that are opened
+
+    def attributes(self) -> Attributes:
+        found = self._attributes
+        if found is None:
+            found = self._attributes = read_attributes(self.data, self.layout.attributes_tag, self.start, self.end)
+        return found
+
+    def body(self) -> Pair:
+        """Return a log record's body."""
+        found = self._body
+        if found is None:
+            data, start, end = find_message(self.data, _BODY, self.start, self.end)
+            found = self._body = value_pair(data, start, end)
+        return found
+
+    def head(self) -> "View":
+        """Return the resource or the scope of a group, or the data of a metric that ``has_data``."""
+        found = self._head
+        if found is None:
+            if self.head_tag == _NO_TAG:
+                self.head_tag = next(iter(self.layout.heads))
+            data, start, end = find_message(self.data, self.head_tag, self.start, self.end)
+            found = self._head = View(self.layout.heads[self.head_tag], data, 0, start, end)
+        return found
+
+    def has_data(self) -> bool:
+        """Whether a metric has a type, which ``head_tag`` then tells."""
+        if self.head_tag == _NO_TAG and self._find_data() > 1:
+            self.store_decoded()  # protobuf knows which of several remains
+            self._find_data()
+        return self.head_tag != _NO_TAG
+
+    def _find_data(self) -> i64:
+        count: i64 = 0
+        at = self.start
+        while at < self.end:
+            tag, at = read_varint(self.data, at, self.end)
+            at = skip(self.data, tag, at, self.end)
+            if tag in self.layout.heads:
+                self.head_tag = tag
+                count += 1
+        return count
+
+    def children(self) -> "list[View]":
+        """Return the resources of a request, the scopes of a resource, a scope's items, a span's events and so on."""
+        found = self._children
+        if found is not None:
+            return found
+        found = []
+        data, at, end, wanted, layout = self.data, self.start, self.end, self.layout.children_tag, self.layout.child
+        assert layout is not None
+        while at < end:
+            tag, after = read_varint(data, at, end)
+            if tag == wanted:
+                start, after = read_delimited(data, after, end)
+                found.append(View(layout, data, at, start, after))
+                at = after
+            else:
+                at = skip(data, tag, after, end)
+        self._children = found
+        return found
+
+    def keep_children(self, kept: "list[View]") -> None:
+        if len(kept) < len(self.children()):
+            self._children = kept
+            self._has_lost_children = True
+
+    # writing
+
+    def is_intact(self) -> bool:
+        """Whether the bytes that the view was read from still describe it."""
+        return (
+            self.field >= 0
+            and (self._attributes is None or self._attributes.is_intact())
+            and (self._body is None or self._body.start >= 0)
+            and (self._head is None or self._head.is_intact())
+            and self._are_children_intact()
+        )
+
+    def _are_children_intact(self) -> bool:
+        children = self._children
+        if children is not None:
+            for child in children:
+                if not child.is_intact():
+                    return False
+        return not self._has_lost_children
+
+    def encoded(self) -> bytes:
+        """Return the message with all changes. Changed attributes and children follow the fields that are copied."""
+        out, layout = BytesWriter(), self.layout
+        head, body, attributes = self._head, self._body, self._attributes
+        singular: i64 = _NO_TAG
+        attributes_tag: i64 = _NO_TAG if attributes is None or attributes.is_intact() else layout.attributes_tag
+        children_tag: i64 = _NO_TAG if self._are_children_intact() else layout.children_tag
+        if head is not None and not head.is_intact():
+            singular = self.head_tag
+            write_bytes(out, singular, head.encoded())
+        elif body is not None and body.start < 0:
+            singular = _BODY
+            write_bytes(out, singular, body.encoded_value())
+        self._copy_except(out, singular, attributes_tag, children_tag)
+        if attributes is not None and attributes_tag != _NO_TAG:
+            attributes.write(out, attributes_tag)
+        if children_tag != _NO_TAG:
+            for child in self.children():
+                if child.is_intact():
+                    out.write(child.data[child.field : child.end])
+                else:
+                    write_bytes(out, children_tag, child.encoded())
+        return out.getvalue()
+
+    def shell(self) -> bytes:
+        """Return the bytes that the message was read from, without its children."""
+        out = BytesWriter()
+        self._copy_except(out, self.layout.children_tag, _NO_TAG, _NO_TAG)
+        return out.getvalue()
+
+    def _copy_except(self, out: BytesWriter, first: i64, second: i64, third: i64) -> None:
+        data, at, end = self.data, self.start, self.end
+        kept = at
+        while at < end:
+            tag, after = read_varint(data, at, end)
+            after = skip(data, tag, after, end)
+            if tag == first or tag == second or tag == third:  # noqa: PLR1714, SIM109 - no tuple is built
+                if kept < at:
+                    out.write(data[kept:at])
+                kept = after
+            at = after
+        if kept < end:
+            out.write(data[kept:end])
+
+
+@final
+class PayloadView:
+    """The views of a payload's requests, which neighbouring processors edit in turn before they are written once."""
+
+    def __init__(self, signal: str, parts: Sequence[bytes]) -> None:
+        layout = LAYOUTS[signal]
+        self.is_metrics = signal == "metrics"
+        self.requests = [View(layout, part, 0, 0, len(part)) for part in parts]
+
+    def resources(self) -> list[View]:
+        return [resource for request in self.requests for resource in request.children()]
+
+    def counts(self) -> list[int]:
+        """Return the number of spans, data points or log records in each request."""
+        return [self._count(request) for request in self.requests]
+
+    def _count(self, request: View) -> int:
+        count = 0
+        for resource in request.children():
+            for scope in resource.children():
+                if not self.is_metrics:
+                    count += len(scope.children())
+                    continue
+                for metric in scope.children():
+                    if metric.has_data():
+                        count += len(metric.head().children())
+        return count
+
+    def parts(self) -> list[bytes]:
+        return [request.data if request.is_intact() else request.encoded() for request in self.requests]
+
+
+def is_compiled() -> bool:
+    """Whether mypyc has compiled the views. If not, the protobuf library decodes faster than they read."""
+    return not hasattr(View(LAYOUTS["logs"], b"", 0, 0, 0), "__dict__")

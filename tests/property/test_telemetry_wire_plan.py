@@ -1,0 +1,235 @@
+"""A wire plan does to encoded requests exactly what the processors do to decoded ones, compiled or not."""
+
+import contextlib
+import dataclasses
+import json
+import logging
+from random import Random
+
+import pytest
+from google.protobuf.message import DecodeError
+
+from sextant.foundation.clock import VirtualClock
+from sextant.telemetry.component import CONNECTOR, Level, Payload, PermanentError, Signal
+from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.connectors.span_metrics.span_metrics import SpanMetrics
+from sextant.telemetry.meter import Instruments
+from sextant.telemetry.pdata.payload import MESSAGE_TYPES, Client
+from sextant.telemetry.pdata.shallow import count_items
+from sextant.telemetry.pdata.validation import MalformedError, received
+from sextant.telemetry.pdata.wire_reader import read_key
+from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
+from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.views import PayloadView, is_compiled
+from sextant.testing.telemetry import Sink, counted, settings_for
+from sextant.testing.telemetry_data import SinkOutlets, configured, payload, processor
+from tests.support.effort import scaled
+from tests.support.otlp_fuzz import KEYS, Requests, canonical, damaged, random_processor
+
+SIGNALS = [Signal.TRACES, Signal.LOGS, Signal.METRICS]
+CLIENT = Client("10.0.0.1:5", {"tenant": ("x", "y")})
+
+
+class Records(logging.Handler):
+    def __init__(self):
+        super().__init__()
+        self.records = []
+
+    def emit(self, record):
+        self.records.append(record)
+
+
+def recording(id_, level, **settings):
+    logger, handler = logging.Logger(id_, level), Records()  # noqa: LOG001 - one that nobody else has
+    logger.addHandler(handler)
+    return dataclasses.replace(settings_for(id_, clock=VirtualClock(), **settings), logger=logger), handler.records
+
+
+class Chain:
+    """Processors in a row. Those whose entry in ``planned`` is true run as a wire plan if they can."""
+
+    def __init__(self, signal, configs, planned):
+        self.signal, self.sink, self.instruments = signal, Sink(), Instruments()
+        settings, self.records = recording("it", logging.WARNING, instruments=self.instruments)
+        self.first, self.planned = self.sink, 0
+        for (type_, config), is_planned in reversed(list(zip(configs, planned, strict=True))):
+            self.first = processor(type_, json.dumps(config, ensure_ascii=False), signal, self.first, settings=settings)
+            self.first.steps = None
+            with contextlib.suppress(UnplannedError):
+                self.first.steps = self.first.plan() if is_planned else None
+                self.planned += is_planned
+
+    async def outcome(self, parts):
+        """Return everything that can be seen of processing the requests."""
+        error = ""
+        try:
+            await self.first.consume(Payload(self.signal, parts, CLIENT))
+        except PermanentError as refusal:
+            error = str(refusal)
+        sent, self.sink.payloads = self.sink.payloads, []
+        logged = [record.getMessage() for record in self.records]
+        self.records.clear()
+        for one in sent:
+            assert one.counts == tuple(count_items(self.signal, part) for part in one.parts)
+            assert one.client is CLIENT
+        return error, logged, counted(self.instruments), [canonical(one.message()) for one in sent]
+
+
+def random_request(rng, signal):
+    return Requests(rng, rng.choice([0, 0, 0.02, 0.15])).message(MESSAGE_TYPES[signal].DESCRIPTOR)
+
+
+def accepted(signal, data):
+    """Return the request as a receiver passes it on, or None if it refuses it."""
+    try:
+        return received(signal, data).data
+    except MalformedError:
+        return None
+
+
+@pytest.mark.parametrize("signal", SIGNALS)
+async def test_a_plan_equals_the_processors_on_decoded_messages(signal):
+    planned = total = 0
+    for seed in range(scaled(100)):
+        rng = Random(f"{signal} {seed}")
+        configs = [random_processor(rng, signal) for _ in range(rng.randint(1, 3))]
+        total += len(configs)
+        try:
+            reference = Chain(signal, configs, [False] * len(configs))
+        except InvalidError:
+            continue
+        plan = Chain(signal, configs, [rng.random() < 0.9 for _ in configs])
+        planned += plan.planned
+        parts = [random_request(rng, signal) for _ in range(rng.choice([1, 1, 2]))]
+        assert await plan.outcome(parts) == await reference.outcome(parts), (seed, configs)
+        broken = damaged(rng, parts[0])
+        if (repaired := accepted(signal, broken)) is not None:
+            assert await plan.outcome([repaired]) == await reference.outcome([repaired]), (seed, configs)
+        else:
+            with contextlib.suppress(DecodeError):
+                await plan.outcome([broken])
+    assert planned > total / 2
+
+
+def open_all(view):
+    """Read every part of a view and of those below it, and make each of them be written anew."""
+    for tag in range(1, 16):
+        view.text(tag << 3 | 2) if tag == 5 and view.layout.message_type.__name__ == "Span" else view.binary(
+            tag << 3 | 2
+        )
+        view.enum(tag << 3), view.fixed64(tag << 3 | 1), view.fixed32(tag << 3 | 5)
+    pairs = list(view.attributes().pairs)
+    if view.layout.message_type.__name__ == "LogRecord":
+        pairs.append(view.body())
+    for pair in pairs:
+        pair.inner(), pair.get(), pair.rename(pair.key)
+    if view.layout.heads and (len(view.layout.heads) == 1 or view.has_data()):
+        open_all(view.head())
+    for child in view.children() if view.layout.child is not None else ():
+        open_all(child)
+
+
+@pytest.mark.parametrize("signal", SIGNALS)
+def test_views_keep_what_protobuf_accepts_and_raise_only_its_error_on_the_rest(signal):
+    kind, refused = MESSAGE_TYPES[signal], 0
+    for seed in range(scaled(12)):
+        rng = Random(f"{signal} {seed}")
+        whole = random_request(rng, signal)
+        for data in [whole, whole[: len(whole) // 2], rng.randbytes(20), *(damaged(rng, whole) for _ in range(8))]:
+            try:
+                expected = canonical(kind.FromString(data))
+            except DecodeError:
+                expected = None
+            view = PayloadView(signal.value, [data])
+            try:
+                open_all(view.requests[0])
+                written = view.parts()[0]
+            except DecodeError:
+                assert expected is None, seed
+                refused += 1
+            else:
+                assert expected is None or canonical(kind.FromString(written)) == expected, seed
+    assert refused
+
+
+def test_cached_keys_are_never_mistaken_for_each_other():
+    rng = Random(1)
+    for _ in range(scaled(5000)):
+        key = bytearray(b"k" * rng.choice([0, 1, 7, 8, 9, 16, 17, 30, 128, 129]))
+        if key:
+            key[rng.randrange(len(key))] = rng.randrange(128)
+        assert read_key(b"<" + bytes(key), 1, len(key) + 1) == key.decode()
+
+
+def test_traces_are_split_alike():
+    for seed in range(scaled(25)):
+        data = Requests(Random(seed), seed % 2 * 0.1).message(MESSAGE_TYPES[Signal.TRACES].DESCRIPTOR)
+        found = []
+        for arrivals in (split_encoded([data]), split(Payload(Signal.TRACES, [data]).message())):
+            messages = [joined(one.fragments) for one in arrivals.values()]
+            for message in messages:
+                message.DiscardUnknownFields()  # those of the groups are kept only in the encoded form
+            found.append(
+                ([(id_, a.span_count, a.has_root) for id_, a in arrivals.items()], [*map(canonical, messages)])
+            )
+        assert found[0] == found[1], seed
+
+
+async def test_span_metrics_are_counted_alike():
+    for seed in range(scaled(25)):
+        rng = Random(seed)
+        options = {
+            "dimensions": [{"name": "a"}, {"name": "b", "default": "d"}, {"glob": "http.*"}][: rng.randint(1, 3)],
+            "calls_dimensions": [{"name": "m"}],
+            "histogram": rng.choice([{"disable": True}, {"dimensions": [{"name": "list"}]}]),
+            "events": {"enabled": True, "dimensions": [{"name": "é"}]},
+            "exemplars": {"enabled": True, "max_per_data_point": 2},
+            "aggregation_cardinality_limit": 3,
+            "aggregation_temporality": "AGGREGATION_TEMPORALITY_DELTA",
+            "include_instrumentation_scope": ["a", "GET"],
+            "resource_metrics_key_attributes": ["none"],
+        }
+        chosen = {"exclude_dimensions": ["collector.instance.id"], **dict(rng.sample(sorted(options.items()), 4))}
+        config = configured(CONNECTOR, "span_metrics", json.dumps(chosen))[1]
+        message = Payload(Signal.TRACES, [random_request(rng, Signal.TRACES) for _ in range(3)]).editable()
+        for holder in message.resource_spans:
+            holder.resource.attributes.add(key="service.name").value.string_value = rng.choice(KEYS[:2])
+            for span in (span for scope in holder.scope_spans for span in scope.spans):
+                span.name, span.kind, span.status.code = rng.choice(KEYS[:2]), 2, rng.choice([0, 0, 2])
+        found = []
+        for needs in (Level.COUNT, Level.FULL):
+            sink = SinkOutlets()
+            stage = SpanMetrics(config, settings_for("span_metrics", clock=VirtualClock()), sink, Random(1))
+            stage.needs = needs
+            for round_ in range(8):
+                await stage.consume(Payload(Signal.TRACES, [message.SerializeToString()]))
+                if round_ == 3:
+                    await stage._flush()
+            await stage.stop()
+            found.append([one.data for one in sink.payloads])
+        assert found[0] == found[1], (seed, chosen)
+
+
+async def test_neighbours_share_one_view_and_untouched_requests_are_not_copied():
+    given = payload(Signal.TRACES, [{"name": "a"}, {"name": "b"}]).data
+    configs = [
+        ("attributes", {"actions": [{"action": "delete", "key": "missing"}]}),
+        ("filter", {"trace_conditions": ['span.name == "c"']}),
+    ]
+    chain = Chain(Signal.TRACES, configs, [True, True])
+    assert chain.first.process(Payload(Signal.TRACES, [given])).taken_view() is not None
+    await chain.first.consume(Payload(Signal.TRACES, [given]))
+    assert chain.sink.payloads[0].parts[0] is given
+
+
+def test_the_debug_log_says_which_statements_fall_back_and_why():
+    settings, records = recording("transform", logging.DEBUG)
+    statements = ['set(span.name, "a")', 'set(span.attributes["n"], Len(span.events))']
+    stage = processor("transform", json.dumps({"trace_statements": statements}), Signal.TRACES, Sink(), None, settings)
+    reason = f"{statements[1]}: the path span.events needs the decoded message"
+    assert stage.steps is None
+    assert [record.reason for record in records] == [reason if is_compiled() else "this installation is not compiled"]
+    with pytest.raises(UnplannedError, match=r"span\.events"):
+        stage.plan()
+    usual = processor("transform", json.dumps({"trace_statements": statements[:1]}), Signal.TRACES, Sink())
+    assert (usual.steps is not None) == is_compiled()
