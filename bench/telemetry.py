@@ -1,25 +1,29 @@
-"""The telemetry pipeline beside the Collector: spans per second of CPU time, from a client to a back end.
+"""The telemetry pipeline beside the Collector: items per second of CPU time, from a client to a back end.
 
-``otelcol`` on the path is the peer. Both get the same configuration and the same requests: 100 spans of about 280
-bytes.
+``otelcol`` on the path is the peer. Both get the same configuration and the same requests, and export over gRPC. A run
+fails unless both export the expected number of items, and equal ones for the first requests.
 """
 
 import asyncio
 import contextlib
-import os
+import json
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-
-from opentelemetry.proto.trace.v1 import trace_pb2
+from typing import Any
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
+from bench._telemetry_pipelines import ITEMS, PIPELINES, UNNUMBERED, Pipeline, request
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import find_program
 from sextant.telemetry.exporters.otlp.exporter import METHODS
+from sextant.telemetry.ottl.walk import contexts
+from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.shallow import count_items
 from sextant.telemetry.pdata.signal import Signal
 from sextant.testing.ports import free_port
@@ -31,69 +35,83 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 
 ROUNDS = 3
-REQUESTS = 3000
-SPANS = 100
+REQUESTS = 1500
+BODIES = 20
+"""How many different requests there are. Each is sent once before the measurement, for the comparison of output."""
 LANES = 16
+PATIENCE = 300
 PEER = find_program("otelcol")
-UNNUMBERED = b"########"
-METHOD = METHODS[Signal.TRACES]
-PROCESSORS = {
-    "pass": "{}",
-    "attributes": "{attributes: {actions: [{key: bench, value: 1, action: upsert}]}}",
-    "filter": '{filter: {traces: {span: [\'attributes["http.attribute0"] == "nothing"\']}}}',
-    "transform": '{transform: {trace_statements: [\'set(span.attributes["bench"], Concat([span.name, "x"], "-"))\']}}',
-    "tail_sampling": (
-        "{tail_sampling: {decision_wait: 1s, num_traces: 400000, policies: [{name: all, type: status_code, "
-        "status_code: {status_codes: [UNSET]}}]}}"
-    ),
-}
-SPAN_METRICS = """
-connectors: {span_metrics: {metrics_flush_interval: 1h}}
-service:
-  pipelines:
-    traces: {exporters: [span_metrics, otlp]}
-    metrics: {receivers: [span_metrics], exporters: [otlp]}
-"""
-CONFIG = """
-receivers: {otlp: {protocols: {grpc: {endpoint: "127.0.0.1:GRPC"}, http: {endpoint: "127.0.0.1:HTTP"}}}}
-processors: {batch: , OWN}
-exporters: {otlp: {endpoint: "127.0.0.1:SINK", compression: none, tls: {insecure: true}}}
-service:
-  telemetry: {metrics: {level: none}, logs: {level: error}}
-  pipelines: {traces: {receivers: [otlp], processors: [NAMES], exporters: [otlp]}}
-"""
+_LEAVES = {Signal.TRACES: ("span", "span"), Signal.LOGS: ("log", "log"), Signal.METRICS: ("datapoint", "point")}
 
 
-def request() -> bytes:
-    message = trace_pb2.TracesData()
-    group = message.resource_spans.add()
-    group.resource.attributes.add(key="service.name").value.string_value = "shop"
-    scope = group.scope_spans.add()
-    for _ in range(SPANS):
-        span = scope.spans.add(
-            name="GET /api/v1/things", kind=2, trace_id=os.urandom(8) + UNNUMBERED, span_id=os.urandom(8)
-        )
-        span.start_time_unix_nano, span.end_time_unix_nano = 10**18, 10**18 + 5
-        for number in range(5):
-            span.attributes.add(key=f"http.attribute{number}").value.string_value = f"some value {number}"
-    return message.SerializeToString()
+def config_of(pipeline: Pipeline, ports: dict[str, int]) -> str:
+    protocols = {name: {"endpoint": f"127.0.0.1:{ports[name]}"} for name in ("grpc", "http")}
+    exporter = {"endpoint": f"127.0.0.1:{ports['sink']}", "compression": pipeline.compression}
+    main = {"receivers": ["otlp"], "processors": [*pipeline.processors, "batch"], "exporters": ["otlp"]}
+    pipelines, connectors = {pipeline.signal.value: main}, {}
+    if pipeline.span_metrics is not None:
+        fixed = {"metrics_flush_interval": "1s", "exclude_dimensions": ["collector.instance.id"]}
+        connectors["span_metrics"] = pipeline.span_metrics | fixed
+        main["exporters"].append("span_metrics")
+        pipelines["metrics"] = {"receivers": ["span_metrics"], "exporters": ["otlp"]}
+    config = {
+        "receivers": {"otlp": {"protocols": protocols}},
+        "processors": {**pipeline.processors, "batch": {}},
+        "connectors": connectors,
+        "exporters": {"otlp": {**exporter, "tls": {"insecure": True}}},
+        "service": {"telemetry": {"metrics": {"level": "none"}, "logs": {"level": "error"}}, "pipelines": pipelines},
+    }
+    return json.dumps(config)
+
+
+def items_of(signal: Signal, data: bytes, *, is_timeless: bool = False) -> Iterator[bytes]:
+    """Yield each item with its resource and scope, encoded in a way that does not depend on the attributes' order."""
+    name, field = _LEAVES[signal]
+    for context in contexts(signal, name, MESSAGE_TYPES[signal].FromString(data)):
+        item = getattr(context, field)
+        pairs = [sorted(pair.SerializeToString() for pair in one.attributes) for one in (context.resource, item)]
+        item.ClearField("attributes")
+        if signal is Signal.TRACES and not item.status.ListFields():
+            item.ClearField("status")
+        if is_timeless:
+            item.start_time_unix_nano = item.time_unix_nano = 0
+        if is_timeless and hasattr(item, "sum"):
+            item.sum = round(item.sum, 3)
+        metric = context.metric.name if signal is Signal.METRICS else ""
+        yield repr((pairs, context.scope.name, metric, item.SerializeToString())).encode()
 
 
 class Sink:
-    """Counts the spans that come out."""
+    """Counts the items that come out. It keeps the requests while ``kept`` is a list, and the latest span metrics."""
 
-    def __init__(self) -> None:
-        self.spans = 0
+    def __init__(self, signal: Signal) -> None:
+        self.signal = signal
+        self.count = 0
+        self.kept: list[bytes] | None = []
+        self.span_metrics = b""
 
     def take(self, data: bytes, _: object) -> bytes:
-        self.spans += count_items(Signal.TRACES, data)
+        self.count += count_items(self.signal, data)
+        if self.kept is not None:
+            self.kept.append(data)
         return b""
+
+    def take_span_metrics(self, data: bytes, _: object) -> bytes:
+        self.span_metrics = data
+        return b""
+
+    def calls(self) -> int:
+        """Return how many spans the latest span metrics have counted."""
+        points = contexts("metrics", "datapoint", MESSAGE_TYPES[Signal.METRICS].FromString(self.span_metrics))
+        return sum(one.point.as_int for one in points if one.metric.name.endswith("calls"))
 
 
 @contextlib.asynccontextmanager
-async def sink_at(port: int) -> AsyncIterator[Sink]:
-    sink, services = Sink(), Services(message_bytes=64 << 20)
-    services.unary(METHOD, sink.take)
+async def sink_at(port: int, signal: Signal) -> AsyncIterator[Sink]:
+    sink, services = Sink(signal), Services(message_bytes=64 << 20)
+    services.unary(METHODS[signal], sink.take)
+    if signal is Signal.TRACES:
+        services.unary(METHODS[Signal.METRICS], sink.take_span_metrics)
     async with StandaloneHost("sink") as host:
         server = GrpcServer(services, [TCPListener("127.0.0.1", port)])
         await server.start(host)
@@ -102,57 +120,71 @@ async def sink_at(port: int) -> AsyncIterator[Sink]:
 
 
 @contextlib.contextmanager
-def collecting(command: list[str], *configs: str) -> Iterator[int]:
+def collecting(command: list[str], config: str) -> Iterator[int]:
     """Run a collector and return its process id."""
     with scratch() as directory:
-        files = [Path(directory, f"{number}.yaml") for number in range(len(configs))]
-        for file, config in zip(files, configs, strict=True):
-            file.write_text(config)
-        with subprocess.Popen(
-            [*command, *(f"--config={file}" for file in files)], stderr=subprocess.DEVNULL
-        ) as process:
+        file = Path(directory, "config.yaml")
+        file.write_text(config)
+        with subprocess.Popen([*command, f"--config={file}"], stderr=subprocess.DEVNULL) as process:
             try:
                 yield process.pid
             finally:
                 process.terminate()
 
 
-async def load(pid: int, port: int, sink: Sink, transport: str) -> tuple[float, int]:
-    """Send everything, wait until it came out; return the CPU seconds of the collector and its peak memory in KiB."""
+@dataclass(frozen=True)
+class Run:
+    """One collector's CPU seconds and peak memory in KiB, and its output for the first requests."""
+
+    seconds: float
+    memory: int
+    output: Counter[bytes]
+
+
+async def until(condition: Callable[[], bool], what: str) -> None:
+    deadline = CLOCK.monotonic() + PATIENCE
+    while not condition():
+        assert CLOCK.monotonic() < deadline, f"{what} did not come out"
+        await CLOCK.sleep(0.05)
+
+
+async def load(pipeline: Pipeline, pid: int, port: int, sink: Sink) -> Run:
+    """Send everything, and wait until it came out."""
     channel, client = GrpcChannel(f"127.0.0.1:{port}"), HttpClient(f"http://127.0.0.1:{port}")
-    bodies, kind = [request() for _ in range(20)], [("content-type", "application/x-protobuf")]
+    bodies, kind = [request(pipeline, seed) for seed in range(BODIES)], [("content-type", "application/x-protobuf")]
 
-    async def send(number: int) -> None:
-        body = bodies[number % 20].replace(UNNUMBERED, number.to_bytes(8))
-        if transport == "grpc":
-            await channel.unary(METHOD, body, timeout_seconds=60)
-        else:
-            reply = await client.request("POST", "/v1/traces", headers=kind, body=body)
-            assert reply.status == 200
+    async def send(numbers: Iterable[int]) -> None:
+        for number in numbers:
+            body = bodies[number % BODIES].replace(UNNUMBERED, b"%08x" % number)
+            if pipeline.transport == "grpc":
+                await channel.unary(METHODS[pipeline.signal], body, timeout_seconds=60)
+            else:
+                reply = await client.request("POST", f"/v1/{pipeline.signal}", headers=kind, body=body)
+                assert reply.status == 200
 
-    until = CLOCK.monotonic() + 60
+    deadline = CLOCK.monotonic() + 60
     while True:
         with contextlib.suppress(GrpcError, TransportError):
-            await send(0)
+            await send([0])
             break
-        assert CLOCK.monotonic() < until, "the collector does not answer"
+        assert CLOCK.monotonic() < deadline, "the collector does not answer"
         await CLOCK.sleep(0.1)
-    while sink.spans < SPANS:
-        await CLOCK.sleep(0.05)
-    sink.spans, before = 0, cpu_of(pid)
-    numbers = iter(range(REQUESTS))
-
-    async def lane() -> None:
-        for number in numbers:
-            await send(number)
-
-    await asyncio.gather(*(lane() for _ in range(LANES)))
-    while sink.spans < REQUESTS * SPANS:
-        await CLOCK.sleep(0.02)
+    await send(range(1, BODIES))
+    await until(lambda: sink.count >= BODIES * pipeline.kept, "the first items")
+    output = Counter(item for data in sink.kept or () for item in items_of(pipeline.signal, data))
+    if pipeline.span_metrics is not None:
+        await until(lambda: sink.calls() == BODIES * ITEMS, "the span metrics")
+        output.update(items_of(Signal.METRICS, sink.span_metrics, is_timeless=True))
+    sink.kept, before = None, cpu_of(pid)
+    numbers = iter(range(BODIES, BODIES + REQUESTS))
+    await asyncio.gather(*(send(numbers) for _ in range(LANES)))
+    expected = (BODIES + REQUESTS) * pipeline.kept
+    await until(lambda: sink.count >= expected, "all items")
     used = cpu_of(pid) - before
+    assert sink.count == expected, f"{sink.count} items came out instead of {expected}"
     await channel.close()
     await client.close()
-    return used, most_memory(pid)
+    return Run(used, most_memory(pid), output)
 
 
 def most_memory(pid: int) -> int:
@@ -161,37 +193,31 @@ def most_memory(pid: int) -> int:
     return int(next(line.split()[1] for line in lines if line.startswith("VmHWM")))
 
 
-async def run_once(command: list[str], name: str, transport: str) -> tuple[float, int]:
-    ports = {"GRPC": free_port(), "HTTP": free_port(), "SINK": free_port()}
-    own = PROCESSORS.get(name, "{}")[1:-1]
-    config = CONFIG.replace(", OWN", f", {own}" if own else "").replace("NAMES", f"{name}, batch" if own else "batch")
-    for key, port in ports.items():
-        config = config.replace(f"127.0.0.1:{key}", f"127.0.0.1:{port}")
-    async with sink_at(ports["SINK"]) as sink:
-        with collecting(command, config, SPAN_METRICS if name == "span_metrics" else "{}") as pid:
-            return await load(pid, ports[transport.upper()], sink, transport)
+async def run_once(command: list[str], pipeline: Pipeline) -> Run:
+    ports = {name: free_port() for name in ("grpc", "http", "sink")}
+    async with sink_at(ports["sink"], pipeline.signal) as sink:
+        with collecting(command, config_of(pipeline, ports)) as pid:
+            return await load(pipeline, pid, ports[pipeline.transport], sink)
 
 
-def measure(name: str, transport: str) -> Iterable[Result]:
+def measure(name: str) -> Iterable[Result]:
     """Run both in turns: the machine's speed changes from second to second."""
+    pipeline = PIPELINES[name]
     commands = [[sys.executable, "-m", "sextant", "run", "otelcol"], *([[PEER]] if PEER else [])]
-    used, memory = [0.0] * len(commands), [0] * len(commands)
-    for _ in range(ROUNDS):
-        for number, command in enumerate(commands):
-            seconds, peak = asyncio.run(run_once(command, name, transport))
-            used[number] += seconds
-            memory[number] = max(memory[number], peak)
-    spans = ROUNDS * REQUESTS * SPANS
-    rates = [spans / max(seconds, 0.01) for seconds in used]
-    how = f"OTLP over {transport}, {name}, batch, OTLP over gRPC; spans per CPU second"
-    peers = (rates[1], used[1]) if PEER else (None, None)
-    yield Result(f"{name} {transport}", rates[0], "spans/s", how, peers[0], used[0], peers[1])
-    peak_of_peer = memory[1] / 1024 if PEER else None
-    yield Result(f"{name} {transport} memory", memory[0] / 1024, "MiB", "the most that was resident", peak_of_peer)
+    rounds = [[asyncio.run(run_once(command, pipeline)) for command in commands] for _ in range(ROUNDS)]
+    for ours, *others in rounds:
+        for peer in others:
+            only = [next(iter(one.output - other.output), None) for one, other in ((ours, peer), (peer, ours))]
+            assert ours.output == peer.output, f"only ours: {only[0]!r}\nonly the peer's: {only[1]!r}"
+    used: list[Any] = [sum(run.seconds for run in runs) for runs in zip(*rounds, strict=True)]
+    memory: list[Any] = [max(run.memory for run in runs) / 1024 for runs in zip(*rounds, strict=True)]
+    rates: list[Any] = [ROUNDS * REQUESTS * ITEMS / max(seconds, 0.01) for seconds in used]
+    for figures in (used, memory, rates):
+        figures.append(None)  # the peer's, if there is none
+    yield Result(name, rates[0], "items/s", f"{pipeline.summary}; per CPU second", rates[1], used[0], used[1])
+    yield Result(f"{name} memory", memory[0], "MiB", "the most that was resident", memory[1])
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("pass", "received, batched and sent over gRPC", partial(measure, "pass", "grpc"))
-    yield Scenario("pass-http", "received over HTTP", partial(measure, "pass", "http"))
-    for name in [*PROCESSORS, "span_metrics"][1:]:
-        yield Scenario(name, f"with {name}", partial(measure, name, "grpc"))
+    for name, pipeline in PIPELINES.items():
+        yield Scenario(name, pipeline.summary, partial(measure, name))
