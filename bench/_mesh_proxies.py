@@ -132,7 +132,7 @@ class Proxy(asyncio.Protocol):
         self._subscribe(CLUSTER, encoded(node={"id": self._pod.node_id}))
         self.states[SECRET] = NOTHING
         complete = asyncio.Event()
-        self.told = lambda _: self._advance() and complete.set()
+        self.told = lambda _: complete.set() if self._advance() else None
         self._advance()
         await complete.wait()
         self.told = len

@@ -169,7 +169,11 @@ def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
     )
 
     def change(workload: int) -> tuple[float, float]:
-        return fleet.measure(lambda: (write_workloads(directory, [workload], pods, is_first_ready=False), fleet.hear()))
+        def work() -> None:
+            write_workloads(directory, [workload], pods, is_first_ready=False)
+            fleet.hear()
+
+        return fleet.measure(work)
 
     rounds = [(fleet.tell("expect"), change(workload))[1] for workload in range(CHANGING - 1)]
     cpu, wall = sorted(rounds)[2]

@@ -388,7 +388,9 @@ class Client:
         if len(message) <= LARGE_REQUEST_BYTES:
             return self._decode(message)
         decoded, key = self._discovery.decoded, (self.exchange.is_delta, message)
-        request = decoded.get(key) or await asyncio.to_thread(self._decode, message)
+        if key in decoded:
+            return decoded[key]
+        request = await asyncio.to_thread(self._decode, message)
         if len(message) <= REMEMBERED_REQUEST_BYTES and isinstance(request, Request) and not request.versions:
             decoded[key] = request
             if len(decoded) > REMEMBERED_REQUESTS:
