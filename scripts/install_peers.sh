@@ -20,6 +20,8 @@ debian_benchmark_packages=(victoria-metrics:victoria-metrics ceph-grafana-dashbo
 python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==1.86.0 pandas==3.1.2 pyarrow==27.0.0)
 # The cloud providers' service discoveries are left out: their SDKs take long to build.
 prometheus_tags=netgo,remove_all_sd,enable_kubernetes_sd,enable_dns_sd,enable_consul_sd
+# Without optimization Prometheus builds much sooner. That suits tests, but not benchmarks.
+go_flags="all=-dwarf=false${SEXTANT_PEERS_UNOPTIMIZED:+ -N -l}"
 
 from_conda_forge() {
   local program
@@ -46,7 +48,7 @@ from_pypi() {
 
 from_go() {
   local program
-  CGO_ENABLED=0 GOBIN="$folder" go install -trimpath -ldflags '-s -w' "$@"
+  CGO_ENABLED=0 GOGC=400 GOBIN="$folder" go install -trimpath -ldflags '-s -w' "$@"
   for program in "$folder"/*; do link "$program" "${program##*/}"; done
 }
 
@@ -91,6 +93,7 @@ install_group benchmarks apt-get from_debian "${debian_benchmark_packages[@]}"
 install_group "$("$python" -c 'import sys; print(sys.implementation.cache_tag)')" python3 from_pypi "${python_packages[@]}"
 install_group h2spec go from_go_with_pins github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible \
   golang.org/x/net@v0.65.0 github.com/spf13/cobra@v1.10.2 github.com/fatih/color@v1.19.0
-install_group prometheus go from_go -tags "$prometheus_tags" github.com/prometheus/prometheus/cmd/...@v0.316.0
+install_group prometheus go from_go -gcflags "$go_flags" -tags "$prometheus_tags" \
+  github.com/prometheus/prometheus/cmd/...@v0.316.0
 echo "peers: in $peers"
 exit "$status"
