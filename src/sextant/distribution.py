@@ -21,6 +21,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("system", "pipelines"): "sextant.addons.pipelines.controller:FACTORY",
     ("admission", "pipelines"): "sextant.addons.pipelines.admission:validate",
     ("admission", "pipelines-v1beta1"): "sextant.addons.pipelines.admission:convert",
+    ("admission", "triggers"): "sextant.addons.pipelines.triggers.admission:validate",
     ("system", "image-policy"): "sextant.addons.imagepolicy.mirror:FACTORY",
     ("runtime.image-verifier", "policy"): "sextant.images.policy.pull:FACTORY",
     ("system", "registry"): "sextant.images.registry.server:FACTORY",

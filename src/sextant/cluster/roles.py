@@ -15,6 +15,7 @@ _DEFINE: Final = "get create patch | apiextensions.k8s.io | customresourcedefini
 _WEBHOOKS: Final = "admissionregistration.k8s.io | mutatingwebhookconfigurations validatingwebhookconfigurations"
 _MESH_GROUPS: Final = "networking.istio.io security.istio.io telemetry.istio.io gateway.networking.k8s.io"
 _TEKTON: Final = ("tasks", "taskruns", "pipelines", "pipelineruns", "stepactions")
+_TRIGGERS: Final = ("eventlisteners", "triggers", "triggerbindings", "clustertriggerbindings", "triggertemplates")
 
 
 def _election(lease: str) -> tuple[str, str]:
@@ -80,6 +81,11 @@ PIPELINES: Final = (
     "list watch patch delete | tekton.dev | pipelineruns taskruns",
     "update | tekton.dev | pipelineruns/status pipelineruns/finalizers taskruns/status taskruns/finalizers",
     f"{_READ} create patch delete | core | pods",
+    f"{_DEFINE} | gitpollers.triggers.sextant.dev {' '.join(f'{plural}.triggers.tekton.dev' for plural in _TRIGGERS)}",
+    f"{_READ} | triggers.tekton.dev triggers.sextant.dev | gitpollers {' '.join(_TRIGGERS)}",
+    "update patch | triggers.tekton.dev triggers.sextant.dev | eventlisteners/status gitpollers/status",
+    "impersonate | core | serviceaccounts",  # triggers create objects with their own account's rights
+    "create | authorization.k8s.io | subjectaccessreviews",
     "get | core | pods/log serviceaccounts",
     "get create | core | persistentvolumeclaims secrets",
     _EVENTS,

@@ -305,7 +305,7 @@ SYSTEMS = (
     System(
         "pipelines",
         "runs tasks and pipelines, and signs their provenance",
-        ("Tekton Pipelines", "Tekton Chains"),
+        ("Tekton Pipelines", "Tekton Triggers", "Tekton Chains"),
         after=(CONTROL_PLANE,),
         arguments=partial(_elected, "pipelines"),
         is_optional=True,

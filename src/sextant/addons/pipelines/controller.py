@@ -17,8 +17,13 @@ from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRunReconcile
 from sextant.addons.pipelines.pruner import prune
 from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
 from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
+from sextant.addons.pipelines.triggers import kinds as triggers
+from sextant.addons.pipelines.triggers.listener import Listeners
+from sextant.addons.pipelines.triggers.poller import Poller
+from sextant.addons.pipelines.triggers.sink import Sink
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.operator import install_definitions
+from sextant.client.controller.predicates import generation_changed
 from sextant.client.controller.runner import Reconcile, Runner, controller_key
 from sextant.client.endpoint import client_for
 from sextant.client.events import EventRecorder
@@ -28,6 +33,9 @@ from sextant.client.rest import RestClient, Selection
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory
+from sextant.wire.http.proxies import is_loopback
+from sextant.wire.http.server import TCPListener
+from sextant.wire.tls import ServerTLS
 
 _WORKERS = 4
 _DAY_SECONDS = 86400
@@ -57,11 +65,27 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keep_days: Annotated[
         float, Meta(description="Days after which a finished run is deleted; 0, the default, for never.", ge=0)
     ] = 0
+    webhook_host: Annotated[str, Meta(description="The address of EventListeners; 127.0.0.1 by default.")] = "127.0.0.1"
+    webhook_port: Annotated[int, Meta(description="Their port; 8089 by default.", ge=0, le=65535)] = 8089
+    tls_certificate: Annotated[str, Meta(description="Serve them over HTTPS with this certificate file.")] = ""
+    tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
+    insecure: Annotated[bool, Meta(description="Serve them beyond loopback without TLS.")] = False
+
+    def webhook_listener(self) -> TCPListener:
+        if bool(self.tls_certificate) != bool(self.tls_key):
+            raise ConfigError("--tls-certificate and --tls-key belong together")
+        if not (is_loopback(self.webhook_host) or self.tls_key or self.insecure):
+            raise ConfigError(
+                f"other machines reach {self.webhook_host!r}: give --tls-certificate and --tls-key, or --insecure"
+            )
+        tls = ServerTLS(self.tls_certificate, self.tls_key) if self.tls_key else None
+        return TCPListener(self.webhook_host, self.webhook_port, tls)
 
 
 class Pipelines:
     def __init__(self, client: RestClient, config: PipelinesConfig) -> None:
         self._config = config
+        self._webhook_listener = config.webhook_listener()
         by_owner = {BY_OWNER: lambda run: [f"{run['metadata']['namespace']}/{owner_of(run).get('uid')}"]}
         caches = {
             resource_type: SharedInformer(client, resource_type, indexers=by_owner)
@@ -74,16 +98,27 @@ class Pipelines:
 
     async def start(self, host: Host) -> None:
         cluster = self._cluster
-        present = await cluster.find(CUSTOMRESOURCEDEFINITIONS, TASKRUNS.group_resource, "")
-        if present and (present["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER:
+        if await self._is_foreign(TASKRUNS):
             raise ConfigError(
                 f"{TASKRUNS.group_resource} is defined by another controller, which would run the same tasks"
             )
-        await install_definitions(cluster.client, [definition(kind) for kind in KINDS.values()], MANAGER)
+        definitions = [definition(kind) for kind in KINDS.values()]
+        if await self._is_foreign(triggers.EVENTLISTENERS):
+            host.logger.info("Tekton Triggers is installed, so EventListeners and GitPollers are not served here")
+        else:
+            definitions += map(triggers.definition, triggers.KINDS)
+            for resource in (triggers.EVENTLISTENERS, triggers.GITPOLLERS):
+                cluster.caches[resource] = SharedInformer(cluster.client, resource)
+        await install_definitions(cluster.client, definitions, MANAGER)
         if self._config.leader_elect:
             await self._candidacy.start(host)
         else:
             await self._start_work(host.spawn)
+
+    async def _is_foreign(self, resource: ResourceType) -> bool:
+        """Whether another controller has defined this kind."""
+        present = await self._cluster.find(CUSTOMRESOURCEDEFINITIONS, resource.group_resource, "")
+        return present is not None and (present["metadata"].get("labels") or {}).get(MANAGED_BY) != MANAGER
 
     async def _lead(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -98,6 +133,20 @@ class Pipelines:
         max_age = self._config.keep_days * _DAY_SECONDS or math.inf
         spawn(prune(cluster, self._config.keep_runs, max_age), name="pipelines.pruner")
         for runner in self._runners():
+            spawn(runner.run(), name=f"pipelines.{runner.name}")
+        if triggers.EVENTLISTENERS in cluster.caches:
+            self._start_triggers(spawn)
+
+    def _start_triggers(self, spawn: Callable[..., object]) -> None:
+        cluster, sink = self._cluster, Sink(self._cluster)
+        listeners = Listeners(cluster, sink, self._webhook_listener)
+        spawn(listeners.serve(), name="pipelines.webhooks")
+        for resource, reconciler in (
+            (triggers.EVENTLISTENERS, listeners),
+            (triggers.GITPOLLERS, Poller(cluster, sink)),
+        ):
+            runner = Runner(resource.kind.lower(), reconciler.reconcile, cluster.client.clock, concurrency=_WORKERS)
+            runner.watch(cluster.caches[resource], when=generation_changed)
             spawn(runner.run(), name=f"pipelines.{runner.name}")
 
     async def stop(self) -> None:
@@ -128,7 +177,7 @@ class Pipelines:
 
 
 def create(config: PipelinesConfig, requires: Deps) -> Pipelines:
-    """Run Tekton's tasks and pipelines, and sign the provenance of the images that they build."""
+    """Run Tekton's tasks, pipelines and triggers, and sign the provenance of the images that they build."""
     return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config)
 
 

@@ -4,7 +4,6 @@
 configuration or credentials.
 """
 
-import base64
 import os
 import re
 import tempfile
@@ -14,6 +13,7 @@ from urllib.parse import SplitResult, urlsplit
 from sextant.foundation.errors import SextantError
 from sextant.foundation.programs import find_program, run_program
 from sextant.wire.egress import EgressPolicy
+from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.urls import join_host_port
@@ -82,7 +82,7 @@ class GitRemote:
         settings = {"http.followRedirects": "false", "http.proxy": proxy, "gc.auto": "0", "maintenance.auto": "false"}
         settings |= {"http.lowSpeedLimit": "1", "http.lowSpeedTime": "30"}
         if self.login:
-            settings["http.extraHeader"] = f"Authorization: Basic {base64.b64encode(self.login.encode()).decode()}"
+            settings["http.extraHeader"] = f"Authorization: {basic_header(*self.login.split(':', 1))}"
         try:
             if proxy:
                 await self.egress.check_proxied(host, port)

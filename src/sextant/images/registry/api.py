@@ -169,7 +169,7 @@ class DistributionAPI:
         headers = [("content-type", "application/octet-stream"), ("content-length", str(end - start))]
         headers += [(_DIGEST, call.target), ("accept-ranges", "bytes")]
         headers += [("content-range", f"bytes {start}-{end - 1}/{size}")] if span else []
-        return Response(206 if span else 200, headers, _pieces(path, start, end))
+        return Response(206 if span else 200, headers, file_pieces(path, start, end))
 
     async def _delete_blob(self, call: _Call) -> Response:
         call.repository.blob(call.target)
@@ -260,7 +260,7 @@ def _span(header: str, size: int) -> tuple[int, int] | None:
     return start, end
 
 
-async def _pieces(path: Path, start: int, end: int) -> AsyncIterator[bytes]:
+async def file_pieces(path: Path, start: int, end: int) -> AsyncIterator[bytes]:
     with path.open("rb") as file:
         file.seek(start)
         for offset in range(start, end, _PIECE_BYTES):

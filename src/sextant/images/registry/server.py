@@ -14,6 +14,13 @@ from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Deps, Factory
+from sextant.images.dependencies.cache import DependencyCache
+from sextant.images.dependencies.golang import GoProxy
+from sextant.images.dependencies.proxy import DependencyProxy, Ecosystem
+from sextant.images.dependencies.python import PythonProxy
+from sextant.images.dependencies.rules import GO, PYPI, Rules
+from sextant.images.dependencies.sumdb import ChecksumDatabase
+from sextant.images.dependencies.upstream import Upstream
 from sextant.images.registry.api import DistributionAPI
 from sextant.images.registry.audit import FILE_NAME, AuditLog
 from sextant.images.registry.errors import ProtocolError
@@ -54,6 +61,20 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         int,
         Meta(description="How many former manifests of each tag are kept; 0, the default, collects nothing.", ge=0),
     ] = 0
+    go_upstream: Annotated[str, Meta(description="Cache this GOPROXY at /go, such as https://proxy.golang.org.")] = ""
+    go_sumdb: Annotated[
+        str, Meta(description="The checksum database as in GOSUMDB, or off; sum.golang.org by default.")
+    ] = "sum.golang.org"
+    go_private: Annotated[
+        tuple[str, ...], Meta(description="A pattern of Go modules that the checksum database does not have.")
+    ] = ()
+    python_upstream: Annotated[
+        str, Meta(description="Cache this index at /pypi/simple, such as https://pypi.org/simple.")
+    ] = ""
+    allow_dependency: Annotated[
+        tuple[str, ...], Meta(description="Serve only such dependencies: go:PATH[@VERSION] or pypi:NAME[SPECIFIER].")
+    ] = ()
+    deny_dependency: Annotated[tuple[str, ...], Meta(description="Refuse such dependencies, even if cached.")] = ()
 
 
 class RegistryServer:
@@ -61,6 +82,7 @@ class RegistryServer:
 
     _api: DistributionAPI
     _audit: AuditLog
+    _dependencies: DependencyProxy
 
     def __init__(self, config: RegistryConfig) -> None:
         if not config.directory:
@@ -76,6 +98,7 @@ class RegistryServer:
         self.address = ""
         self._config = config
         self._users = Users(Path(config.htpasswd)) if config.htpasswd else None
+        self._rules = Rules(config.allow_dependency, config.deny_dependency)
         self._stack = AsyncExitStack()
 
     async def start(self, host: Host) -> None:
@@ -89,6 +112,7 @@ class RegistryServer:
             self._audit = stack.enter_context(closing(AuditLog(directory / FILE_NAME, host.clock)))
             uploads = stack.enter_context(closing(Uploads(storage.content, host.clock, config.max_blob_bytes)))
             self._api = DistributionAPI(storage, uploads, self._audit, node)
+            self._dependencies = DependencyProxy(self._ecosystems(host, stack), self._rules, self._audit)
             tls = ServerTLS(config.tls_certificate, config.tls_key) if config.tls_key else None
             listeners, guard = [TCPListener(config.host, config.port, tls)], HostGuard(guards_writes_everywhere=True)
             server = HttpServer(self._handle, listeners, Limits(body_seconds=120.0), host.clock, guard=guard)
@@ -102,6 +126,22 @@ class RegistryServer:
         name = f"[{config.host}]" if ":" in config.host else config.host
         self.address = f"{name}:{server.addresses[0][1]}"
         host.logger.info("serving %s at %s; the audit log goes on from %s", directory, self.address, self._audit.head)
+
+    def _ecosystems(self, host: Host, stack: AsyncExitStack) -> dict[str, Ecosystem]:
+        config, ecosystems = self._config, dict[str, Ecosystem]()
+        cache = DependencyCache(Path(config.directory) / "dependencies", host)
+        if config.go_upstream:
+            upstream, database = Upstream(config.go_upstream, host.clock), None
+            stack.push_async_callback(upstream.close)
+            if config.go_sumdb != "off":
+                database = ChecksumDatabase(config.go_sumdb, upstream, cache, host.clock)
+                stack.push_async_callback(database.close)
+            ecosystems[GO] = GoProxy(upstream, cache, database, config.go_private)
+        if config.python_upstream:
+            upstream = Upstream(config.python_upstream, host.clock)
+            stack.push_async_callback(upstream.close)
+            ecosystems[PYPI] = PythonProxy(upstream, cache, config.max_blob_bytes)
+        return ecosystems
 
     async def _collect(self, host: Host) -> None:
         while True:
@@ -120,7 +160,7 @@ class RegistryServer:
         try:
             user = await self._identify(request)
             self._check_allowed(request)
-            response = await self._api.answer(request, user)
+            response = await self._dependencies.answer(request, user) or await self._api.answer(request, user)
         except ProtocolError as refusal:
             response = refusal.response
         response.headers.extend(_ALWAYS)
@@ -152,7 +192,7 @@ class RegistryServer:
 
 
 def create(config: RegistryConfig, _requires: Deps) -> RegistryServer:
-    """A registry for images, signatures and other OCI artifacts, with an audit log."""
+    """A registry for images and other OCI artifacts, and a proxy for dependencies, with an audit log."""
     return RegistryServer(config)
 
 

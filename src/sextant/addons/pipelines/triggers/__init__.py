@@ -1,0 +1,1 @@
+"""Tekton Triggers: webhooks and polled repositories that create runs."""

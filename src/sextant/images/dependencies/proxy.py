@@ -1,0 +1,60 @@
+"""The dependency proxy's routes in the registry: ``/go/`` and ``/pypi/simple/``."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+from urllib.parse import unquote
+
+from sextant.images.dependencies.errors import ChecksumError, MissingError, ProxyError
+from sextant.images.dependencies.retrieval import Retrieval, Served
+from sextant.images.dependencies.rules import GO, PYPI, Rules
+from sextant.images.registry.api import file_pieces
+from sextant.images.registry.audit import AuditLog
+from sextant.wire.http.messages import Request, Response
+
+PREFIXES = {GO: "/go/", PYPI: "/pypi/simple/"}
+_OPTIONS = {GO: "--go-upstream", PYPI: "--python-upstream"}
+_MAX_PATH = 1024
+
+
+class Ecosystem(Protocol):
+    async def answer(self, path: str, retrieval: Retrieval) -> Served: ...
+
+
+@dataclass(frozen=True, slots=True)
+class DependencyProxy:
+    ecosystems: dict[str, Ecosystem]
+    rules: Rules
+    audit: AuditLog
+
+    async def answer(self, request: Request, user: str) -> Response | None:
+        """Answer a request for a dependency; return None for any other. An ecosystem that is off answers 501."""
+        name = next((name for name, prefix in PREFIXES.items() if request.path.startswith(prefix)), None)
+        if name is None:
+            return None
+        if name not in self.ecosystems:
+            return _text(501, f"this registry was started without {_OPTIONS[name]}")
+        if request.method not in ("GET", "HEAD"):
+            return _text(405, "dependencies can only be read")
+        retrieval = Retrieval(name, self.rules, self.audit, {"user": user, "address": request.peer.address})
+        try:
+            served = await self.ecosystems[name].answer(_path_of(request, PREFIXES[name]), retrieval)
+        except ProxyError as refusal:
+            if isinstance(refusal, ChecksumError):
+                retrieval.record("rejected", reason=str(refusal))
+            return _text(refusal.status, str(refusal))
+        headers = [("content-type", served.content_type)]
+        if not isinstance(served.content, Path):
+            return Response(200, headers, served.content)
+        size = served.content.stat().st_size
+        return Response(200, [*headers, ("content-length", str(size))], file_pieces(served.content, 0, size))
+
+
+def _path_of(request: Request, prefix: str) -> str:
+    if len(request.path) > _MAX_PATH:
+        raise MissingError(f"the path has more than {_MAX_PATH} characters")
+    return unquote(request.path.removeprefix(prefix))
+
+
+def _text(status: int, message: str) -> Response:
+    return Response(status, [("content-type", "text/plain; charset=utf-8")], f"{message}\n".encode(errors="replace"))

@@ -1,0 +1,42 @@
+"""One request for a dependency: the rules that apply to it, its audit records, and what it is served."""
+
+import asyncio
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.images.dependencies.errors import DeniedError
+from sextant.images.dependencies.rules import Rules
+from sextant.images.registry.audit import AuditLog
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    content: bytes | Path
+    content_type: str
+
+
+class Retrieval:
+    """``details`` go into every record. They say who asks, and after ``require`` what for."""
+
+    def __init__(self, ecosystem: str, rules: Rules, audit: AuditLog, details: dict[str, str]) -> None:
+        self._ecosystem = ecosystem
+        self._rules = rules
+        self._audit = audit
+        self._details = details | {"ecosystem": ecosystem}
+
+    def refusal(self, name: str, version: str) -> str:
+        return self._rules.refusal(self._ecosystem, name, version)
+
+    def require(self, name: str, version: str = "") -> None:
+        """Raise ``DeniedError`` if the rules deny this version or, without one, the whole package."""
+        self._details |= {"package": name} | ({"version": version} if version else {})
+        if refusal := self.refusal(name, version):
+            self.record("denied", reason=refusal)
+            raise DeniedError(refusal)
+
+    def record(self, action: str, **details: str) -> None:
+        self._audit.append(f"dependency-{action}", self._details | details, durable=False)
+
+    async def record_fetch(self, **details: str) -> None:
+        """Durably record that a file is about to enter the cache."""
+        await asyncio.to_thread(self._audit.append, "dependency-fetch", self._details | details)
