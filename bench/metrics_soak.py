@@ -13,6 +13,7 @@ import contextlib
 import os
 import signal
 import sys
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
@@ -85,6 +86,9 @@ class Surroundings:
         self.round = 0
         self.written: dict[str, dict[bytes, float]] = {name: {} for name in COMMANDS}
         """The last value of each series that a server has sent and not marked stale."""
+        self.out_of_order: Counter[str] = Counter()
+        """How many samples a server has sent that were not newer than the one before in their series."""
+        self._newest: dict[tuple[str, bytes], int] = {}
         self.alerts: dict[str, set[str]] = {name: set() for name in COMMANDS}
         self._pages: dict[int, bytes] = {}
 
@@ -99,7 +103,7 @@ class Surroundings:
             return Response(200, [("content-type", "text/plain; version=0.0.4")], page)
         body = await request.body(1 << 30)
         if path == ["write"]:
-            self._receive(self.written[server], unpack(body))
+            self._receive(server, unpack(body))
         else:
             self.alerts[server].update(
                 str([sorted(alert[part].items()) for part in ("labels", "annotations")]) for alert in orjson.loads(body)
@@ -121,10 +125,11 @@ class Surroundings:
         page = self._pages[target] + b"soak_clock_seconds_total %d\n" % now
         return page.replace(b"\n", b" %d\n" % now)
 
-    @staticmethod
-    def _receive(values: dict[bytes, float], body: bytes) -> None:
-        samples = ColumnarRequest(body, 1 << 62).plain()
-        for key, value in zip(samples.keys, samples.values.tolist(), strict=True):
+    def _receive(self, server: str, body: bytes) -> None:
+        samples, values = ColumnarRequest(body, 1 << 62).plain(), self.written[server]
+        for key, time, value in zip(samples.keys, samples.times.tolist(), samples.values.tolist(), strict=True):
+            self.out_of_order[server] += time <= self._newest.get((server, key), 0)
+            self._newest[server, key] = time
             if value != value:  # noqa: PLR0124 - a stale marker
                 values.pop(key, None)
             else:
@@ -243,9 +248,11 @@ class Soak:
         return ""
 
     async def _compare_outputs(self) -> str:
-        outputs: dict[str, Any] = {"remote write": self._surroundings.written, "alerts": self._surroundings.alerts}
-        for name, by_server in outputs.items():
-            ours, theirs = by_server.values()
+        surroundings = self._surroundings
+        assert not surroundings.out_of_order["sextant"], f"remote write out of order: {surroundings.out_of_order}"
+        written = [values.items() for values in surroundings.written.values()]
+        outputs: dict[str, Any] = {"remote write": written, "alerts": surroundings.alerts.values()}
+        for name, (ours, theirs) in outputs.items():
             if ours != theirs or not ours:
                 return f"{name}: {len(ours)} and {len(theirs)}, such as {list(set(ours) ^ set(theirs))[:2]}"
         return ""
