@@ -14,6 +14,7 @@ from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.metric_relabeling import SampleAdmission
+from sextant.prometheus.textparse import numbers
 from sextant.prometheus.textparse.classic import Grouping
 from sextant.prometheus.textparse.columns import Columns, ExpositionError, SampleLimitError, read
 from sextant.prometheus.textparse.dialects import OPENMETRICS, TEXT, Dialect
@@ -375,3 +376,19 @@ def test_a_line_break_in_a_value_keeps_metadata_and_series_objects_and_fails_in_
 def test_timestamps_follow_their_series_when_others_are_dropped() -> None:
     columns = parse("a 1 10\nb 2 20\nc 3\nd 4 40\n", admit=lambda labels: None if labels == series("a") else labels)
     assert dict(columns.times) == {0: 20, 2: 40}
+
+
+def test_lines_with_timestamps_are_read_in_bulk_as_they_are_one_by_one() -> None:
+    rng = random.Random(1)
+    values = ["1", "0.25", "-3e-5", "18446744073709551616", "NaN"] * 9 + ["-0", "", " 1", "1 2", "+1", "007", "1e999"]
+    times = [" 1700000000123", " 9999999999999", " 0000000000001"] * 9 + ["", " 5", " -700000000123", " 17000000001.3"]
+    for _ in range(1500):
+        count = rng.randrange(1, 5)
+        text = "".join(f"{rng.choice(values)}{rng.choice(times)}\n" for _ in range(count)).encode()
+        found, expected = numbers.read_numbers(text, count), numbers._one_by_one(text, count)
+        assert found is not None or expected is None, text
+        if found is not None:
+            assert expected is not None, text
+            assert found.values.tobytes() == expected.values.tobytes(), text
+            assert np.array_equal(found.stamped, expected.stamped), text
+            assert np.array_equal(found.times, expected.times), text

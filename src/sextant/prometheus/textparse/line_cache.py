@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from sextant.prometheus.textparse.columns import Integers
 
 E = TypeVar("E")
+Mask = NDArray[np.bool_]
 
 PIECE_BYTES: Final = 256 * 1024
 """Bytes parsed at once: this fits the CPU cache and takes about a millisecond."""
@@ -44,22 +45,20 @@ def pieces(body: bytes) -> Iterator[Piece]:
         start = end
 
 
-def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]) -> Integers | None:
-    """Return the offsets of all bytes of the sample values in a chunk of lines, including their newlines.
+def value_places(piece: Piece, lengths: Integers, are_samples: NDArray[np.bool_]) -> Mask | None:
+    """Return a mask of all bytes of the sample values in a chunk of lines, including their newlines.
 
     For each line, ``lengths`` is the length of the text before its value, and ``are_samples`` says whether it is a
     sample. Return None if a sample has no value.
     """
-    begins = (piece.begins + lengths)[are_samples]
-    sizes = piece.ends[are_samples] - begins + 1
-    if not len(begins):
-        return begins
-    if sizes.min() < 2:
+    line_lengths = piece.ends - piece.begins + 1
+    sizes = (line_lengths - lengths) * are_samples
+    if (are_samples & (sizes < 2)).any():
         return None
-    total = np.cumsum(sizes)
-    places = np.repeat(begins - (total - sizes), sizes)
-    places += np.arange(len(places))
-    return places
+    runs = np.column_stack((line_lengths - sizes, sizes))
+    is_value = np.zeros(runs.shape, np.bool_)
+    is_value[:, 1] = True
+    return is_value.reshape(-1).repeat(runs.reshape(-1))
 
 
 @dataclass(slots=True)
@@ -97,8 +96,8 @@ class Lines(Generic[E]):
         heads = self.heads[self.ends[start] : self.ends[end]]
         return Lines(heads, self.lengths[start:end], self.are_samples[start:end], self.entries[samples])
 
-    def values_in(self, piece: Piece, start: int) -> Integers | None:
-        """Return the byte offsets of the sample values in a chunk of a new scrape, if only its values have changed.
+    def values_in(self, piece: Piece, start: int) -> Mask | None:
+        """Return a mask of the bytes of the sample values in a chunk of a new scrape, if only its values have changed.
 
         The chunk is compared with the cached lines from index ``start`` on. Return None if anything else differs.
         """
@@ -108,9 +107,7 @@ class Lines(Generic[E]):
         places = value_places(piece, self.lengths[start:end], self.are_samples[start:end])
         if places is None:
             return None
-        is_head = np.ones(len(piece.data), dtype=np.bool_)
-        is_head[places] = False
-        found = piece.data[is_head].tobytes()
+        found = piece.data[~places].tobytes()
         return places if found == self.heads[self.ends[start] : self.ends[end]] else None
 
     def line_after(self, head: bytes, start: int, within: int) -> int:

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 import orjson
+from numpy.typing import NDArray
 
 from sextant.prometheus.textparse.columns import Floats, Integers
 
@@ -16,6 +17,11 @@ _NEWLINE: Final = 10
 _SPACE: Final = 32
 _PLAIN: Final = b"0123456789.+-eE\n"
 _COMMAS: Final = bytes.maketrans(b"\n ", b",,")
+_COMMAS_FOR_LINES: Final = bytes.maketrans(b"\n", b",")
+_TIME_DIGITS: Final = 13
+"""The length of a timestamp in milliseconds from the year 2001 to 2286."""
+_DIGIT_VALUES: Final = 10.0 ** np.arange(_TIME_DIGITS - 1, -1, -1)
+_TIME_FIELD: Final = np.dtype((np.void, _TIME_DIGITS + 1))
 _NAMED: Final = frozenset(name.encode() for word in ("inf", "infinity") for name in (word, f"+{word}", f"-{word}")) | {
     b"nan"
 }
@@ -63,19 +69,21 @@ def read_numbers(text: bytes, count: int) -> Numbers | None:
     return _one_by_one(text.replace(b"null", b"NaN"), count) if values is None else Numbers(values)
 
 
-def _parse(text: bytes, count: int) -> Floats | None:
+def _parse(text: bytes, count: int, commas: bytes = _COMMAS) -> Floats | None:
     if b"-" in text and (b"-0\n" in text or b"-0 " in text):
         return None  # an integer has no negative zero
     try:
-        parsed = orjson.loads(b"[%b]" % text.translate(_COMMAS)[:-1])
+        parsed = orjson.loads(b"[%b]" % text.translate(commas)[:-1])
     except orjson.JSONDecodeError:
         return None
-    return np.array(parsed, dtype=np.float64) if len(parsed) == count else None
+    return np.fromiter(parsed, np.float64, count) if len(parsed) == count else None
 
 
 def _with_times(text: bytes, count: int) -> Numbers | None:
     data = np.frombuffer(text, dtype=np.uint8)
     ends = np.flatnonzero(data == _NEWLINE)
+    if (numbers := _with_usual_times(data, ends, count)) is not None:
+        return numbers
     begins = np.concatenate(([0], ends[:-1] + 1))
     spaces = np.add.reduceat((data == _SPACE).view(np.uint8), begins, dtype=np.int64)
     parsed = _parse(text, count + int(spaces.sum())) if spaces.max() == 1 else None
@@ -84,6 +92,22 @@ def _with_times(text: bytes, count: int) -> Numbers | None:
     stamped = np.flatnonzero(spaces)
     time_places = stamped + np.arange(1, len(stamped) + 1)
     return Numbers(np.delete(parsed, time_places), stamped, parsed[time_places])
+
+
+def _with_usual_times(data: NDArray[np.uint8], ends: Integers, count: int) -> Numbers | None:
+    """Parse lines that all end in a timestamp of ``_TIME_DIGITS`` digits, as cAdvisor's and federation's do."""
+    starts = ends - _TIME_FIELD.itemsize
+    if len(ends) != count or starts[0] < 0:
+        return None
+    rest = data.copy()
+    fields = np.ndarray(len(rest) - _TIME_DIGITS, _TIME_FIELD, rest, strides=(1,))  # one begins at each byte
+    found = fields[starts].view(np.uint8).reshape(count, -1)
+    digits = found[:, 1:] - np.uint8(ord("0"))
+    if (found[:, 0] != _SPACE).any() or digits.max() > 9:
+        return None
+    fields[starts] = b" " * _TIME_FIELD.itemsize  # white space to the JSON parser
+    values = _parse(rest.tobytes(), count, _COMMAS_FOR_LINES)
+    return None if values is None else Numbers(values, np.arange(count), np.einsum("ij,j", digits, _DIGIT_VALUES))
 
 
 def _one_by_one(text: bytes, count: int) -> Numbers | None:

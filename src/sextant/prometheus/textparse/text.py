@@ -13,7 +13,6 @@ from sextant.prometheus.textparse.columns import (
     Admission,
     AdmitAll,
     ExpositionError,
-    Integers,
     Reading,
     SampleLimitError,
     max_entries,
@@ -22,7 +21,7 @@ from sextant.prometheus.textparse.dialects import Dialect, ends_in_quotes, escap
 from sextant.prometheus.textparse.exemplars import exemplars_apart, parse_exemplars
 from sextant.prometheus.textparse.label_floats import with_plain_bounds
 from sextant.prometheus.textparse.layout import Layout, Samples
-from sextant.prometheus.textparse.line_cache import LineMatcher, Lines, Piece, join, pieces, value_places
+from sextant.prometheus.textparse.line_cache import LineMatcher, Lines, Mask, Piece, join, pieces, value_places
 from sextant.prometheus.textparse.numbers import Numbers, read_numbers
 from sextant.prometheus.textparse.series_parser import parse_series, shown, unescape
 from sextant.prometheus.textparse.type_labels import with_type_labels
@@ -214,7 +213,7 @@ class TextReader:
             self._families[found.family] = samples.metadata[found.family] = new
 
     def _read_values(
-        self, piece: Piece, places: Integers | None, samples: Samples, exemplars: dict[bytes, Exemplar]
+        self, piece: Piece, places: Mask | None, samples: Samples, exemplars: dict[bytes, Exemplar]
     ) -> None:
         if places is None:
             raise self._malformed(piece)

@@ -120,7 +120,8 @@ class SampleBuffer:
             self._histograms[int(refs[place]), int(times[place])] = histogram
             self._by_series.setdefault(int(refs[place]), {})[int(times[place])] = histogram
         self.count += len(refs)
-        runs = [*self._runs, merged([Run(refs, times, values)])]
+        new = Run(refs.copy(), times.copy(), values.copy())
+        runs = [*self._runs, new if (refs[1:] > refs[:-1]).all() else merged([new])]
         while len(runs) > 1 and len(runs[-2].refs) < min(2 * len(runs[-1].refs), FULL_RUN):
             runs[-2:] = [merged(runs[-2:])]
         self._runs = tuple(runs)
