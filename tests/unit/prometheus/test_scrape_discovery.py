@@ -77,6 +77,18 @@ async def test_a_server_is_asked_and_what_it_drops_is_gone(serve, tasks) -> None
     assert found.groups[f"{url}/targets:0"].labels == {"__meta_url": f"{url}/targets"}
 
 
+async def test_the_credentials_of_the_servers_url_are_sent(serve, tasks) -> None:
+    async def answer(request: Request) -> Response:
+        if request.headers.get("authorization") != "Basic YW5uOnB3":
+            return Response(401)
+        return Response(200, [("content-type", "application/json")], b'[{"targets": ["a:1"]}]')
+
+    url, found = (await serve(answer)).replace("//", "//ann:pw@"), Found()
+    tasks(HttpDiscoverer(load(f"{{url: '{url}/targets'}}", HttpDiscovery)).run(found, SystemClock()))
+
+    await until(lambda: found.addresses() == ["a:1"])
+
+
 def encoded(name: str) -> bytes:
     return b"".join(bytes([len(label)]) + label.encode() for label in name.split(".") if label) + b"\0"
 

@@ -5,6 +5,7 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from email.utils import formatdate
 
 import numpy as np
 import pytest
@@ -178,6 +179,24 @@ async def test_samples_that_grow_too_old_between_retries_are_dropped() -> None:
         receiver.refusals = [Response(503)] * 100_000
         storage.append([Sample(series("x"), round(SystemClock().now() * 1000), 1.0)])
         await until(lambda: writers.writers[0].endpoint.statistics.dropped == 1)
+
+
+async def test_the_date_of_a_retry_after_header_is_waited_for(monkeypatch) -> None:
+    receive, arrivals = Receiver.__call__, []
+    date = int(SystemClock().now()) + 2
+
+    async def note_arrival(self, request):
+        arrivals.append(SystemClock().now())
+        return await receive(self, request)
+
+    monkeypatch.setattr(Receiver, "__call__", note_arrival)
+    async with writing(QUICK.replace("}", ", retry_on_http_429: true}")) as (storage, receiver, _, _):
+        receiver.refusals = [Response(429, [("retry-after", formatdate(date, usegmt=True))])]
+        storage.append([Sample(series("x"), NOW, 1.0)])
+        await until(lambda: receiver.storage.samples)
+
+    assert len(arrivals) == 2
+    assert arrivals[1] > date - 0.1  # timers may be a little early
 
 
 async def test_more_senders_work_while_there_is_much_to_send() -> None:

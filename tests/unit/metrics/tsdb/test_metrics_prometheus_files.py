@@ -5,6 +5,7 @@ import dataclasses
 import json
 import logging
 import struct
+import tracemalloc
 
 import numpy as np
 import pytest
@@ -307,6 +308,26 @@ async def test_a_log_is_imported_in_parts_that_obey_later_tombstones(open_storag
         assert seconds_of(storage) == long_log
         assert sorted(meta.compaction.level for meta in storage.blocks()) == [0, 0, 1, 1]
         assert storage.replay_progress == (1, 1)
+
+
+async def test_the_memory_of_an_import_does_not_follow_the_length_of_the_log(open_storage, tmp_path, monkeypatch):
+    monkeypatch.setattr(walrecords, "PART_SAMPLES", 10_000)
+    monkeypatch.setattr(walrecords, "MAX_WAITING_BYTES", 32 << 10)
+    series, peaks = dict(enumerate(layout(*map(str, range(100))), 1)), []
+    record = samples_record(series, range(20))
+    for count in (10, 60):
+        directory = tmp_path / str(count)
+        records = (record[:9] + (START + at * 20_000).to_bytes(8, "big") + record[17:] for at in range(count))
+        write_wal(directory / "wal", series_record(series), *records)
+        tracemalloc.start()
+        try:
+            async with open_storage(directory=directory) as storage:
+                peaks.append(tracemalloc.get_traced_memory()[1])
+                assert sum(meta.stats.samples for meta in storage.blocks()) == count * 2000
+        finally:
+            tracemalloc.stop()
+
+    assert peaks[1] < 1.5 * peaks[0]
 
 
 async def test_an_import_that_was_killed_is_repeated_without_duplicates(open_storage, tmp_path, long_log):

@@ -5,15 +5,24 @@ import json
 import re
 import subprocess
 
-from sextant.foundation.lifecycle import running
+from sextant.distribution import BUILTIN_FACTORIES
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import StandaloneHost, running
+from sextant.foundation.registry import Registry
+from sextant.metrics.flags import parse
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql.series_notation import parse_histogram
+from sextant.metrics.server import MetricsServer
+from sextant.metrics.tsdb.prometheus.migration import ASIDE
 from sextant.prometheus.model.labels import labels_of
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support import metrics_servers
 from tests.support.peers import find_peer, needs_peer
-from tests.support.waits import becomes
+from tests.support.waits import becomes, until
+from tests.unit.metrics.tsdb.samples import layout
+from tests.unit.metrics.tsdb.test_metrics_prometheus_files import samples_record, series_record, write_wal
+from tests.unit.metrics.web.conftest import Client
 
 MIXIN = """
 build_info config_last_reload_successful engine_queries engine_queries_concurrent_max engine_query_duration_seconds
@@ -132,3 +141,31 @@ async def test_prometheus_reads_a_snapshot_in_its_format(serving, tmp_path):
     values, dump = await asyncio.to_thread(read)
     assert values == [["499500"], ["6"], ["2"]]
     assert len(dump.splitlines()) == 1003
+
+
+async def test_no_query_and_no_rule_runs_until_prometheus_data_is_imported(tmp_path, monkeypatch):
+    monkeypatch.setattr("sextant.metrics.tsdb.storage.MAINTENANCE_SECONDS", 0.01)
+    (labels,) = layout("a")
+    write_wal(tmp_path / "data/wal", series_record({1: labels}), samples_record([1], range(5)))
+    (obstacle := tmp_path / "data" / ASIDE).touch()
+    (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: Gone, expr: absent(up)}]}]")
+    (tmp_path / "prometheus.yml").write_text("{global: {evaluation_interval: 10ms}, rule_files: [rules.yml]}")
+    places = [f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data"]
+    server = MetricsServer(parse([*places, "--web.listen-address=127.0.0.1:0"]), Registry(BUILTIN_FACTORIES))
+    async with StandaloneHost("metrics", SystemClock()) as host:
+        starting = asyncio.create_task(server.start(host))
+        await until(lambda: server.addresses and server.storage.stats().failed_compactions > 5)
+        client = Client(server)
+        try:
+            assert [(await client.get(path))[0] for path in ("/-/ready", "/api/v1/query?query=up")] == [503, 503]
+            assert (await client.get("/-/healthy"))[0] == 200
+            assert server.storage.stats().samples == 0  # no ALERTS
+            obstacle.unlink()
+            await starting
+            assert (await client.get("/-/ready"))[0] == 200
+            assert await client.data("series", **{"match[]": labels[0][1]}) == [dict(labels)]
+            assert await client.found("ALERTS")
+        finally:
+            starting.cancel()
+            await client.http.close()
+            await server.stop()
