@@ -33,6 +33,13 @@ class ColumnarResult(ABC):
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:
         """Yield the same series, with small groups and native histograms gathered into ragged groups."""
 
+    @abstractmethod
+    def matrix(self) -> SeriesGroup | None:
+        """Return the same series as one small matrix of finite floats without gaps, or None if they are not that.
+
+        If no series matches, the matrix has no rows.
+        """
+
 
 class Queryable(Protocol):
     """The read interface of a storage. Calls may be CPU-heavy, and are safe outside the writer's thread.

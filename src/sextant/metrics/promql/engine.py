@@ -166,6 +166,8 @@ class _Run:
 def _in_order(frame: Vector) -> Vector:
     if isinstance(frame, SparseFrame):
         return frame.relabeled(frame.labels, frame.drops_name, in_order=True)
+    if len(frame.labels) < 2:
+        return frame
     order = sorted(range(len(frame.labels)), key=frame.labels.__getitem__)
     return frame if order == list(range(len(order))) else frame.rows(np.array(order, dtype=np.int64))
 

@@ -26,6 +26,7 @@ from sextant.metrics.remote.read_handler import ReadHandler
 from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import RuleManager
+from sextant.metrics.tsdb.core.querier import CachedQuerier
 from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.features import features
 from sextant.metrics.web.federation import Federation
@@ -134,10 +135,11 @@ def _endpoints(parts: WebDependencies, series: Series) -> dict[str, tuple[tuple[
         parts.source,
         parts.clock,
         parts.query_log,
-        budget=parts.budget,
+        budget=parts.budget if has_cost else cache(parts.budget),  # only that feature has limits in the configuration
         estimate=parts.estimate if has_cost else None,
         max_concurrency=flags.number("query.max-concurrency"),
         is_local=lambda: not (parts.config() or Config()).remote_read,
+        cached=CachedQuerier(parts.storage),
     )
     targets, alerting = Targets(parts.scrapes, _global_url(parts)), Alerting(parts.rules, parts.notifier)
     status = Status(parts.storage, parts.runtime, flags.shown(), lambda: _shown(parts.config()), parts.clock)

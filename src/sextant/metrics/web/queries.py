@@ -1,7 +1,7 @@
 """The PromQL endpoints: ``query``, ``query_range``, ``query_exemplars``, and query formatting and parsing."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from dataclasses import replace
@@ -39,6 +39,7 @@ from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.forking import QueryForker
 from sextant.metrics.web.form import FIRST, LAST, Form
+from sextant.metrics.web.light_queries import LightQueries
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType, invalid
 from sextant.metrics.web.result_json import render, seconds, value_text
 from sextant.prometheus.model.labels import Matcher
@@ -46,6 +47,11 @@ from sextant.prometheus.model.labels import Matcher
 MAX_POINTS: Final = 11_000
 _SHORT_QUERY: Final = 2000
 """Longer queries are parsed in a worker thread."""
+_ERROR_TYPES: Final = {
+    QueryTimeoutError: ErrorType.TIMEOUT,
+    CostLimitError: ErrorType.COST_LIMIT,
+    QueryCanceledError: ErrorType.CANCELED,
+}
 _T = TypeVar("_T")
 
 
@@ -61,7 +67,8 @@ class _Encoded(NamedTuple):
 class QueryEndpoints:
     """Runs queries in worker threads with limited concurrency. Time spent queued counts towards the timeout.
 
-    Heavy queries move to processes of their own while ``is_local`` tells that ``source`` needs no network.
+    Heavy queries move to processes of their own while ``is_local`` tells that ``source`` needs no network. Light ones
+    then run on the event loop, if there is a view ``cached`` of the same data that never searches an index.
     """
 
     def __init__(
@@ -75,6 +82,7 @@ class QueryEndpoints:
         estimate: Callable[[], CostEstimator] | None,
         max_concurrency: int,
         is_local: Callable[[], bool] = lambda: False,
+        cached: Queryable | None = None,
     ) -> None:
         self._engine = engine
         self._source = source
@@ -88,6 +96,8 @@ class QueryEndpoints:
         self._threads = ThreadPoolExecutor(max_concurrency, "query")
         self._is_local = is_local
         self._forker = QueryForker()
+        self._cached = cached
+        self._light = LightQueries()
 
     async def instant(self, form: Form) -> Answer:
         return await self._answer(form, await self._instant_times(form))
@@ -163,8 +173,8 @@ class QueryEndpoints:
         limit, began = form.limit(), self._clock.monotonic()
         details: JSONObject = {"httpRequest": form.origin}
 
-        def work(limits: Limits) -> _Encoded:
-            result = self._evaluate(form, times, self._source, limits)
+        def work(source: Queryable, limits: Limits) -> _Encoded:
+            result = self._evaluate(form, times, source, limits)
             stats = _statistics(result, self._clock.monotonic() - began)
             data, is_cut = render(result, limit, Guard(limits).check)
             if form.text("stats"):
@@ -177,7 +187,7 @@ class QueryEndpoints:
 
         self._log.running.add(1)
         try:
-            found = await self._run(form, partial(self._forker.run, work, may_fork=partial(self._may_fork, form)))
+            found = await self._run_by_weight(form, (form.text("query"), times.end - times.start, times.step), work)
             details["stats"] = found.stats
             return Answer(orjson.Fragment(found.data), found.warnings, found.infos)
         except ApiError as error:
@@ -187,12 +197,32 @@ class QueryEndpoints:
             self._log.running.add(-1)
             self._log.record(self._clock, form.text("query"), times, self._clock.monotonic() - began, details)
 
+    async def _run_by_weight(self, form: Form, key: Hashable, work: Callable[[Queryable, Limits], _T]) -> _T:
+        """Run a query on the event loop, in a thread or in a process. ``key`` is equal for its repetitions."""
+        if self._cached is not None and self._light.is_light(key) and self._is_local():
+            try:
+                found = self._light.attempt(key, partial(work, self._cached), self._limits(form)[0])
+            except (QueryError, OSError) as error:
+                raise _api_error(error) from error
+            if found is not None:
+                return found
+        may_fork = partial(self._may_fork, form)
+
+        def in_thread(limits: Limits) -> _T:
+            measured = partial(work, self._source)
+            if len(form.text("query")) < _SHORT_QUERY and may_fork():
+                measured = partial(self._light.measure, key, measured)
+            return self._forker.run(measured, limits, may_fork)
+
+        return await self._run(form, in_thread)
+
     def _may_fork(self, form: Form) -> bool:
         """Whether a query needs neither remote read nor the process that runs user-defined functions."""
         nodes = walk(parse(form.text("query"), self._engine().dialect))
         return self._is_local() and not any(isinstance(node, Call) and node.function.body for node in nodes)
 
-    async def _run(self, form: Form, work: Callable[[Limits], _T]) -> _T:
+    def _limits(self, form: Form) -> tuple[Limits, float]:
+        """Return a request's limits, counted from now, and its timeout in seconds."""
         budget = _lowered(self._budget(), form) if self._estimate else self._budget()
         allowed = budget.seconds
         if form.text("timeout"):
@@ -200,7 +230,10 @@ class QueryEndpoints:
             if wished <= 0:
                 raise invalid("timeout", f"timeout must be positive, got {form.text('timeout')}")
             allowed = min(allowed, wished / 1000)
-        limits = (budget if allowed == budget.seconds else replace(budget, seconds=allowed)).limits(self._clock)
+        return (budget if allowed == budget.seconds else replace(budget, seconds=allowed)).limits(self._clock), allowed
+
+    async def _run(self, form: Form, work: Callable[[Limits], _T]) -> _T:
+        limits, allowed = self._limits(form)
         try:
             async with timeout(self._clock, allowed) if self._gate.locked() else nullcontext():
                 await self._gate.acquire()
@@ -208,14 +241,8 @@ class QueryEndpoints:
             raise ApiError(ErrorType.TIMEOUT, "query timed out in query queue") from error
         try:
             return await _beside(self._threads, lambda canceled: work(replace(limits, is_canceled=canceled.is_set)))
-        except QueryTimeoutError as error:
-            raise ApiError(ErrorType.TIMEOUT, str(error)) from error
-        except CostLimitError as error:
-            raise ApiError(ErrorType.COST_LIMIT, str(error)) from error
-        except QueryCanceledError as error:
-            raise ApiError(ErrorType.CANCELED, str(error)) from error
         except (QueryError, OSError) as error:
-            raise ApiError(ErrorType.EXECUTION, str(error)) from error
+            raise _api_error(error) from error
         finally:
             self._gate.release()
 
@@ -232,6 +259,11 @@ class QueryEndpoints:
         if not form.text("lookback_delta") or form.duration("lookback_delta") <= 0:
             return engine
         return Engine(replace(engine.options, lookback=form.duration("lookback_delta")), engine.dialect)
+
+
+def _api_error(error: QueryError | OSError) -> ApiError:
+    kind = next((kind for cause, kind in _ERROR_TYPES.items() if isinstance(error, cause)), ErrorType.EXECUTION)
+    return ApiError(kind, str(error))
 
 
 async def _beside(threads: ThreadPoolExecutor, work: Callable[[Event], _T]) -> _T:

@@ -29,12 +29,13 @@ class MatchOp(StrEnum):
 class Matcher:
     """A label matcher. A missing label has the value ``""``, and regular expressions are fully anchored."""
 
-    __slots__ = ("_regex", "name", "op", "value")
+    __slots__ = ("_hash", "_regex", "name", "op", "value")
 
     def __init__(self, name: str, op: MatchOp, value: str) -> None:
         self.name = name
         self.op = op
         self.value = value
+        self._hash = hash((name, op, value))
         is_regex = op in (MatchOp.REGEX, MatchOp.NOT_REGEX)
         self._regex = Regex(value, dot_takes_newline=True) if is_regex else None
 
@@ -47,7 +48,7 @@ class Matcher:
         return isinstance(other, Matcher) and (self.name, self.op, self.value) == (other.name, other.op, other.value)
 
     def __hash__(self) -> int:
-        return hash((self.name, self.op, self.value))
+        return self._hash
 
     def __repr__(self) -> str:
         return f"Matcher({self.name}{self.op}{self.value!r})"

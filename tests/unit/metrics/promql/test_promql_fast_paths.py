@@ -19,7 +19,7 @@ from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, QueryError, TooManySamplesError, parse_selector
 from sextant.metrics.promql import Options as QueryOptions
-from sextant.metrics.promql.evaluation import evaluator, tiles
+from sextant.metrics.promql.evaluation import evaluator, gapless, tiles
 from sextant.metrics.promql.values import sparse
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core import scan
@@ -234,6 +234,33 @@ async def test_fast_paths_equal_the_plain_ones(seed, storage, monkeypatch):
         compare(monkeypatch, storage, query, lambda text, source: engine.range(text, source, START, END, 23_000))
     for query in RAW_QUERIES:
         compare(monkeypatch, storage, query, lambda text, source: engine.instant(text, source, END - 10 * MINUTE))
+
+
+@pytest.mark.parametrize("seed", range(40 if os.environ.get("SEXTANT_LONG") else 4))
+async def test_the_series_of_one_target_have_exactly_the_results_of_the_general_evaluation(seed, storage):
+    rng, engine = random.Random(seed), Engine(QueryOptions(lookback=MINUTE, removes_names_late=seed % 4 == 3))
+    kinds = ["steady", "young", "zero", "reset", "odd", "stale"]
+    series = [labels_of({"__name__": kind, "n": str(number)}) for kind in kinds for number in range(1 + seed % 3 * 2)]
+    sink, values = storage.target(()), np.array([1e6 * (labels[0][1] == "steady") for labels in series])
+    for scrape in range(SCRAPES):
+        values += [rng.random() * (labels[0][1] != "zero") for labels in series]
+        special = {"reset": 0.0, "odd": rng.choice([math.inf, math.nan]), "stale": STALE} if scrape % 50 == 49 else {}
+        row = np.array([special.get(labels[0][1], value) for labels, value in zip(series, values, strict=True)])
+        if not 80 < scrape < 87:
+            sink.write(Batch(START + scrape * INTERVAL + rng.randrange(3000), series, row))
+        if scrape in (30, 70):
+            await storage.write_blocks()
+    storage.append([Sample(series[0], END, 2e6)])
+    forms = ["{}", "{} offset 1m", "rate({}[1m])", "increase({}[35s])", "irate({}[1m])", "max_over_time({}[1m])"]
+    gapless._rate_windows.cache_clear()
+    for query in (form.format(kind) for form in forms for kind in [*kinds, "missing"]):
+        for _ in range(4):
+            start = rng.randrange(START - MINUTE, END)
+            end = start + rng.choice([0, 2 * MINUTE, 15 * MINUTE])
+            found, expected = (engine.range(query, source, start, end, 20_000) for source in (storage, Plain(storage)))
+            assert render(found) == render(expected), query
+            assert (found.infos, found.samples) == (expected.infos, expected.samples), query
+    assert gapless._rate_windows.cache_info().misses > 10
 
 
 async def test_selections_are_reused_and_release_what_is_gone(storage):

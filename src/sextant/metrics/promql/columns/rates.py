@@ -1,9 +1,11 @@
 """Vectorized ``rate``, ``increase``, ``delta``, ``irate`` and ``idelta``."""
 
+from typing import NamedTuple
+
 import numpy as np
 
 from sextant.metrics.promql.columns.windows import ColumnWindows
-from sextant.metrics.promql.values.frames import Bools, Floats
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import NEVER
 
 _FEW_RESETS = 16
@@ -69,19 +71,39 @@ def extrapolation_factors(windows: ColumnWindows, begin: Floats | None, change: 
     """
     first = windows.at(windows.block.times, windows.first)
     last = windows.at(windows.block.times, windows.last)
+    found = extrapolation(first, last, windows.counts, windows.moments, windows.length)
+    return found.factors if begin is None else limited_factors(found, begin, change)
+
+
+class Extrapolation(NamedTuple):
+    """The seconds between each window's first and last sample, and those added before and after them."""
+
+    sampled: Floats
+    to_start: Floats
+    to_end: Floats
+    factors: Floats
+
+
+def extrapolation(first: Ints, last: Ints, counts: Ints, moments: Ints, length: int) -> Extrapolation:
+    """Extrapolate windows that end at ``moments`` and have ``counts`` samples from the time ``first`` to ``last``."""
     sampled = (last - first) / 1000
-    average = sampled / (windows.counts - 1)
+    average = sampled / (counts - 1)
     threshold, half = average * 1.1, average / 2
-    to_start = (first - (windows.moments - windows.length)) / 1000
-    to_end = (windows.moments - last) / 1000
+    to_start = (first - (moments - length)) / 1000
+    to_end = (moments - last) / 1000
     to_start = np.where(to_start >= threshold, half, to_start)
     to_end = np.where(to_end >= threshold, half, to_end)
-    if begin is not None:
-        to_zero = sampled * (begin / change)
-        is_nearer = to_zero < to_start
-        if is_nearer.any():
-            to_start = np.where(is_nearer & (change > 0) & (begin >= 0), to_zero, to_start)
-    factors: Floats = (sampled + to_start + to_end) / sampled
+    return Extrapolation(sampled, to_start, to_end, (sampled + to_start + to_end) / sampled)
+
+
+def limited_factors(found: Extrapolation, begin: Floats, change: Floats) -> Floats:
+    """Return the factors of an extrapolation that stops where a counter, which starts at ``begin``, would be zero."""
+    to_zero = found.sampled * (begin / change)
+    is_nearer = to_zero < found.to_start
+    if not np.count_nonzero(is_nearer):
+        return found.factors
+    to_start = np.where(is_nearer & (change > 0) & (begin >= 0), to_zero, found.to_start)
+    factors: Floats = (found.sampled + to_start + found.to_end) / found.sampled
     return factors
 
 

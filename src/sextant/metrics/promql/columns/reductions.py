@@ -1,11 +1,12 @@
 """Vectorized aggregation of float series by group, for all steps at once."""
 
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.values.frames import Bools, Floats, Ints
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints, is_full
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
 
 FEW_SAMPLES: Final = 512
@@ -31,8 +32,8 @@ class Groups:
 
     def counts(self, present: Bools) -> Ints:
         """Return how many series of each group have a sample, by step."""
-        if present.all():
-            return np.repeat(self.sizes[:, np.newaxis], present.shape[1], axis=1)
+        if is_full(present):
+            return self.sizes[:, np.newaxis].repeat(present.shape[1], axis=1)
         ordered = present if self._is_sorted else present[self.order]
         counts: Ints = np.add.reduceat(ordered, self.starts, axis=0, dtype=np.int64)
         return counts
@@ -44,6 +45,16 @@ class Groups:
         for position in range(largest):
             groups = by_size[: int((self.sizes > position).sum())]
             yield groups, self.order[self.starts[groups] + position]
+
+
+def groups_of(ids: Ints, count: int) -> Groups:
+    """Return the ``count`` groups of series with the group indexes ``ids``. Small ones are shared between queries."""
+    return _small_groups(ids.tobytes(), count) if len(ids) <= FEW_SAMPLES else Groups(ids, count)
+
+
+@lru_cache(maxsize=64)
+def _small_groups(ids: bytes, count: int) -> Groups:
+    return Groups(np.frombuffer(ids, np.int64), count)
 
 
 def _is_small(values: Floats) -> bool:
@@ -73,7 +84,7 @@ def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
     """
     if _is_small(values):
         return _one_by_one(groups, values, present, float_sum)
-    if not present.all():
+    if not is_full(present):
         values = np.where(present, values, 0.0)
     with np.errstate(all="ignore"):
         if groups.count and (values.min(initial=0.0) >= 0 or values.max(initial=0.0) <= 0):
@@ -100,10 +111,9 @@ def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple
 def means(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
     if _is_small(values):
         return _one_by_one(groups, values, present, float_mean)
-    with np.errstate(all="ignore"):
-        result = sums(groups, values, present) / counts
+    result = sums(groups, values, present) / counts
     overflown = np.isinf(result)
-    if overflown.any():
+    if np.count_nonzero(overflown):
         for group, column in np.argwhere(overflown).tolist():
             rows = _rows(groups, group)
             used = values[rows, column][present[rows, column]]
@@ -122,7 +132,7 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
 
     The result is NaN only if the group has no other value.
     """
-    if not present.all():
+    if not is_full(present):
         values = np.where(present, values, np.nan)
     function = np.fmax if is_max else np.fmin
     result: Floats = function.reduceat(groups.sorted(values), groups.starts, axis=0)

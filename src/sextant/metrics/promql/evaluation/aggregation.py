@@ -9,7 +9,7 @@ import numpy as np
 from sextant.foundation.go.floats import format_float, format_general
 from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
 from sextant.metrics.promql.columns.histogram_tables import GroupSums, group_sums
-from sextant.metrics.promql.columns.reductions import Groups, extremes, means, quantiles, sums, variances
+from sextant.metrics.promql.columns.reductions import Groups, extremes, groups_of, means, quantiles, sums, variances
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
 from sextant.metrics.promql.histograms.buckets import describe
@@ -73,7 +73,7 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
     if not frame.labels:
         return frame
     ids, labels = grouped(frame.labels, key)
-    groups = Groups(ids, len(labels))
+    groups = groups_of(ids, len(labels))
     if frame.histograms is not None and node.op in ("sum", "avg"):
         return _histogram_aggregate(node, frame, groups, labels, notes)
     if frame.histograms is not None and node.op not in _TAKES_HISTOGRAMS:

@@ -8,7 +8,16 @@ from typing import ClassVar, Final, TypeAlias
 
 import numpy as np
 
-from sextant.metrics.promql.evaluation import aggregation, custom, instant, label_functions, ranges, vector_matching
+from sextant.metrics.model.samples import SeriesGroup
+from sextant.metrics.promql.evaluation import (
+    aggregation,
+    custom,
+    gapless,
+    instant,
+    label_functions,
+    ranges,
+    vector_matching,
+)
 from sextant.metrics.promql.evaluation.dates import DATES
 from sextant.metrics.promql.evaluation.histogram_quantile import HistogramFunctions, check_quantile, quantile_label
 from sextant.metrics.promql.evaluation.info import InfoSelector, enriched
@@ -28,7 +37,6 @@ from sextant.metrics.promql.evaluation.selectors import (
 from sextant.metrics.promql.evaluation.tiles import Windows, evaluate_in_tiles
 from sextant.metrics.promql.histograms.arithmetic import scaled
 from sextant.metrics.promql.syntax.ast import (
-    SET_OPERATORS,
     Aggregation,
     Binary,
     Call,
@@ -58,16 +66,16 @@ from sextant.metrics.promql.values.frames import (
     without_names,
 )
 from sextant.metrics.promql.values.samples import Samples, from_frame
-from sextant.metrics.promql.values.source import Reader
+from sextant.metrics.promql.values.source import Reader, Selected
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector, compact
-from sextant.prometheus.model.labels import Matcher
+from sextant.prometheus.model.labels import Labels, Matcher
 
 Value: TypeAlias = Frame | SparseFrame | Floats
 """The value of an expression at all steps: a dense or sparse frame for an instant vector, or an array for a scalar."""
 KEEPS_NAME: Final = ("first_over_time", "last_over_time")
 COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
 
-
+_RANGES: Final = (MatrixSelector, Subquery)
 _UNPLACED: Final = (0, 0)
 """Position for annotations on subquery samples, which Prometheus attributes to the start of the query."""
 _COUNT_VALUES_STEPS: Final = 64
@@ -80,20 +88,13 @@ class Evaluator:
     Subqueries and step-invariant subexpressions get their own evaluators.
     """
 
-    def __init__(
-        self,
-        grid: Grid,
-        reader: Reader,
-        notes: Annotations,
-        constancy: StepInvariance,
-        operands: dict[int, DenseValue] | None = None,
-    ) -> None:
+    def __init__(self, grid: Grid, reader: Reader, notes: Annotations, constancy: StepInvariance) -> None:
         self._grid = grid
         self._reader = reader
         self._notes = notes
         self._constancy = constancy
         self._options = reader.options
-        self._operands = operands or {}
+        self._operands: dict[int, DenseValue] = {}
         """The values of operands that were evaluated ahead of their operator, by the ``id`` of their expression."""
 
     def vector(self, expr: Expr) -> Frame:
@@ -113,7 +114,7 @@ class Evaluator:
     def evaluate(self, expr: Expr) -> Value:
         """Return an expression's value at every step. Step-invariant expressions are evaluated once."""
         self._reader.guard.check()
-        if not self._grid.is_instant and self._constancy.is_worth_hoisting(expr):
+        if self._grid.count != 1 and self._constancy.is_worth_hoisting(expr):
             value = self._repeated(self._on(Grid(self._grid.start, self._grid.step, 1)).evaluate(expr))
         else:
             value = self._evaluate(expr)
@@ -128,27 +129,27 @@ class Evaluator:
         self._reader.guard.expect(len(frame.labels) * self._grid.count)
         return frame.repeated(self._grid.count)
 
-    def _on(self, grid: Grid, operands: dict[int, DenseValue] | None = None) -> "Evaluator":
-        return Evaluator(grid, self._reader, self._notes, self._constancy, operands)
+    def _on(self, grid: Grid) -> "Evaluator":
+        return Evaluator(grid, self._reader, self._notes, self._constancy)
 
     def _evaluate(self, expr: Expr) -> Value:
         match expr:
-            case NumberLiteral(value=number):
-                return np.full(self._grid.count, number)
             case VectorSelector():
                 return self._selector(expr)
-            case Paren(expr=inner):
-                return self.evaluate(inner)
-            case Unary(expr=inner):
-                return self._of_operands([inner], partial(Evaluator._unary, expr=expr))
             case Binary():
                 return self._binary(expr)
+            case Call():
+                return self._call(expr)
+            case Paren():
+                return self._evaluate(expr.expr)
+            case NumberLiteral():
+                return np.full(self._grid.count, expr.value)
+            case Unary(expr=inner):
+                return self._of_operands([inner], partial(Evaluator._unary, expr=expr))
             case Aggregation(expr=inner, parameter=parameter):
                 operands = [inner] if parameter is None or isinstance(parameter, StringLiteral) else [parameter, inner]
                 steps = _COUNT_VALUES_STEPS if expr.op == "count_values" else 0
                 return self._of_operands(operands, partial(Evaluator._aggregation, expr=expr), steps)
-            case Call():
-                return self._call(expr)
         raise AssertionError(f"{value_type(expr)} has no value at a step")
 
     def _of_operands(
@@ -157,7 +158,9 @@ class Evaluator:
         """Evaluate ``operands`` and then an operator, which gets their values from ``vector`` and ``scalar``."""
 
         def apply(values: Sequence[DenseValue], grid: Grid) -> DenseValue:
-            return operator(self._on(grid, dict(zip(map(id, operands), values, strict=True))))
+            evaluator = self if grid is self._grid else self._on(grid)
+            evaluator._operands.update(zip(map(id, operands), values, strict=True))  # noqa: SLF001 - its own class
+            return operator(evaluator)
 
         return self._stepwise(list(map(self.evaluate, operands)), apply, max_steps)
 
@@ -180,7 +183,7 @@ class Evaluator:
         """Return the evaluation timestamps after applying ``@`` and ``offset``."""
         assert isinstance(shift.offset, int)
         if shift.at is None:
-            return self._grid.times - shift.offset
+            return self._grid.times - shift.offset if shift.offset else self._grid.times
         return np.full(self._grid.count, int(shift.at) - shift.offset, dtype=np.int64)
 
     def _selector(self, expr: VectorSelector) -> Vector:
@@ -190,7 +193,7 @@ class Evaluator:
         moments = self._moments(expr.shift)
         first, last = int(moments[0]) - lookback + 1, int(moments[-1]) + lookback
         return evaluate_in_tiles(
-            self._reader.batches(expr.matchers, first, last, 0, keeps_stale=False, span=expr.span),
+            self._reader.batches(self._reader.select(expr.matchers, first, last), 0, keeps_stale=False, span=expr.span),
             Windows(moments, lookback, lookback),
             lambda samples, steps: smoothed_samples(samples, moments[steps], lookback, expr.span, self._notes),
             self._reader.guard,
@@ -205,9 +208,12 @@ class Evaluator:
     ) -> Vector:
         """Evaluate an instant selector. ``latest`` is ``last_values`` or a function with the same parameters."""
         moments, lookback = self._moments(shift), self._options.lookback
-        first, last = int(moments[0]) - lookback + 1, int(moments[-1])
+        selected = self._reader.select(matchers, moments.item(0) - lookback + 1, moments.item(-1))
+        matrix = selected if isinstance(selected, SeriesGroup) and latest is last_values else None
+        if matrix and (frame := gapless.last_values(matrix, moments, lookback)):
+            return frame
         return evaluate_in_tiles(
-            self._reader.batches(matchers, first, last, 0, keeps_stale=True, span=span),
+            self._reader.batches(selected, 0, keeps_stale=True, span=span),
             Windows(moments, lookback),
             lambda samples, steps: latest(samples, moments[steps], lookback),
             self._reader.guard,
@@ -215,8 +221,8 @@ class Evaluator:
 
     def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift, span: Span | None = None) -> Lookup:
         moments, lookback = self._moments(shift), self._options.lookback
-        first, last = int(moments.min()) - lookback + 1, int(moments.max())
-        batches = self._reader.batches(matchers, first, last, len(moments), keeps_stale=True, span=span)
+        selected = self._reader.select(matchers, int(moments.min()) - lookback + 1, int(moments.max()))
+        batches = self._reader.batches(selected, len(moments), keeps_stale=True, span=span)
         return joined_lookups([last_samples(samples, moments, lookback) for samples in batches])
 
     def _unary(self, expr: Unary) -> DenseValue:
@@ -234,10 +240,10 @@ class Evaluator:
 
     def _without_name(self, frame: Frame) -> Frame:
         """Drop the metric names, or mark them for delayed removal."""
-        drops = np.ones(len(frame.labels), dtype=np.bool_)
         if self._options.removes_names_late:
+            drops = np.ones(len(frame.labels), dtype=np.bool_)
             return Frame(frame.labels, frame.values, frame.present, frame.histograms, drops)
-        return merged(Frame(without_names(frame.labels), frame.values, frame.present, frame.histograms, drops))
+        return merged(Frame(without_names(frame.labels), frame.values, frame.present, frame.histograms))
 
     def _unnamed(self, frame: Vector) -> Vector:
         """Do the same as ``_without_name`` for a frame that may be sparse."""
@@ -258,10 +264,7 @@ class Evaluator:
         left, right = operands
         late = self._options.removes_names_late
         if isinstance(left, Frame) and isinstance(right, Frame):
-            if node.op in SET_OPERATORS:
-                assert node.matching is not None
-                return vector_matching.combine_sets(node.op, left, right, node.matching)
-            return vector_matching.VectorOperation(node, self._notes, removes_names_late=late).evaluate(left, right)
+            return vector_matching.combine(node, left, right, self._notes, removes_names_late=late)
         if isinstance(left, Frame):
             assert isinstance(right, np.ndarray)
             return vector_matching.operate_with_scalar(
@@ -286,8 +289,9 @@ class Evaluator:
 
     def _call(self, expr: Call) -> Value:
         name, arguments = expr.function.name, expr.arguments
-        if any(isinstance(argument, MatrixSelector | Subquery) for argument in arguments):
-            return self._range_function(expr)
+        for position, argument in enumerate(arguments):
+            if isinstance(argument, _RANGES):
+                return self._range_function(expr, position)
         if body := expr.function.body:  # it may look across steps
             frame, scalars = self.vector(arguments[0]), tuple(map(self.scalar, arguments[1:]))
             return self._without_name(custom.of_vector(body, frame, scalars, self._reader.guard.check))
@@ -415,13 +419,20 @@ class Evaluator:
         shift = common_shift(expr.arguments[0]) or TimeShift()
         return enriched(frame, InfoSelector.of(matchers), lambda chosen: self._lookup(chosen, shift))
 
-    def _range_function(self, expr: Call) -> Value:
-        position = next(i for i, a in enumerate(expr.arguments) if isinstance(a, MatrixSelector | Subquery))
-        argument = expr.arguments[position]
-        others = [other for index, other in enumerate(expr.arguments) if index != position]
-        parameters = tuple(self.scalar(other) for other in others)
-        name = expr.function.name
-        batches, windows = self._range(argument, name, is_dense=bool(expr.function.body))
+    def _range_function(self, expr: Call, position: int) -> Value:
+        """Evaluate a function whose argument at ``position`` is a range vector."""
+        name, argument, selected = expr.function.name, expr.arguments[position], None
+        if name in gapless.RATES and isinstance(argument, MatrixSelector) and not argument.selector.extension:
+            assert isinstance(argument.range, int)
+            moments, length = self._moments(argument.selector.shift), argument.range
+            selected = self._reader.select(argument.selector.matchers, moments.item(0) - length + 1, moments.item(-1))
+            if isinstance(selected, SeriesGroup) and (rates := gapless.rates(name, selected, moments, length)):
+                if name != "irate":
+                    self._note_odd_counters(rates.labels, argument.span)
+                return self._without_name(rates)
+        others = expr.arguments[:position] + expr.arguments[position + 1 :]
+        parameters = tuple(map(self.scalar, others))
+        batches, windows = self._range(argument, name, selected, is_dense=bool(expr.function.body))
         if others:
             spans = tuple(other.span for other in others)
             span = spans[0] if position else windows.span
@@ -433,7 +444,7 @@ class Evaluator:
         def in_tile(samples: Samples, steps: slice) -> Frame:
             frame = ranges.apply(name, samples, windows.at(steps), self._notes)
             if name in ("rate", "increase"):
-                self._note_odd_counters(frame, windows.span)
+                self._note_odd_counters(compress(frame.labels, frame.floats_only().is_used.tolist()), windows.span)
             return frame
 
         visible = Windows(windows.moments, *windows.reach)
@@ -442,11 +453,14 @@ class Evaluator:
             return self._stepwise([frame], partial(_absent_over_time, argument))
         return frame if name in KEEPS_NAME else self._unnamed(frame)
 
-    def _range(self, expr: Expr, function: str, *, is_dense: bool = False) -> tuple[Iterable[Samples], Range]:
+    def _range(
+        self, expr: Expr, function: str, selected: Selected | None = None, *, is_dense: bool = False
+    ) -> tuple[Iterable[Samples], Range]:
         """Evaluate a range vector argument, and return its samples and the time window of each step.
 
         ``function`` is the name of the function that takes the argument, or empty. It is checked for support of the
         ``anchored`` and ``smoothed`` modifiers. ``is_dense`` tells that it allocates all series at all steps.
+        ``selected`` has the argument's series, if they were selected before.
         """
         lookback, check = self._options.lookback, self._reader.guard.check
         if isinstance(expr, Subquery):
@@ -465,10 +479,9 @@ class Evaluator:
         windows = Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
         before, after = windows.reach
         first, last, steps = int(moments[0]) - before + 1, int(moments[-1]) + after, len(moments) if is_dense else 0
-        selector = expr.selector
-        return self._reader.batches(
-            selector.matchers, first, last, steps, keeps_stale=False, span=selector.span
-        ), windows
+        if selected is None:
+            selected = self._reader.select(expr.selector.matchers, first, last)
+        return self._reader.batches(selected, steps, keeps_stale=False, span=expr.selector.span), windows
 
     def subquery(self, expr: Subquery) -> tuple[Vector, Grid]:
         """Evaluate a subquery at timestamps that are multiples of its step. Return the result and those timestamps."""
@@ -493,13 +506,12 @@ class Evaluator:
         guard.hold(frame)
         return compact(frame, guard.limits.max_samples), times
 
-    def _note_odd_counters(self, frame: Frame, span: Span) -> None:
-        """Add a query annotation for each metric in ``frame`` that does not look like a counter by its name or type.
+    def _note_odd_counters(self, series: Iterable[Labels], span: Span) -> None:
+        """Add a query annotation for each metric of ``series`` that does not look like a counter by its name or type.
 
         ``span`` is the position in the query that the annotation refers to.
         """
-        has_float = frame.floats_only().is_used
-        for name, kind in set(map(_name_and_type, compress(frame.labels, has_float.tolist()))):
+        for name, kind in set(map(_name_and_type, series)):
             if not name:
                 continue
             if self._options.has_type_labels:

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from sextant.metrics.model.histogram_table import COUNT, SUM
 from sextant.metrics.promql.evaluation.operators import greater, lesser
 from sextant.metrics.promql.histograms.quantiles import variance
-from sextant.metrics.promql.values.frames import Floats, Frame, map_histograms
+from sextant.metrics.promql.values.frames import Floats, Frame, is_full, map_histograms
 from sextant.metrics.promql.values.histogram_cells import HistogramCells
 from sextant.prometheus.model.histogram import Histogram
 
@@ -99,6 +99,9 @@ def rounded(frame: Frame, nearest: Floats) -> Frame:
 def as_scalar(frame: Frame) -> Floats:
     """Evaluate ``scalar``: the value of the single float sample at each step, or NaN if there is not exactly one."""
     present = frame.floats_only().present
+    if len(frame.labels) == 1 and is_full(present):
+        only: Floats = frame.values[0]
+        return only
     only = np.where(present, frame.values, -np.inf).max(axis=0, initial=-np.inf)
     return np.where(present.sum(axis=0) == 1, only, np.nan)
 

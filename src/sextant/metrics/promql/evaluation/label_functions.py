@@ -28,6 +28,8 @@ def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: 
         raise QueryError(f"invalid regular expression in label_replace(): {pattern}") from error
     if not is_label_name(target):
         raise QueryError(f"invalid destination label name in label_replace(): {target}")
+    if not frame.labels:
+        return frame
     expansions: dict[str, str | None] = {}
     labels: list[Labels] = []
     drops = drops_of(frame).copy()

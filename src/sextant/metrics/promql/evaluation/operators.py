@@ -34,7 +34,7 @@ def _power(base: Floats, exponent: Floats) -> Floats:
 TRIMS: Final = ("</", ">/")
 CHANGES_MEANING: Final = frozenset(("+", "-", "*", "/", "%", "^", "atan2"))
 """Operators that drop the metric name from their result."""
-_ARITHMETIC: Final[dict[str, Callable[..., Any]]] = {
+ARITHMETIC: Final[dict[str, Callable[..., Any]]] = {
     "+": np.add,
     "-": np.subtract,
     "*": np.multiply,
@@ -87,7 +87,7 @@ def of_scalars(op: str, left: Floats, right: Floats) -> Floats:
     if op in TRIMS:
         raise QueryError(f"operator {quote(op)} not allowed for Scalar operations")
     with np.errstate(all="ignore"):
-        result: Floats = (_ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64)
+        result: Floats = (ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64)
     return result
 
 
@@ -103,7 +103,7 @@ def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
     with np.errstate(all="ignore"):
         if op in COMPARISONS:
             return Outcome(left, _COMPARISONS[op](left, right), None)
-        return Outcome(_ARITHMETIC[op](left, right), np.ones(left.shape, dtype=np.bool_), None)
+        return Outcome(ARITHMETIC[op](left, right), np.ones(left.shape, dtype=np.bool_), None)
 
 
 def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:

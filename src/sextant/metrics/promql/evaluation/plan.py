@@ -221,8 +221,8 @@ class StepInvariance:
 
     def is_worth_hoisting(self, expr: Expr) -> bool:
         """Whether the expression is step-invariant and worth evaluating once for all steps."""
-        return not isinstance(expr, NumberLiteral | StringLiteral | MatrixSelector | Subquery) and self.is_constant(
-            expr
+        return self.is_constant(expr) and not isinstance(
+            expr, NumberLiteral | StringLiteral | MatrixSelector | Subquery
         )
 
 

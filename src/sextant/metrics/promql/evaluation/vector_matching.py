@@ -2,13 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 import numpy as np
 
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
-from sextant.metrics.promql.syntax.ast import Binary, Cardinality, VectorMatching, label_text
+from sextant.metrics.promql.evaluation.operators import ARITHMETIC, CHANGES_MEANING, Note, Operand, of_operands
+from sextant.metrics.promql.syntax.ast import SET_OPERATORS, Binary, Cardinality, VectorMatching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import (
@@ -20,8 +19,11 @@ from sextant.metrics.promql.values.frames import (
     drops_of,
     empty_frame,
     histograms_of,
+    is_distinct,
+    is_full,
     merged,
     stacked,
+    without_names,
     without_reserved,
 )
 from sextant.metrics.promql.values.grouping import Key, dropping, grouped, keeping
@@ -29,6 +31,7 @@ from sextant.prometheus.model.labels import NAME, Labels, labels_of
 
 _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
+_DEFAULT_MATCHING = VectorMatching()
 
 
 def match_key(matching: VectorMatching) -> Key:
@@ -70,12 +73,18 @@ def _any_present(frame: Frame, ids: Ints, count: int) -> Bools:
     return found
 
 
-@dataclass(slots=True)
-class _Pairs:
-    """Matched rows of the "many" side and the "one" side. ``one`` is -1 where a fill value is used."""
-
-    many: Ints
-    one: Ints
+def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, removes_names_late: bool) -> Frame:
+    """Evaluate any binary operator between two instant vectors."""
+    assert node.matching is not None
+    if node.op in SET_OPERATORS:
+        return combine_sets(node.op, left, right, node.matching)
+    is_arithmetic = node.op in ARITHMETIC and left.histograms is None and right.histograms is None
+    if is_arithmetic and node.matching == _DEFAULT_MATCHING:
+        labels = without_names(left.labels)
+        if labels == without_names(right.labels) and is_distinct(labels):  # row n matches row n, and no other
+            present = left.present if is_full(right.present) else left.present & right.present
+            return Frame(labels, ARITHMETIC[node.op](left.values, right.values), present).without_empty_rows()
+    return VectorOperation(node, notes, removes_names_late=removes_names_late).evaluate(left, right)
 
 
 class VectorOperation:
@@ -291,6 +300,9 @@ def operate_with_scalar(
 
     ``removes_names_late`` is the ``promql-delayed-name-removal`` feature. Annotations are added to ``notes``.
     """
+    if node.op in ARITHMETIC and frame.histograms is None and not removes_names_late:
+        values = ARITHMETIC[node.op](scalar, frame.values) if is_left else ARITHMETIC[node.op](frame.values, scalar)
+        return merged(Frame(without_names(frame.labels), values, frame.present).without_empty_rows())
     side = Operand(frame.values, frame.present, _objects(frame))
     number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
     outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))

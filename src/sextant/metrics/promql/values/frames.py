@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cached_property, lru_cache
 from typing import Any, Final, TypeAlias
 
 import numpy as np
@@ -26,9 +27,23 @@ Objects: TypeAlias = NDArray[Any]
 RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
 """The name, type and unit labels, which are dropped by operations that drop the metric name."""
 SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
+SHARED_MASK_CELLS: Final = 1 << 16
+_TRUE: Final = np.ones(SHARED_MASK_CELLS, np.bool_)
+_TRUE.flags.writeable = False
 
 
-@dataclass(frozen=True, slots=True)
+@lru_cache(maxsize=256)
+def full_mask(shape: tuple[int, ...]) -> Bools:
+    """Return a read-only mask without gaps, of at most ``SHARED_MASK_CELLS``, which ``is_full`` recognizes at once."""
+    return _TRUE[: shape[0] * shape[1]].reshape(shape)
+
+
+def is_full(mask: Bools) -> bool:
+    """Whether a presence mask has no gaps."""
+    return mask.base is _TRUE or np.count_nonzero(mask) == mask.size
+
+
+@dataclass(frozen=True)
 class Grid:
     """The evenly spaced evaluation timestamps of an expression: start, step and count. Times are in milliseconds."""
 
@@ -44,8 +59,9 @@ class Grid:
     def end(self) -> int:
         return self.start + (self.count - 1) * self.step
 
-    @property
+    @cached_property
     def times(self) -> Ints:
+        """The timestamps. The array is shared, and must not be changed."""
         times = np.arange(self.count, dtype=np.int64)
         times *= self.step
         times += self.start
@@ -96,7 +112,7 @@ class Frame:
 
     def without_empty_rows(self) -> "Frame":
         """Return the frame without series that have no sample."""
-        if (self.present.size and np.count_nonzero(self.present) == self.present.size) or not self.labels:
+        if not self.labels or (self.present.size and is_full(self.present)):
             return self
         used = self.is_used
         return self if used.all() else self.rows(used)
@@ -114,7 +130,7 @@ class Frame:
 
 
 def empty_frame(count: int) -> Frame:
-    return Frame([], np.zeros((0, count)), np.zeros((0, count), dtype=np.bool_))
+    return Frame([], np.empty((0, count)), full_mask((0, count)))
 
 
 def stacked(frames: Sequence[Frame], count: int) -> Frame:
@@ -159,7 +175,7 @@ def merged(frame: Frame) -> Frame:
         QueryError: two of them have a sample at the same step.
 
     """
-    if len(frame.labels) < 2 or _is_distinct(frame.labels):
+    if is_distinct(frame.labels):
         return frame
     first: dict[Labels, int] = {}
     targets = np.fromiter((first.setdefault(labels, len(first)) for labels in frame.labels), np.int64)
@@ -178,8 +194,8 @@ def merged(frame: Frame) -> Frame:
     return Frame(list(first), values, counts > 0, histograms, drops)
 
 
-def _is_distinct(all_labels: list[Labels]) -> bool:
-    return len(set(all_labels)) == len(all_labels)
+def is_distinct(all_labels: list[Labels]) -> bool:
+    return len(all_labels) < 2 or len(set(all_labels)) == len(all_labels)
 
 
 def map_histograms(frame: Frame, function: Callable[[Histogram], float]) -> Frame:

@@ -19,13 +19,13 @@ def keeping(names: Iterable[str]) -> Key:
     if len(kept) == 1:
         (only,) = kept
         return lambda labels: next(((pair,) for pair in labels if pair[0] == only), ())
-    return lambda labels: tuple(pair for pair in labels if pair[0] in kept)
+    return lambda labels: tuple([pair for pair in labels if pair[0] in kept])
 
 
 def dropping(names: Iterable[str]) -> Key:
     """Return a grouping key function that drops these labels and the reserved ones, as for ``without``."""
     gone = RESERVED | frozenset(names)
-    return lambda labels: tuple(pair for pair in labels if pair[0] not in gone)
+    return lambda labels: tuple([pair for pair in labels if pair[0] not in gone])
 
 
 def grouped(
@@ -36,5 +36,5 @@ def grouped(
     ``known`` maps group labels to indexes and is updated in place, so that several calls can share one numbering.
     """
     groups: dict[Labels, int] = {} if known is None else known
-    ids = np.fromiter((groups.setdefault(key(labels), len(groups)) for labels in all_labels), np.int64, len(all_labels))
-    return ids, list(groups)
+    ids = [groups.setdefault(key(labels), len(groups)) for labels in all_labels]
+    return np.array(ids, np.int64), list(groups)

@@ -3,13 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import repeat
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.syntax.functions import ValueType
-from sextant.metrics.promql.values.frames import Frame
+from sextant.metrics.promql.values.frames import Frame, is_full
 from sextant.metrics.promql.values.sparse import SparseFrame
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
@@ -48,6 +49,9 @@ class Result:
 
     def float_samples(self) -> Iterator[tuple[NDArray[np.intp], NDArray[np.float64]]]:
         """Yield the float samples of each series: their indexes in ``times``, and their values."""
+        if not self.histograms and is_full(self.present):
+            yield from zip(repeat(np.arange(len(self.times))), np.ascontiguousarray(self.values))
+            return
         for row, present in enumerate(self.present):
             columns = present.nonzero()[0]
             yield self._without_histograms(row, columns, self.values[row, columns])

@@ -1,8 +1,8 @@
 """Engine options, query limits, and batched reading from the storage."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeAlias
 
 import numpy as np
 
@@ -17,13 +17,16 @@ from sextant.metrics.promql.syntax.errors import (
 )
 from sextant.metrics.promql.values.frames import Frame
 from sextant.metrics.promql.values.histogram_stats import without_buckets
-from sextant.metrics.promql.values.samples import Samples, read
+from sextant.metrics.promql.values.samples import Block, Samples, read
 from sextant.metrics.promql.values.sparse import SparseFrame
 from sextant.prometheus.model.labels import Matcher
 
 BATCH: Final = 1 << 22
 """Approximate number of samples processed per batch."""
 _DURING: Final = "expression evaluation"
+
+Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup]
+"""A selector's series: one small matrix of finite floats, as ``ColumnarResult.matrix`` gives, or groups to be read."""
 
 
 def _every_minute(_range: int) -> int:
@@ -103,7 +106,7 @@ class Guard:
         if frame.values.size > self.peak:
             samples = int(np.count_nonzero(frame.present)) if isinstance(frame, Frame) else len(frame.values)
             self.peak = max(self.peak, samples)
-        self.expect(self.peak)
+            self.expect(self.peak)
 
 
 @dataclass(slots=True)
@@ -118,20 +121,30 @@ class Reader:
     warnings: set[str] = field(default_factory=set)
     """Storage warnings that explain why samples may be missing."""
 
-    def batches(
-        self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
-    ) -> Iterator[Samples]:
-        """Select series from the storage, and yield their samples from ``first`` to ``last`` inclusive, in batches.
+    def select(self, matchers: tuple[Matcher, ...], first: int, last: int) -> Selected:
+        """Select series from the storage, with their samples from ``first`` to ``last`` inclusive."""
+        groups = self.source.select(matchers, first, last)
+        if isinstance(groups, PartialResult):
+            self.warnings.update(groups.warnings)
+        elif isinstance(groups, ColumnarResult) and (matrix := groups.matrix()) is not None:
+            self.guard.charge(len(matrix.labels), matrix.values.size)
+            return matrix
+        return groups
+
+    def batches(self, groups: Selected, steps: int, *, keeps_stale: bool, span: Span | None) -> Iterator[Samples]:
+        """Yield the samples of selected series in batches.
 
         The number of series times ``steps`` is checked against the query's sample limit; a caller that does not
         allocate that passes 0. Stale markers are dropped unless ``keeps_stale``. ``span`` is the selector's position in
         the query.
         """
+        if isinstance(groups, SeriesGroup):
+            self.guard.expect(len(groups.labels) * steps)
+            blocks = [Block(list(groups.labels), groups.times[np.newaxis, :], groups.values)] if groups.labels else []
+            yield Samples(blocks, [], groups.values.size)
+            return
         waiting: list[SeriesGroup | RaggedGroup] = []
         size = rows = 0
-        groups = self.source.select(matchers, first, last)
-        if isinstance(groups, PartialResult):
-            self.warnings.update(groups.warnings)
         for group in groups.columns() if isinstance(groups, ColumnarResult) else groups:
             self.guard.check()
             waiting.append(group)

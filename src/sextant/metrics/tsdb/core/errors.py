@@ -32,3 +32,7 @@ class Corruption:
 
     def __str__(self) -> str:
         return f"{self.path}: {self.size} bytes at {self.offset}: {self.reason}"
+
+
+class NotCachedError(Exception):
+    """A query that may use only cached selections needs another one."""

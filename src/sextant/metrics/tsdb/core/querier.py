@@ -49,3 +49,17 @@ class Querier(ABC):
         sources = self.sources(start, end)
         found = [source.label_values(name, matchers) for source in sources for matchers in matcher_sets or [()]]
         return sorted(set().union(*found))[: limit or None]
+
+
+class CachedQuerier(Querier):
+    """A view of a querier whose ``select`` never searches an index: its result raises ``NotCachedError`` instead."""
+
+    def __init__(self, querier: Querier) -> None:
+        self._querier = querier
+
+    def sources(self, start: int, end: int) -> list[Source]:
+        return self._querier.sources(start, end)
+
+    def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
+        sources = self._querier.sources(start, end)
+        return SelectedSeries(partial(self._querier.selections.cached, sources, matchers, start, end), start, end)

@@ -24,7 +24,10 @@ MIN_MATRIX: Final = 2048
 """The number of samples from which a cohort is worth a group of its own."""
 MAX_RAGGED: Final = 1 << 20
 """About how many numbers a ragged group has at most."""
+SMALL_MATRIX: Final = 1 << 15
+"""The most samples that ``SelectedSeries.matrix`` returns."""
 _HISTOGRAMS_AT_ONCE: Final = 1 << 14
+_NO_SERIES: Final = SeriesGroup((), np.zeros(0, np.int64), np.zeros((0, 0)))
 
 
 class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
@@ -33,6 +36,7 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
     def __init__(self, select: Callable[[], Selection], start: int, end: int) -> None:
         self._select, self._start, self._end = select, start, end
         self._groups: Iterator[SeriesGroup] | None = None
+        self._selection: Selection | None = None
 
     def __iter__(self) -> Self:
         return self
@@ -43,8 +47,41 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         return next(self._groups)
 
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:
-        selection = self._select()
+        selection = self._selection or self._select()
         return _Scan(selection, self._start, self._end).groups() if selection.cohorts else iter(())
+
+    def matrix(self) -> SeriesGroup | None:
+        selection = self._selection = self._select()
+        if len(selection.cohorts) != 1 or not selection.is_intact:
+            return None if selection.cohorts else _NO_SERIES
+        for source, refs in zip(selection.merged.sources, selection.merged.refs, strict=True):
+            if source.has_buffered(refs, self._start):
+                return None
+        return _small_matrix(selection, self._start, self._end)
+
+
+def _small_matrix(selection: Selection, start: int, end: int) -> SeriesGroup | None:
+    """Read the only cohort of a selection, if its column blocks follow each other and hold few, finite floats."""
+    (cohort,) = selection.cohorts
+    all_times: list[Times] = []
+    all_values: list[Values] = []
+    room = SMALL_MATRIX // len(cohort.numbers)
+    for reader in cohort.readers:
+        times, first = reader.window(start, end)
+        if count := len(times):
+            room -= count
+            if room < 0 or reader.has_histograms or (all_times and all_times[-1][-1] >= times[0]):
+                return None
+            all_times.append(times)
+            all_values.append(reader.values(first, first + count))
+    if not all_times:
+        return _NO_SERIES
+    times, values = all_times[0], all_values[0]
+    if len(all_times) > 1:
+        times, values = np.concatenate(all_times), np.concatenate(all_values, axis=1)
+    if np.count_nonzero(np.isfinite(values)) < values.size:
+        return None
+    return SeriesGroup(selection.labels(cohort.numbers), times, values)
 
 
 def _merged_groups(

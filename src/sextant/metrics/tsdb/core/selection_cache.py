@@ -1,6 +1,6 @@
 """Selections: the series that match a selector, joined across heads and blocks, and cached across queries."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_starts
 from sextant.metrics.tsdb.core.cache import GenerationalCache
+from sextant.metrics.tsdb.core.errors import NotCachedError
 from sextant.metrics.tsdb.core.merge import MAX_LABELS, MergedSeriesSet
 from sextant.metrics.tsdb.core.options import DAY
 from sextant.metrics.tsdb.core.series_set import ColumnReader, Locations, PageCache, Source
@@ -67,6 +68,10 @@ class Selection:
         known = self._labels
         return self.merged.labels(numbers) if known is None else [known[number] for number in numbers.tolist()]
 
+    def is_unchanged(self) -> bool:
+        """Whether no series, column or tombstone at all was added since ``is_current`` last looked."""
+        return [source.version for source in self.sources] == self._versions
+
     def is_current(self) -> bool:
         """Whether no matching series, column or tombstone was added since the selection was made."""
         versions = [source.version for source in self.sources]
@@ -106,6 +111,11 @@ def _cohorts(merged: MergedSeriesSet, locations: Sequence[Locations], pages: Pag
     return list(cohorts.values())
 
 
+def _key(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Hashable:
+    # A selection refers to its sources, so their IDs are not reused while it is cached.
+    return (*matchers, *map(id, sources), start // DAY, end // DAY)
+
+
 class SelectionCache:
     """The selections and decoded pages of recent queries. It is bounded and thread-safe."""
 
@@ -119,13 +129,23 @@ class SelectionCache:
 
     def get(self, sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Selection:
         """Return a current selection that covers the time range."""
-        first_day, last_day = start // DAY, end // DAY
-        # A selection refers to its sources, so their IDs are not reused while it is cached.
-        key = (*matchers, *map(id, sources), first_day, last_day)
+        key = _key(sources, matchers, start, end)
         selection = self._selections.get(key)
         if selection is None or not selection.is_current():
-            selection = Selection(sources, matchers, first_day * DAY, (last_day + 1) * DAY - 1, self._pages)
+            selection = Selection(sources, matchers, start // DAY * DAY, (end // DAY + 1) * DAY - 1, self._pages)
             self._selections.put(key, selection, selection.weight)
+        return selection
+
+    def cached(self, sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Selection:
+        """Return the same as ``get``, without searching any index.
+
+        Raises:
+            NotCachedError: that is not possible.
+
+        """
+        selection = self._selections.get(_key(sources, matchers, start, end))
+        if selection is None or not selection.is_unchanged():
+            raise NotCachedError
         return selection
 
     def expire(self, sources: Collection[Source], now: float) -> None:

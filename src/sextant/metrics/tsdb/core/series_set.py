@@ -152,6 +152,10 @@ class Source(Protocol):
         """
         ...
 
+    def has_buffered(self, refs: Refs, start: int) -> bool:
+        """Whether ``buffered`` may find samples of the series from ``start`` on."""
+        ...
+
     def buffered(self, refs: Refs, start: int, end: int) -> BufferedSamples | None:
         """Return the series' samples that are in no column block, without applying tombstones, or None if none is."""
         ...

@@ -228,6 +228,9 @@ class Block:
         places = np.flatnonzero(self._histograms["column"][at] == columns)
         return dict(zip(places.tolist(), self._histograms[at[places]][["offset", "size"]].tolist(), strict=True))
 
+    def has_buffered(self, refs: Refs, start: int) -> bool:  # noqa: ARG002 - the interface of a head
+        return False
+
     def buffered(self, refs: Refs, start: int, end: int) -> None:  # noqa: ARG002 - the interface of a head
         return None
 

@@ -82,6 +82,9 @@ class BlockColumnReader:
 
     def values(self, first: int, last: int) -> Values:
         count = self.panel[2]
+        if len(self.value_pages) == 1 and self.order is None:
+            offset, size, series, rows = self.value_pages[0]
+            return self.decoded.values(offset, size, series, count)[rows, first:last]
         parts = [
             self.decoded.values(offset, size, series, count)[rows, first:last]
             for offset, size, series, rows in self.value_pages

@@ -204,8 +204,11 @@ class Head:
             for number, (start, end) in zip(panels.tolist(), edges, strict=True)
         ]
 
+    def has_buffered(self, refs: Refs, start: int) -> bool:
+        return bool(self.loose.count and np.count_nonzero(self._loose_times.take(refs, mode="clip") >= start))
+
     def buffered(self, refs: Refs, start: int, end: int) -> BufferedSamples | None:
-        if not self.loose.count or not (self._loose_times.take(refs, mode="clip") >= start).any():
+        if not self.has_buffered(refs, start):
             return None
         run = self.loose.of(refs, start, end)
         histograms = list(self.loose.histograms(refs, start, end))
