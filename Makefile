@@ -30,7 +30,7 @@ check: .venv/.stamp node_modules/.stamp ## format, lint, types, layers, budgets,
 
 native: build/native/.stamp ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
-bench: $(if $(NAME),build/native/.stamp,.venv/.stamp) ## measured scenarios, compiled: make bench NAME=store
+bench: $(if $(NAME),build/native/.stamp,.venv/.stamp) $(if $(filter inference%,$(NAME)),.venv/.bench) ## measured scenarios, compiled: make bench NAME=store
 	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME)
 
 docs: .venv/.stamp ## regenerate the reference pages
@@ -48,6 +48,10 @@ node_modules/.stamp: package-lock.json
 	@# Python reads this file in the locale's encoding: a path with letters beyond ASCII becomes a relative one.
 	@for file in .venv/lib/*/site-packages/*sextant*.pth; do \
 	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
+	touch $@
+
+.venv/.bench: .venv/.stamp
+	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[bench]' -c requirements.lock
 	touch $@
 
 build/native/.stamp: .venv/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')

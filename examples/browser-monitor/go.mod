@@ -1,0 +1,3 @@
+module example.com/browser-monitor
+
+go 1.24

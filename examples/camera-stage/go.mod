@@ -1,0 +1,3 @@
+module example.com/camera-stage
+
+go 1.24
