@@ -74,7 +74,7 @@ class ScrapeAppender:
         self._writer.set_metadata(metric, metadata)
 
     def close(self) -> None:
-        self._head = self._expected = None
+        self._head = self._expected = self._panel = None
         self._series = ()
 
     def _write_row(self, batch: Batch, panel: ColumnBlock) -> None:

@@ -39,6 +39,11 @@ class BatchBuilder:
         """Return the series that get a stale marker if the target is removed."""
         return list(dict.fromkeys((*self._ending, *self._left, *self._reports)))
 
+    def release(self) -> None:
+        """Forget the target's series, after its last batch."""
+        self._layout = _Layout((), self._reports)
+        self._exposed = self._ending = self._left = ()
+
     def compare_anew(self) -> None:
         """Make the next staleness check compare label sets by value instead of by identity.
 

@@ -194,6 +194,9 @@ class ScrapeLoop:
         if self.state.last_scrape and time is not None:
             self._is_taken(self._batcher.end(round(time * 1000)), report.Report())
         self._sink.close()
+        # The cancelled task's traceback keeps this loop until a full garbage collection, which is rare under load.
+        self._reader = None
+        self._batcher.release()
 
     def close(self) -> None:
         self._fetcher.close()

@@ -1,9 +1,11 @@
 """What existing Prometheus set-ups rely on: the mixin's self-metrics, snapshots as Prometheus blocks, and warnings."""
 
 import asyncio
+import gc
 import json
 import re
 import subprocess
+import tracemalloc
 
 from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.clock import SystemClock
@@ -169,3 +171,36 @@ async def test_no_query_and_no_rule_runs_until_prometheus_data_is_imported(tmp_p
             starting.cancel()
             await client.http.close()
             await server.stop()
+
+
+async def test_reloads_free_the_scrape_caches_without_the_garbage_collector(serving, tmp_path):
+    page = "".join(f'm{{n="{number}"}} 1\n' for number in range(1000)).encode()
+
+    async def target(_request):
+        return Response(200, [("content-type", "text/plain")], page)
+
+    async def memory_after_reload(limit):
+        job = {"job_name": "a", "scrape_interval": "300ms", "sample_limit": limit, "static_configs": [group]}
+        (tmp_path / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
+        await client.server.reload()
+        reloaded, pool = SystemClock().now(), client.server.scrapes.pools["a"]
+        await until(lambda: pool.active[0].state.last_scrape > reloaded and pool.active[0].state.health == "up")
+        traces = (
+            tracemalloc.take_snapshot()
+            .filter_traces([tracemalloc.Filter(inclusive=True, filename_pattern="*/textparse/*")])
+            .traces
+        )
+        return sum(trace.size for trace in traces)
+
+    exporter = HttpServer(target, [TCPListener("127.0.0.1", 0)])
+    async with running({"exporter": exporter}), serving() as client:
+        group = {"targets": [f"127.0.0.1:{exporter.addresses[0][1]}"]}
+        gc.disable()
+        tracemalloc.start()
+        try:
+            sizes = [await memory_after_reload(limit) for limit in (2000, 2001, 2002)]
+        finally:
+            tracemalloc.stop()
+            gc.enable()
+
+    assert sizes[2] < 1.5 * sizes[0]

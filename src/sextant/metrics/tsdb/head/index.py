@@ -71,7 +71,12 @@ class HeadIndex:
         for names, (places, values) in _by_names(series).items():
             rows = np.array(self.symbols.add(values), np.uint32).reshape(len(places), len(names))
             tables.append((names, np.array(places, np.intp), rows))
-        return self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
+        known = self.count
+        refs, addition = self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
+        if keeps_objects:  # the caller's replace equal ones, such as those of the scrape loop before a reload
+            for place in np.flatnonzero(refs < known).tolist():
+                self._labels[refs[place]] = series[place]
+        return refs, addition
 
     def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
         """Find or create the series that have the references ``refs`` in the index ``other``.
