@@ -15,6 +15,7 @@ EXPECTED = [
     ("*", LONG_REASON),
     # Peers that `make peers` leaves out, because each takes minutes to build or download.
     ("*", "otelcol is not installed"),
+    ("*/test_telemetry_kafka.py", "Apache Kafka is not installed"),
     ("*/test_sdks.py", "telemetrygen is not installed"),
     ("*/test_sdks.py", "the OpenTelemetry SDKs are not installed*"),
     ("*/test_metrics_peers.py", "amtool is not installed"),

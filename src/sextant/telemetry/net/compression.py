@@ -1,11 +1,12 @@
 """Compression of HTTP request bodies, and decompression with a size limit."""
 
 from collections.abc import Callable
+from io import BytesIO
 from typing import Any, Final
 
 import cramjam
 import zstandard
-from isal import isal_zlib
+from isal import igzip, isal_zlib
 
 from sextant.wire import snappy
 from sextant.wire.grpc.compression import DecompressionError, codec
@@ -68,6 +69,23 @@ def _inflate(data: bytes, limit: int) -> bytes:
     return plain
 
 
+def _gunzip(data: bytes, limit: int) -> bytes:
+    """Decompress gzip. Several members, which Go reads and Fluentd writes, take the slower way."""
+    try:
+        return _of_grpc(b"gzip")(data, limit)
+    except DecompressionError as first:
+        try:
+            with igzip.GzipFile(fileobj=BytesIO(data)) as members:
+                plain: bytes = members.read(limit + 1)
+        except (OSError, EOFError, _ISAL.error):
+            raise first from None
+        if not plain:
+            raise
+    if len(plain) > limit:
+        raise OverflowError
+    return plain
+
+
 def _lz4(data: bytes, limit: int) -> bytes:
     try:
         return bytes(cramjam.lz4.decompress(data, max_output_size=limit))
@@ -84,7 +102,7 @@ def _of_grpc(name: bytes) -> Callable[[bytes, int], bytes]:
 
 
 _UNPACKERS: Final[dict[str, Callable[[bytes, int], bytes]]] = {
-    "gzip": _of_grpc(b"gzip"),
+    "gzip": _gunzip,
     "zstd": _of_grpc(b"zstd"),
     "zlib": _inflate,
     "deflate": _inflate,

@@ -55,11 +55,16 @@ def _family(instrument: Instrument, reader: PrometheusReader) -> Iterator[str]:
 def _labels(labels: Labels) -> str:
     if not labels:
         return ""
-    return "{" + ",".join(f'{_name(key)}="{_escaped(value)}"' for key, value in labels) + "}"
+    merged: dict[str, str] = {}
+    for key, value in labels:
+        name = _name(key)
+        merged[name] = f"{merged[name]};{value}" if name in merged else value
+    return "{" + ",".join(f'{name}="{_escaped(value)}"' for name, value in merged.items()) + "}"
 
 
 def _name(key: str) -> str:
-    return "".join(char if char.isalnum() and char.isascii() else "_" for char in key)
+    name = "".join(char if char.isalnum() and char.isascii() else "_" for char in key)
+    return f"key_{name}" if name[:1].isdigit() else name
 
 
 def _escaped(value: str) -> str:

@@ -203,3 +203,24 @@ def test_wrong_configurations() -> None:
 def test_a_namespace_stays_as_it_is(namespace: str) -> None:
     metric = Metric(name="sent", unit="By", sum=Sum(is_monotonic=True))
     assert Names("", namespace).metric(metric) == f"{namespace}_sent_bytes_total"
+
+
+@pytest.mark.parametrize(
+    ("config", "attributes", "resource", "labels"),
+    [
+        ("", {"a_b": "2", "a.b": "1"}, {}, 'a_b="1;2"'),
+        ("translation_strategy: NoUTF8EscapingWithSuffixes", {"a_b": "2", "a.b": "1"}, {}, 'a_b="1;2"'),
+        ("", {"job": "mine"}, {"service.name": "shop"}, 'job="shop"'),
+        ("", {"job": "mine", "__name__": "x"}, {}, 'exported___name__="x",job="mine"'),
+        (
+            "resource_to_telemetry_conversion: {enabled: true}",
+            {},
+            {"service.name": "a", "service_name": "b"},
+            'job="a",service_name="a;b"',
+        ),
+    ],
+)
+async def test_colliding_labels_do_not_cost_the_metric(config, attributes, resource, labels) -> None:
+    async with page(f"without_scope_info: true\n{config}") as served:
+        await served.take(counter(1, attributes=attributes), resource=resource)
+        assert await served.lines() == [f"http_requests_total{{{labels}}} 1"]

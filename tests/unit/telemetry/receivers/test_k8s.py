@@ -136,6 +136,22 @@ allocatable_types_to_report: [cpu, memory]
     }
 
 
+async def test_the_state_of_a_container_and_its_reason(cluster: Cluster) -> None:
+    client, path = cluster.client(), "/api/v1/namespaces/default/pods/shop"
+    pod = await client.call("GET", path)
+    pod["status"]["containerStatuses"][0]["state"] = {"waiting": {"reason": "CrashLoopBackOff"}}
+    await client.call("PUT", f"{path}/status", (), pod)
+    config = "metrics: {k8s.container.status.reason: {enabled: true}, k8s.container.status.state: {enabled: true}}"
+    sink = await received(cluster, "k8s_cluster", Signal.METRICS, config, lambda sink: sink.payloads)
+    found = {
+        point["attributes"][metric["name"]]: point["as_int"]
+        for metric in items(sink.payloads[0])
+        for point in metric.get("sum", {}).get("data_points", ())
+    }
+    assert len(found) == 12
+    assert {name for name, value in found.items() if value} == {"waiting", "CrashLoopBackOff"}
+
+
 async def test_objects_in_intervals(cluster: Cluster) -> None:
     config = "objects: [{name: pods, interval: 100ms, label_selector: '!x'}]"
     sink = await received(cluster, "k8s_objects", Signal.LOGS, config, lambda sink: len(sink.payloads) > 1)

@@ -14,6 +14,7 @@ from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOG
 
 _TYPES: Final = {"gauge": GAUGE, "histogram": HISTOGRAM, "exponential_histogram": HISTOGRAM, "summary": SUMMARY}
 _TYPE_NAMES: Final = {COUNTER: "COUNTER", GAUGE: "GAUGE", HISTOGRAM: "HISTOGRAM", SUMMARY: "SUMMARY"}
+_RESERVED: Final = {"histogram": "le", "exponential_histogram": "le", "summary": "quantile"}
 _MOST_REMEMBERED: Final = 100_000
 
 
@@ -89,17 +90,14 @@ class Families:
         return help_
 
     def _labels(self, one: Series) -> dict[str, str]:
-        parts = [[(self._names.label(key), value) for key, value in one.attributes.items()]]
+        """Return a series' labels. Attributes that collide are merged, and yield to the exporter's own labels."""
+        labels = self._names.labels(one.attributes)
         if not self._config.without_scope_info:
-            parts.append(list(self._names.scope_labels(one.origin.scope, one.origin.schema_url).items()))
-        parts.append(list(identifying_labels(one.origin.resource).items()))
-        parts.append(list(self._config.const_labels.items()))
-        pairs = [pair for part in parts for pair in part]
-        labels = dict(pairs)
-        if len(labels) != len(pairs):
-            raise DuplicateLabelError(
-                f'duplicate label names in constant and variable labels for metric "{self._names.metric(one.metric)}"'
-            )
+            labels |= self._names.scope_labels(one.origin.scope, one.origin.schema_url)
+        labels |= identifying_labels(one.origin.resource) | self._config.const_labels
+        for name in ("__name__", _RESERVED.get(one.metric.WhichOneof("data"), "")):
+            if name in labels:  # Prometheus would reject the whole page
+                labels[f"exported_{name}"] = labels.pop(name)
         return labels
 
     def _add(

@@ -42,8 +42,11 @@ class TextEncoder:
         yield f"# HELP {self._title(shown)} {help_}"
         yield f"# TYPE {self._title(shown)} {kind}"
         for metric in family.metric:
-            pairs = [(pair.name, pair.value) for pair in metric.label]
-            yield from self._metric(name, family.type, metric, pairs)
+            labels: dict[str, str] = {}
+            for pair in metric.label:
+                key = self._label_name(pair.name)  # escaping may make two names equal
+                labels[key] = f"{labels[key]};{pair.value}" if key in labels else pair.value
+            yield from self._metric(name, family.type, metric, list(labels.items()))
 
     def _metric(self, name: str, kind: int, metric: Any, pairs: Pairs) -> Iterator[str]:
         if kind == SUMMARY:

@@ -39,6 +39,7 @@ class RateConverter(Processor):
             for point in points:
                 seconds = (point.time_unix_nano - point.start_time_unix_nano) / 1e9
                 point.as_double = (point.as_int or point.as_double) / seconds if seconds > 0 else 0.0
+            metric.unit = metric.unit and f"{metric.unit}/s"
             metric.gauge.SetInParent()
             metric.gauge.data_points.extend(points)
         await self.next.consume(payload.replaced(message))

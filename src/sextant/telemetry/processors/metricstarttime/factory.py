@@ -58,7 +58,10 @@ class _Series:
 def _subtract(kind: str, point: Any, earlier: Any) -> None:
     """Subtract an earlier point in place. Raises ``DroppedError`` if the series was reset in between."""
     if kind != "summary":
+        extremes = {name: getattr(point, name) for name in ("min", "max") if kind != "sum" and point.HasField(name)}
         (deltas.number if kind == "sum" else getattr(deltas, kind))(point, earlier)
+        for name, value in extremes.items():
+            setattr(point, name, value)
     elif point.count < earlier.count:
         raise deltas.DroppedError(deltas.RESET)
     else:
@@ -108,17 +111,15 @@ class StartTimeAdjuster(Processor):
         return int(self._started_at * 1e9)
 
     def _adjust_all(self, key: bytes, kind: str, data: Any, start: int) -> None:
-        can_reset = kind != "sum" or data.is_monotonic
-
         def is_dropped(point: Any) -> bool:
-            if not start and point.start_time_unix_nano not in {0, point.time_unix_nano}:
+            if point.start_time_unix_nano not in {0, point.time_unix_nano}:
                 return False
             series_key = key + identity(point.attributes)
             if (series := self._series.get(series_key)) is not None:
-                self._continue(series, kind, point, can_reset=can_reset)
+                self._continue(series, kind, point)
                 return False
             point.start_time_unix_nano = start or point.time_unix_nano
-            subtracts = can_reset and self._config.strategy == "subtract_initial_point"
+            subtracts = self._config.strategy == "subtract_initial_point"
             if not point.flags & _UNRECORDED:
                 first = copy(point)
                 self._series[series_key] = _Series(point.start_time_unix_nano, first, first if subtracts else None)
@@ -127,9 +128,9 @@ class StartTimeAdjuster(Processor):
         remove_if(data.data_points, is_dropped)
 
     @staticmethod
-    def _continue(series: _Series, kind: str, point: Any, *, can_reset: bool) -> None:
+    def _continue(series: _Series, kind: str, point: Any) -> None:
         series.is_fresh = True
-        if can_reset and not point.flags & _UNRECORDED:
+        if not point.flags & _UNRECORDED:
             previous, series.previous = series.previous, copy(point)
             try:
                 _subtract(kind, copy(point), previous)

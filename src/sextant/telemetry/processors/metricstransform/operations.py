@@ -1,5 +1,6 @@
 """The operations of ``metrics_transform``, which change the data points of one metric."""
 
+import math
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -61,7 +62,7 @@ def _change_value(operation: Operation, kind: str, point: Any) -> None:
             point.as_int = int(point.as_double)
         return
     if kind == "exponential_histogram":
-        raise EvalError("an exponential histogram cannot be scaled")
+        _scale_buckets(point, factor)
     for number in [point] if is_number else getattr(point, "exemplars", ()):
         if number.HasField("as_int"):
             number.as_int = int(number.as_int * factor)
@@ -69,5 +70,18 @@ def _change_value(operation: Operation, kind: str, point: Any) -> None:
             number.as_double *= factor
     if kind == "histogram":
         point.explicit_bounds[:] = [bound * factor for bound in point.explicit_bounds]
+    if kind.endswith("histogram"):
         for name in filter(point.HasField, ("sum", "min", "max")):
             setattr(point, name, getattr(point, name) * factor)
+
+
+def _scale_buckets(point: Any, factor: float) -> None:
+    """Move each bucket of an exponential histogram to where its middle falls when it is multiplied by ``factor``."""
+    if factor <= 0:
+        raise EvalError("an exponential histogram can be scaled only by a positive factor")
+    middle = (1 + 2 ** (2.0**-point.scale)) / 2
+    shift = math.ceil(math.ldexp(math.log2(middle * factor), point.scale)) - 1
+    for side in (point.positive, point.negative):
+        if side.bucket_counts:
+            side.offset += shift
+    point.zero_threshold *= factor

@@ -1,6 +1,6 @@
 """Configuration of the ``resource_detection`` processor, with a section per detector."""
 
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -45,6 +45,11 @@ _DEFAULT: Final = {
         *("faas.instance", "faas.max_memory", "faas.name", "faas.version"),
     ),
 }
+NOT_IMPLEMENTED: Final = (
+    *("akamai", "consul", "digitalocean", "dynatrace", "ecs", "elastic_beanstalk", "hetzner", "nova", "openshift"),
+    *("oraclecloud", "scaleway", "upcloud", "vultr"),
+)
+"""The Collector's detectors that are accepted with a warning, and find nothing."""
 
 
 class Switch(Config, frozen=True):
@@ -152,9 +157,13 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
     heroku: Detector = Detector()
     lambda_: Detector = msgspec.field(default_factory=Detector, name="lambda")
 
+    @classmethod
+    def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
+        return super().prepared({key: value for key, value in raw.items() if key not in NOT_IMPLEMENTED})
+
     def __post_init__(self) -> None:
         for name in self.detectors:
-            if name not in _DEFAULT and name != "k8snode":
+            if name not in (*_DEFAULT, *NOT_IMPLEMENTED, "k8snode"):
                 raise ValueError(f"invalid detector key: {name} (valid values: [{' '.join(_DEFAULT)}])")
         if self.retry.enabled and not self.timeout and not self.retry.max_elapsed_time:
             raise ValueError(
@@ -170,6 +179,8 @@ class ResourceDetectionConfig(HTTPClientConfig, frozen=True):
             ValueError: the configuration names an attribute that the detector does not have.
 
         """
+        if detector in NOT_IMPLEMENTED:
+            return frozenset()
         section = getattr(self, "lambda_" if detector == "lambda" else detector)
         name = "k8s_api" if detector == "k8snode" else detector
         default = _DEFAULT[name]

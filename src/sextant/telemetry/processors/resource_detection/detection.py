@@ -13,7 +13,7 @@ from sextant.telemetry.cluster import ClusterAccess, KubeconfigError, RestClient
 from sextant.telemetry.component import Settings
 from sextant.telemetry.ottl.values import Value
 from sextant.telemetry.processors.resource_detection import environment, remote_detectors, system
-from sextant.telemetry.processors.resource_detection.config import ResourceDetectionConfig
+from sextant.telemetry.processors.resource_detection.config import NOT_IMPLEMENTED, Remote, ResourceDetectionConfig
 from sextant.telemetry.processors.resource_detection.environment import DetectionError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
@@ -40,6 +40,15 @@ class Detection:
         self._settings = settings
         self._environ = environ
         self._root = root
+        for name in config.detectors:
+            if name in NOT_IMPLEMENTED:
+                settings.logger.warning("the detector %s is not implemented, and finds nothing", name)
+            elif isinstance(getattr(config, name, None), Remote) and not self._endpoint(name):
+                settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
+
+    def _endpoint(self, name: str) -> str:
+        endpoint: str = getattr(self._config, name).endpoint
+        return endpoint or (self._environ.get("DOCKER_HOST", "") if name == "docker" else "")
 
     async def detect(self) -> dict[str, Value]:
         """Run all detectors and return their merged attributes.
@@ -125,11 +134,10 @@ class Detection:
     async def _server(self, name: str) -> dict[str, Value]:
         """Query Docker or a cloud metadata server at the configured endpoint. Without one, no request is sent."""
         config = self._config
-        endpoint: str = getattr(config, name).endpoint
-        if name == "docker":
-            endpoint = endpoint or self._environ.get("DOCKER_HOST", "")
+        if name in NOT_IMPLEMENTED:
+            raise MissingError(f"the detector {name} is not implemented")
+        endpoint = self._endpoint(name)
         if not endpoint:
-            self._settings.logger.warning("the detector %s finds nothing until '%s::endpoint' is set", name, name)
             raise MissingError(f"'{name}::endpoint' is not set")
         calls: dict[str, Callable[[remote_detectors.MetadataRequest], Awaitable[dict[str, Value]]]] = {
             "docker": lambda ask: remote_detectors.docker(ask, config.wanted("docker")),

@@ -20,11 +20,14 @@ class FluentForwardConfig(Config, frozen=True):
     """Configuration of the ``fluent_forward`` receiver: the TCP address to listen on."""
 
     endpoint: str = "localhost:24224"
+    max_connections: int = 100
 
     def __post_init__(self) -> None:
         if self.endpoint.startswith("unix://"):
             raise ValueError("'unix://' endpoints are not supported: use host:port")
         host_and_port(self.endpoint)
+        if self.max_connections < 0:
+            raise ValueError("max_connections must not be negative")
 
 
 class FluentForward:
@@ -34,7 +37,7 @@ class FluentForward:
         self._next = next_[Signal.LOGS]
         self._logger = settings.logger
         self._counters = ReceiverCounters(settings.meter, Signal.LOGS, "tcp", settings.logger)
-        self.tcp = StreamServer(settings, config.endpoint, self._serve)
+        self.tcp = StreamServer(settings, config.endpoint, self._serve, limit=config.max_connections)
 
     async def start(self, host: Host) -> None:
         del host

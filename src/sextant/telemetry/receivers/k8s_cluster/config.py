@@ -20,6 +20,10 @@ CATALOG: Final = catalog(
     k8s.container.memory_request | By | gauge int | | Memory that a container requests
     k8s.container.ready | | gauge int | | 1 if the container is ready, else 0
     k8s.container.restarts | {restart} | gauge int | | How often the container was started again
+    -k8s.container.status.reason | {container} | updown int | k8s.container.status.reason | 1 if the container \
+waits or has ended for this reason, else 0
+    -k8s.container.status.state | {container} | updown int | k8s.container.status.state | 1 if the container is in \
+this state, else 0
     k8s.container.storage_limit | By | gauge int | | Storage that a container may use
     k8s.container.storage_request | By | gauge int | | Storage that a container requests
     k8s.cronjob.active_jobs | {job} | gauge int | | Jobs that run

@@ -14,6 +14,10 @@ from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 Object = Mapping[str, Any]
 
 _PHASES: Final = {"Pending": 1, "Running": 2, "Succeeded": 3, "Failed": 4}
+_CONTAINER_REASONS: Final = (
+    *("ContainerCreating", "CrashLoopBackOff", "CreateContainerConfigError", "ErrImagePull", "ImagePullBackOff"),
+    *("OOMKilled", "Completed", "Error", "ContainerCannotRun"),
+)
 _REASONS: Final = {"Evicted": 1, "NodeAffinity": 2, "NodeLost": 3, "Shutdown": 4, "UnexpectedAdmissionError": 5}
 _CONDITIONS: Final = {"True": 1, "False": 0}
 _RESOURCES: Final = {
@@ -160,6 +164,7 @@ class ClusterMetrics:
         if status is not None:
             self._builder.add("k8s.container.restarts", status.get("restartCount", 0))
             self._builder.add("k8s.container.ready", int(status.get("ready", False)))
+            self._add_state(_part(status, "state"))
             own["container.id"] = plain_id(status)
             reason = _part(_part(status, "lastState"), "terminated").get("reason", "")
             own["k8s.container.status.last_terminated_reason"] = reason
@@ -167,6 +172,14 @@ class ClusterMetrics:
         if image:
             own |= {"container.image.name": image, "container.image.tag": tag or "latest"}
         self._builder.emit(message, now, resource=own)
+
+    def _add_state(self, state: Object) -> None:
+        states, reasons = "k8s.container.status.state", "k8s.container.status.reason"
+        for name in ("running", "waiting", "terminated") if state else ():
+            self._builder.add(states, int(state.get(name) is not None), **{states: name})
+        current = (_part(state, "terminated") or _part(state, "waiting")).get("reason")
+        for name in _CONTAINER_REASONS:
+            self._builder.add(reasons, int(name == current), **{reasons: name})
 
 
 def _units(resource: str, amount: Quantity) -> float:
