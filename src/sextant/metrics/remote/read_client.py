@@ -154,7 +154,7 @@ class MergedStorage:
         answers = asyncio.run_coroutine_threadsafe(self._ask(readers, matchers, start, end), loop)
         local = self._local.select(matchers, start, end)
         others, warnings = answers.result()
-        groups = joined(local, others)
+        groups = joined(local, others) if others else local  # which the engine can read by columns
         return PartialResult(groups, warnings) if warnings else groups
 
     async def _ask(
