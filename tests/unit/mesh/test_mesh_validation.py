@@ -201,7 +201,7 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
                 obj("Gateway", "servers: [{hosts: [a], port: {number: 1, name: a, protocol: HTTP}}]"),
                 obj("EnvoyFilter"),
             ],
-            "IST0167",
+            "IST0162 IST0167",
         ),
         (
             [
@@ -220,12 +220,12 @@ def test_something_strict_stands_in_for_a_policy_that_was_never_valid(kind, spec
                     "configPatches: [{applyTo: CLUSTER, match: {cluster: {name: none}}, patch: {operation: REMOVE}}]",
                 ),
             ],
-            "IST0167",
+            "IST0151 IST0167",
         ),
     ],
 )
 def test_analysis(documents, code):
-    assert {finding.code for _, finding in analyze(world_of(WEB, *documents))} == {code}
+    assert {finding.code for _, finding in analyze(world_of(WEB, *documents))} == set(code.split())
 
 
 def test_status_keeps_other_controllers_entries_and_comes_to_rest():

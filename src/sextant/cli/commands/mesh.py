@@ -186,7 +186,7 @@ def analyze(
     found = [
         (config, one)
         for config, one in analyzers.analyze(world)
-        if all_namespaces or config.namespace in namespaces
+        if all_namespaces or (config.name if config.kind == "Namespace" else config.namespace) in namespaces
         if not any(
             fnmatch.fnmatchcase(f"{one.code}={name}", pattern)
             for pattern in suppress

@@ -5,7 +5,7 @@ The explanation uses the resources actually served to the proxies, including pat
 
 import base64
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlsplit
@@ -14,16 +14,26 @@ import msgspec
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.regex import Regex
-from sextant.mesh.debug.matching import ExplainError, SimulatedRequest, filter_chain, holds, mismatch, virtual_host
-from sextant.mesh.generate.envoy import origin_of
+from sextant.mesh.debug.matching import (
+    ExplainError,
+    SimulatedRequest,
+    filter_chain,
+    holds,
+    inspected,
+    mismatch,
+    received_by,
+    virtual_host,
+)
+from sextant.mesh.generate.envoy import BLACK_HOLE, origin_of
 from sextant.mesh.generate.gateways import target_ports
+from sextant.mesh.generate.tls import ROOT_CERTIFICATE
 from sextant.mesh.generate.virtual_service_routes import REDIRECT_CODES
 from sextant.mesh.generate.virtualhosts import service_domains
-from sextant.mesh.model.config import Config
+from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import applying_to, hierarchy
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.service_registry import services_in
+from sextant.mesh.model.service_registry import canonical_host, services_in, services_named
 from sextant.mesh.model.workloads import ANY_ADDRESS, GATEWAY_NAME, LOOPBACK, ROUTER, Workload, pod_workload
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, Snapshot
@@ -116,16 +126,32 @@ def _probe(world: World, source: Workload, question: RequestToExplain) -> Simula
         ":method": question.method,
         ":scheme": url.scheme,
     }
-    named = (service for service in services_in(world, "") if host in service_domains(world, source.namespace, service))
-    address = next((address for service in named for address in service.addresses if "/" not in address), host)
     probe = SimulatedRequest(
         headers,
         port,
         _claims(headers.get("authorization", "")),
-        address,
-        protocols=("http/1.1",) if url.scheme == "http" else (),
+        _address_of(world, source.namespace, host),
+        protocols=("http/1.1",) if url.scheme != "tcp" else (),
+        is_http=url.scheme != "tcp",
     )
-    return replace(probe, server_name=host, transport="tls") if url.scheme == "https" else probe
+    server_name = re.sub(r":\d+$", "", headers[":authority"].lower())
+    return replace(probe, server_name=server_name, transport="tls") if url.scheme == "https" else probe
+
+
+def _address_of(world: World, namespace: str, host: str) -> str:
+    """Return the address that the cluster's DNS gives for a name, or else the name."""
+    named = (service for service in services_in(world, "") if host in service_domains(world, namespace, service))
+    targets = (
+        target
+        for service in named
+        for target in (
+            services_named(world, canonical_host(world, service.hostname, namespace), namespace)
+            if service.is_alias
+            else [service]
+        )
+    )
+    addresses = [address for service in targets for address in service.addresses if "/" not in address]
+    return addresses[0] if addresses and host not in addresses else host
 
 
 def _claims(authorization: str) -> JSONObject:
@@ -143,6 +169,8 @@ class _Journey:
         self._world = world
         self._served = served
         self._source = source
+        self._is_routed = False
+        """Whether the client's proxy reads the request as HTTP, and so answers 503 if the server hangs up."""
 
     def _note(self, stage: str, decision: str, origin: tuple[str, str] = ("", ""), status: int = 0) -> None:
         self.found.steps.append(Step(stage, f"{decision}: {status}" if status else decision, *origin))
@@ -161,7 +189,8 @@ class _Journey:
             *(f"{host}_{probe.port}" for host in (probe.address, ANY_ADDRESS, LOOPBACK)),
             "virtualOutbound",
         )
-        chain = filter_chain(listener, probe)
+        seen = inspected(listener, probe)
+        chain = filter_chain(listener, seen)
         if chain is None:
             self._note("listener", f"nothing takes this connection on port {probe.port}")
             return
@@ -169,14 +198,35 @@ class _Journey:
         self._note(
             "listener", f"{listener['name']}, as {'HTTP' if 'http_filters' in last else 'TCP'}", origin_of(chain)
         )
-        if not self._is_authorized(self._source, chain, probe):
+        if not self._is_understood(chain, probe):
             return
         if "http_filters" in last:
+            probe = received_by(last, probe)
+        if not self._is_authorized(self._source, chain, replace(probe, server_name=seen.server_name)):
+            return
+        if "http_filters" in last:
+            self._is_routed = True
             self._route(
                 last.get("route_config") or self._first(self._source, ROUTES, last["rds"]["route_config_name"]), probe
             )
         else:
-            self._forward(last, probe)
+            self._forward(last, _decrypted(probe) if "transport_socket" in chain else probe)
+
+    def _is_understood(
+        self, chain: JSONMapping, probe: SimulatedRequest, inner: SimulatedRequest | None = None
+    ) -> bool:
+        """Whether a filter chain can read a connection. ``inner`` is what the mesh's mutual TLS carries, if used."""
+        context = chain.get("transport_socket", {}).get("typed_config")
+        if context and (probe.transport != "tls" or (inner is None and _demands_mesh_identity(context))):
+            self._note("protocol", "the TLS handshake fails", origin_of(chain), 503)
+            return False
+        content = (inner or _decrypted(probe)) if context else probe
+        if "http_filters" in chain["filters"][-1]["typed_config"] and (
+            content.transport == "tls" or not content.is_http
+        ):
+            self._note("protocol", "the port takes only HTTP", origin_of(chain), 503 if self._is_routed else 400)
+            return False
+        return True
 
     def _route(self, table: JSONMapping, probe: SimulatedRequest) -> None:
         host = virtual_host(table, probe) or {}
@@ -223,7 +273,7 @@ class _Journey:
                 self._note("timeout", action["timeout"], origin)
             for mirror in action.get("request_mirror_policies", ()):
                 self._note("mirror", mirror["cluster"], origin)
-            self._forward(action, replace(probe, headers=changed, transport="raw_buffer", protocols=("http/1.1",)))
+            self._forward(action, replace(_decrypted(probe), headers=changed))
 
     def _forward(self, action: JSONMapping, probe: SimulatedRequest) -> None:
         targets = action.get("weighted_clusters", {}).get("clusters") or [
@@ -245,6 +295,8 @@ class _Journey:
     def _connect(self, cluster: JSONMapping, probe: SimulatedRequest) -> None:
         if cluster.get("type") == "ORIGINAL_DST":
             self._note("endpoints", "the address that the application asked for")
+            port = cluster.get("original_dst_lb_config", {}).get("upstream_port_override", probe.port)
+            self._deliver(_tls_context(cluster), replace(probe, port=port))
             return
         assignment = cluster.get("load_assignment") or self._first(self._source, ENDPOINTS, cluster["name"])
         endpoints = [
@@ -257,47 +309,47 @@ class _Journey:
             self._note("endpoints", "not known without a cluster")
             return
         if not endpoints:
-            self._note("endpoints", "none is ready (UH)", status=503)
+            is_blocked = cluster["name"] == BLACK_HOLE
+            self._note("endpoints", "the destination is blocked" if is_blocked else "none is ready (UH)", status=503)
             return
-        matched = (
-            cluster["transport_socket_matches"][0]
-            if "transport_socket_matches" in cluster and "metadata" in endpoints[0]
-            else cluster
-        )
-        context = matched.get("transport_socket", {}).get("typed_config", {})
-        alpn = context.get("common_tls_context", {}).get("alpn_protocols", ())
+        is_mutual = "envoy.transport_socket_match" in endpoints[0].get("metadata", {}).get("filter_metadata", {})
+        context = _tls_context(cluster.get("transport_socket_matches", [cluster])[0 if is_mutual else -1])
         sockets = [endpoint["endpoint"]["address"].get("socket_address", {}) for endpoint in endpoints]
         listed = ", ".join(
             f"{socket.get('address', 'unix')}:{socket.get('port_value', '')}" for socket in sockets[:3]
         ) + (f" and {len(sockets) - 3} more" if sockets[3:] else "")
         self._note(
-            "endpoints", f"{listed} by {'mutual TLS' if 'istio' in alpn else 'TLS' if context else 'plain text'}"
+            "endpoints",
+            f"{listed} by {'mutual TLS' if 'istio' in _alpn(context) else 'TLS' if context else 'plain text'}",
         )
-        probe = replace(probe, address=sockets[0].get("address", ""), port=sockets[0].get("port_value", 0))
+        self._deliver(
+            context, replace(probe, address=sockets[0].get("address", ""), port=sockets[0].get("port_value", 0))
+        )
+
+    def _deliver(self, context: JSONMapping, probe: SimulatedRequest) -> None:
+        """Follow a connection, with the upstream TLS settings ``context``, into the proxy at its address, if any."""
+        outer, alpn, inner = replace(probe, remote_address=""), _alpn(context), None
         if context:
-            principal = (
-                self._world.settings.spiffe_id(self._source.namespace, self._source.service_account)
-                if "istio" in alpn
-                else ""
-            )
-            probe = replace(
-                probe,
-                transport="tls",
-                protocols=alpn if probe.protocols else alpn[-1:],
-                server_name=context.get("sni", ""),
-                principal=principal,
-            )
+            protocols = alpn if self._is_routed else alpn[-1:]
+            outer = replace(outer, transport="tls", protocols=protocols, server_name=context.get("sni", ""))
+        if "istio" in alpn:
+            identity = self._world.settings.spiffe_id(self._source.namespace, self._source.service_account)
+            outer, inner = replace(outer, principal=identity), probe
         for pod in [
             pod for pod in self._world.all("Pod") if pod.spec["address"] == probe.address and pod.spec["hasProxy"]
         ][:1]:
-            self._receive(pod, probe)
+            self._receive(pod, outer, inner)
 
-    def _receive(self, pod: Config, probe: SimulatedRequest) -> None:
+    def _receive(self, pod: Config, probe: SimulatedRequest, inner: SimulatedRequest | None) -> None:
         server = pod_workload(self._world, pod)
         if server.type == ROUTER:
             self._note("server", f"the gateway {pod.name}.{pod.namespace}, which routes it anew")
             return
-        chain = filter_chain(self._first(server, LISTENER, f"{ANY_ADDRESS}_{probe.port}", "virtualInbound"), probe)
+        listener = self._first(server, LISTENER, f"{ANY_ADDRESS}_{probe.port}")
+        if listener.get("traffic_direction") != "INBOUND":
+            listener = self._first(server, LISTENER, "virtualInbound")
+        seen = inspected(listener, probe)
+        chain = filter_chain(listener, seen)
         origin = next(
             ((policy.origin, "spec") for policy in reversed(hierarchy(self._world, "PeerAuthentication", server))),
             ("", ""),
@@ -305,22 +357,24 @@ class _Journey:
         self._note(
             "server", f"{pod.name} {'takes' if chain else 'refuses'} the connection", origin, 0 if chain else 503
         )
-        if chain:
-            self._is_authorized(server, chain, probe)
+        if not chain or not self._is_understood(chain, probe, inner):
+            return
+        last = chain["filters"][-1]["typed_config"]
+        seen = seen if "transport_socket" in chain else replace(seen, principal="")
+        if "http_filters" in last:
+            self._is_authorized(server, chain, received_by(last, seen))
+        elif not self._is_authorized(server, chain, seen) and self._is_routed:
+            self._note("answer", "the server's proxy has closed the connection (UC)", status=503)
 
     def _is_authorized(self, proxy: Workload, chain: JSONMapping, probe: SimulatedRequest) -> bool:
         seen = replace(probe, claims={})
         for http_filter in (*chain["filters"], *chain["filters"][-1]["typed_config"].get("http_filters", ())):
             config = http_filter.get("typed_config", {})
-            if http_filter["name"].endswith(".jwt_authn") and probe.claims:
-                is_known = any(
-                    provider.get("issuer") in (None, probe.claims.get("iss"))
-                    for provider in config["providers"].values()
-                )
-                self._note(
-                    "token", "taken to be valid" if is_known else "unknown issuer", status=0 if is_known else 401
-                )
-                if not is_known:
+            if http_filter["name"].endswith(".jwt_authn"):
+                decision, status = _token_verdict(config, probe.claims)
+                if decision:
+                    self._note("token", decision, status=status)
+                if status:
                     return False
                 seen = probe
             elif http_filter["name"].endswith(".rbac") and not self._passes(proxy, config, seen):
@@ -349,6 +403,38 @@ class _Journey:
             )
             self._note("policy", "no rule allows it", (", ".join(asked), "spec.rules"), 403)
         return bool(action != ("DENY" if rule else "ALLOW"))
+
+
+def _tls_context(holder: JSONMapping) -> JSONMapping:
+    """Return the TLS settings of a cluster or of one of its transport socket matches; empty for plain text."""
+    config: JSONMapping = holder.get("transport_socket", {}).get("typed_config", {})
+    return _tls_context(config) if "transport_socket" in config else config if "common_tls_context" in config else {}
+
+
+def _alpn(context: JSONMapping) -> Sequence[str]:
+    return tuple(context.get("common_tls_context", {}).get("alpn_protocols", ()))
+
+
+def _demands_mesh_identity(context: JSONMapping) -> bool:
+    return any(name == "name" and value == ROOT_CERTIFICATE for _, name, value in walk(context))
+
+
+def _decrypted(probe: SimulatedRequest) -> SimulatedRequest:
+    return replace(probe, transport="raw_buffer", server_name="", protocols=("http/1.1",) if probe.is_http else ())
+
+
+def _token_verdict(config: JSONMapping, claims: JSONMapping) -> tuple[str, int]:
+    """Return what the JWT filter makes of a token with these claims, and the status if it rejects the request."""
+    if not claims:
+        is_required = any("requires_all" in rule.get("requires", {}) for rule in config.get("rules", ()))
+        return ("a token is required", 401) if is_required else ("", 0)
+    issuers = [one for one in config["providers"].values() if one.get("issuer") in (None, claims.get("iss"))]
+    if not issuers:
+        return "unknown issuer", 401
+    audiences = claims["aud"] if isinstance(claims.get("aud"), list) else [claims.get("aud")]
+    if all("audiences" in one and not any(name in audiences for name in one["audiences"]) for one in issuers):
+        return "not for this audience", 403
+    return "taken to be valid", 0
 
 
 def _matching_rule(rules: JSONMapping, probe: SimulatedRequest) -> tuple[str, str] | None:

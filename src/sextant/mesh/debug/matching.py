@@ -1,7 +1,8 @@
 """Envoy's matchers, evaluated for one request."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
@@ -31,6 +32,10 @@ class SimulatedRequest:
     server_name: str = ""
     transport: str = "raw_buffer"
     protocols: Sequence[str] = ()
+    is_http: bool = True
+    """Whether the connection carries HTTP, inside TLS or not."""
+    remote_address: str = ""
+    """The client's address according to ``X-Forwarded-For``, where that header is trusted."""
 
     @property
     def path(self) -> str:
@@ -126,6 +131,58 @@ def virtual_host(table: JSONMapping, probe: SimulatedRequest) -> JSONMapping | N
     return found[max(found)] if found else None
 
 
+def inspected(listener: JSONMapping, probe: SimulatedRequest) -> SimulatedRequest:
+    """Return a connection as a listener sees it: what none of its listener filters looks for stays unknown."""
+    active = {
+        one["name"].rpartition(".")[2]
+        for one in listener.get("listener_filters", ())
+        if not _is_disabled(one.get("filter_disabled", {}), probe.port)
+    }
+    if ("tls_inspector" if probe.transport == "tls" else "http_inspector") in active:
+        return probe
+    return replace(probe, transport="raw_buffer", server_name="", protocols=())
+
+
+def _is_disabled(predicate: JSONMapping, port: int) -> bool:
+    if ports := predicate.get("destination_port_range"):
+        return bool(ports.get("start", 0) <= port < ports["end"])
+    return any(_is_disabled(rule, port) for rule in predicate.get("or_match", {}).get("rules", ()))
+
+
+def received_by(manager: JSONMapping, probe: SimulatedRequest) -> SimulatedRequest:
+    """Return a request after an HTTP connection manager has normalized its path and determined its remote address."""
+    path = probe.path
+    if manager.get("path_with_escaped_slashes_action") == "UNESCAPE_AND_FORWARD":
+        path = re.sub(r"%2[fF]", "/", re.sub(r"%5[cC]", r"\\", path))
+    if manager.get("normalize_path"):
+        path = _without_dot_segments(re.sub(r"%[0-9a-fA-F]{2}", _unescaped, path).replace("\\", "/"))
+    if manager.get("merge_slashes"):
+        path = re.sub(r"/+", "/", path)
+    forwarded = [text.strip() for text in probe.headers.get("x-forwarded-for", "").split(",") if text.strip()]
+    hops = manager.get("xff_num_trusted_hops", 0) + (not manager.get("use_remote_address"))
+    headers = {**probe.headers, ":path": path + probe.headers[":path"][len(probe.path) :]}
+    if manager.get("use_remote_address") and probe.source_address:
+        headers["x-forwarded-for"] = ",".join((*forwarded, probe.source_address))
+    return replace(probe, headers=headers, remote_address=forwarded[-hops] if 0 < hops <= len(forwarded) else "")
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    """Decode a percent-encoded character if RFC 3986 calls it unreserved."""
+    character = chr(int(escape[0][1:], 16))
+    return character if re.fullmatch(r"[\w.~-]", character, re.ASCII) else escape[0]
+
+
+def _without_dot_segments(path: str) -> str:
+    kept: list[str] = []
+    segments = path.split("/")[1:]
+    for segment in segments:
+        if segment == "..":
+            del kept[-1:]
+        elif segment != ".":
+            kept.append(segment)
+    return "/" + "/".join([*kept, ""] if segments[-1:] in (["."], [".."]) else kept)
+
+
 def filter_chain(listener: JSONMapping, probe: SimulatedRequest) -> JSONMapping | None:
     """Return the listener's filter chain that Envoy would select for the simulated request ``probe``, or None.
 
@@ -185,6 +242,8 @@ def holds(term: JSONMapping, probe: SimulatedRequest) -> bool:
             return _is_text(value, probe.server_name)
         case "destination_port":
             return bool(value == probe.port)
-        case "destination_ip" | "direct_remote_ip" | "remote_ip":
+        case "remote_ip":
+            return _is_within(value, probe.remote_address or probe.source_address)
+        case "destination_ip" | "direct_remote_ip":
             return _is_within(value, probe.address if kind == "destination_ip" else probe.source_address)
     raise ExplainError(f"the RBAC matcher {kind} cannot be evaluated")

@@ -69,6 +69,7 @@ def _is_for(world: World, proxy: Workload, wanted: JSONMapping) -> bool:
         "CLUSTER_ID": "Kubernetes",
         "ISTIO_VERSION": ISTIO_VERSION,
         "MESH_ID": world.settings.trust_domain,
+        "WORKLOAD_NAME": proxy.owner,
         **dict(proxy.metadata_items),
         "NAMESPACE": proxy.namespace,
         "SERVICE_ACCOUNT": proxy.service_account,
@@ -169,6 +170,8 @@ def is_addition(patch: JSONMapping) -> bool:
 
 def _concerns(patch: JSONMapping, type_url: str) -> bool:
     level = patch["applyTo"]
+    if level == "ROUTE_CONFIGURATION" and _operation(patch) in ("ADD", "REMOVE"):
+        return False  # as in Istio: the listeners decide which route configurations exist
     types = (ROUTES, LISTENER) if level in _OF_ROUTES else (_WHOLE.get(level, LISTENER),)
     return type_url in types and type_url in _PLACES and not is_addition(patch)
 

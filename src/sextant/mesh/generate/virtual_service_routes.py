@@ -200,6 +200,13 @@ def http_routes(context: RouteContext, config: Config) -> list[Route]:
     return routes
 
 
+def routed_claims(config: Config) -> list[str]:
+    """Return the header names by which a VirtualService matches JWT claims."""
+    matches = (match for rule in config.spec.get("http", ()) for match in rule.get("match", ()))
+    names = (name for match in matches for key in ("headers", "withoutHeaders") for name in match.get(key, ()))
+    return [name for name in names if name.startswith(_CLAIM)]
+
+
 def takes_everything(route: Route) -> bool:
     return {key: one for key, one in route["match"].items() if key != "case_sensitive"} in (EVERY_PATH, regex(".*"))
 

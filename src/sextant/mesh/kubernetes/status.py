@@ -29,8 +29,8 @@ def wanted_status(world: World, config: Config, old: JSONMapping, refusal: str, 
         return _merged(old, status_of(world, config, invalid or refusal) or {}, now)
     found = [Finding("SchemaValidationError", invalid)] if invalid else findings(world, config)
     conditions = [condition(config, "Programmed", Problem("RefusedByProxy", refusal))] if refusal else []
-    if found:
-        problem = Problem(found[0].name, "; ".join(finding.message for finding in found))
+    if faults := [finding for finding in found if finding.level != "Info"]:
+        problem = Problem(faults[0].name, "; ".join(finding.message for finding in faults))
         conditions.append(condition(config, "Accepted" if invalid else "Analyzed", problem))
     messages = [
         {"type": {"code": finding.code, "name": finding.name}, "level": finding.level.upper()} for finding in found

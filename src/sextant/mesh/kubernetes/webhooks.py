@@ -25,6 +25,7 @@ from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import configs_of
 from sextant.mesh.validation.checks import problems
+from sextant.mesh.validation.unsupported import warnings
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import not_found, text_page
 
@@ -87,12 +88,11 @@ def _injection(world: World, installation: InjectionConfig, asked: JSONMapping) 
 def _validation(asked: JSONMapping) -> JSONObject:
     """Validate an admission request. An object that is already invalid may still have its finalizers removed."""
     new, old = asked.get("object") or {}, asked.get("oldObject")
-    found = (
-        []
-        if old and old.get("spec") == new.get("spec")
-        else [reason for problem in configs_of([new]) for reason in problems(problem)]
-    )
-    return _denial(f"configuration is invalid: {'; '.join(found[:20])}") if found else {"allowed": True}
+    configs = [] if old and old.get("spec") == new.get("spec") else list(configs_of([new]))
+    if found := [reason for config in configs for reason in problems(config)]:
+        return _denial(f"configuration is invalid: {'; '.join(found[:20])}")
+    idle = [warning for config in configs if config.kind in ISTIO_KINDS for warning in warnings(config)]
+    return {"allowed": True, "warnings": idle[:20]} if idle else {"allowed": True}
 
 
 async def register(client: RestClient, namespace: str, url: str, roots: str) -> None:

@@ -96,6 +96,9 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
                 "ports": {port["name"]: port["containerPort"] for port in ports if "name" in port},
                 "hasProxy": any(container.get("name") == PROXY_CONTAINER for container in containers),
                 "proxyMetadata": _proxy_metadata(containers),
+                "hostNetwork": bool(spec.get("hostNetwork")),
+                "awaitsInjection": any(container.get("image") == "auto" for container in containers),
+                "users": _users(spec),
                 "address": status.get("podIP", ""),
                 "isReady": any(
                     (condition["type"], condition["status"]) == ("Ready", "True")
@@ -121,6 +124,13 @@ def _content(kind: str, document: JSONMapping) -> JSONObject:
         case "Node":
             return {}
     return dict(spec)
+
+
+def _users(pod: JSONMapping) -> list[int]:
+    """Return the user IDs that a pod's spec gives to containers other than the proxy."""
+    own = (container for container in pod.get("containers", ()) if container.get("name") != PROXY_CONTAINER)
+    contexts = ((pod.get("securityContext") or {}) | (container.get("securityContext") or {}) for container in own)
+    return [context["runAsUser"] for context in contexts if "runAsUser" in context]
 
 
 def _proxy_metadata(containers: Sequence[JSONMapping]) -> dict[str, str]:

@@ -18,16 +18,23 @@ from sextant.foundation.regex import Regex
 from sextant.mesh.generate.authz import policies
 from sextant.mesh.generate.envoy import seconds
 from sextant.mesh.generate.envoyfilters import MESSAGES
-from sextant.mesh.generate.virtual_service_routes import GRPC_CODES, REDIRECT_CODES, RouteContext, http_routes
+from sextant.mesh.generate.virtual_service_routes import (
+    GRPC_CODES,
+    REDIRECT_CODES,
+    RouteContext,
+    http_routes,
+    routed_claims,
+)
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
-from sextant.mesh.model.kinds import CUSTOM_KINDS, ISTIO_KINDS
+from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_API, ISTIO_KINDS
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import PROTOCOLS
 from sextant.mesh.model.sidecar_scope import MAX_EXPANDED_BYTES, MESH_GATEWAY, expanded_bytes
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.validation.fail_closed import stand_in
 from sextant.mesh.validation.schemas import broken_rules, fields_of, schema_of, unknown_fields
+from sextant.mesh.validation.unsupported import refusals
 from sextant.mesh.xds.documents import message
 
 MAX_BYTES: Final = 1 << 20
@@ -58,7 +65,7 @@ _LIMITS: Final = {
     **dict.fromkeys(("value", "percent", "mirrorPercent", "maxEjectionPercent", "minHealthPercent"), (0, 100)),
 }
 _KEY_MEMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("crv", "x"), "oct": ("k",)}
-_TARGET_KINDS: Final = ("Gateway", "GatewayClass", "Service", "ServiceEntry")
+_TARGET_KINDS: Final = ("Gateway", "GatewayClass")
 _MAX_MAGLEV: Final = 5_000_011
 
 
@@ -73,6 +80,8 @@ def problems(config: Config) -> list[str]:
     if config.kind not in CUSTOM_KINDS:
         return []
     if found := _malformations(config):
+        return found
+    if found := list(refusals(config)):
         return found
     for path, name, value in fields_of(config):
         found += _failure(path, _check_value, name, value)
@@ -167,6 +176,9 @@ def _check_istio_value(name: str, value: Any) -> None:
             _require(re.fullmatch(r"[*.~]|[a-z0-9-]{1,63}", value), f"{value!r} is not *, ., ~ or a namespace")
         case ("targetRef" | "targetRefs", {"kind": kind}):
             _require(kind in _TARGET_KINDS, f"the kind {kind} is not one of {', '.join(_TARGET_KINDS)}")
+            _require(value.get("group") in (None, "", GATEWAY_API), f"the group must be {GATEWAY_API}")
+        case "proxyVersion", str() if value:
+            _check_regex(value)
         case "expression", str() if value:
             parse(value)
         case "allowOrigins", dict():
@@ -232,6 +244,8 @@ def _virtual_service(config: Config) -> Iterator[str]:
         found.append(
             f"spec.http: {size} bytes for all hosts and matches are more than the {MAX_EXPANDED_BYTES} allowed"
         )
+    if hosts and set(spec.get("gateways") or [MESH_GATEWAY]) == {MESH_GATEWAY} and routed_claims(config):
+        found.append("spec.http: routing by JWT claims is supported only for gateways, as sidecars do not read tokens")
     if not rules:
         found.append("spec: http, tcp or tls must be provided in virtual service")
     yield from found or _failure(

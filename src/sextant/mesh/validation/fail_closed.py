@@ -1,13 +1,17 @@
-"""Fail-closed defaults, which replace an invalid security policy that has no earlier valid version."""
+"""Fail-closed defaults, which replace an invalid object that restricts traffic and has no earlier valid version."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.authn import NOBODYS_KEY
+from sextant.mesh.model.config import walk
 
 _SCOPE: Final = ("selector", "targetRef", "targetRefs")
 _KEY_SOURCES: Final = ("jwks", "jwksUri", "jwks_uri")
+_SIDECAR_FIELDS: Final = frozenset(
+    {"egress", "inboundConnectionPool", "ingress", "outboundTrafficPolicy", "workloadSelector"}
+)
 _MAX_RULES: Final = 512
 IsValid = Callable[[JSONMapping], bool]
 
@@ -18,6 +22,10 @@ def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | No
     ``is_valid`` tests whether a candidate spec is valid. The result applies to the selected workloads, or to the whole
     namespace if the selector is invalid.
     """
+    if kind == "Sidecar":
+        return _sidecar(spec, is_valid)
+    if kind == "DestinationRule":
+        return _destination_rule(spec, is_valid)
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
     scope = {key: spec[key] for key in _SCOPE if key in spec}
@@ -58,6 +66,35 @@ def _request_authentication(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
             )
         )
     return {"jwtRules": rules if is_valid({"jwtRules": rules}) else [nobody]}
+
+
+def _valid_fields(spec: JSONMapping, keys: Iterable[str], is_valid: IsValid) -> JSONObject:
+    return {key: spec[key] for key in keys if key in spec and is_valid({key: spec[key]})}
+
+
+def _sidecar(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
+    """Return a fail-closed Sidecar: invalid egress listeners import nothing, an invalid policy is REGISTRY_ONLY."""
+    kept = _valid_fields(spec, ("workloadSelector", "ingress", "outboundTrafficPolicy"), is_valid)
+    closed: JSONObject = {}
+    # an unknown field may be a misspelling of the policy
+    if "outboundTrafficPolicy" in spec or not spec.keys() <= _SIDECAR_FIELDS:
+        closed["outboundTrafficPolicy"] = {"mode": "REGISTRY_ONLY"}
+    listeners = [listener for listener in _rules(spec, "egress") if is_valid({"egress": [listener]})]
+    if spec.get("egress") or not spec.keys() <= _SIDECAR_FIELDS:
+        closed["egress"] = listeners or [{"hosts": ["~/*"]}]
+    return closed | kept
+
+
+def _destination_rule(spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
+    """Return a rule that keeps plain text from a host that an invalid DestinationRule asks TLS for, or else None.
+
+    It demands the mesh's mutual TLS, which a server outside the mesh cannot complete.
+    """
+    modes = (value.get("mode") for _, name, value in walk(spec) if name == "tls" and isinstance(value, Mapping))
+    closed = {"host": spec.get("host"), "trafficPolicy": {"tls": {"mode": "ISTIO_MUTUAL"}}}
+    if all(mode in (None, "DISABLE") for mode in modes) or not is_valid(closed):
+        return None
+    return closed | _valid_fields(spec, ("exportTo", "workloadSelector"), lambda field: is_valid(closed | dict(field)))
 
 
 _STRICT: Final[dict[str, Callable[[JSONMapping, IsValid], JSONObject]]] = {

@@ -1,0 +1,71 @@
+"""The fields of the served kinds that the generator does not honour.
+
+A field that would narrow what an object matches is refused, since the object would otherwise reach further than its
+author meant. The others only tune a proxy or loosen a check; they are accepted with a warning.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+from sextant.mesh.model.config import Config
+from sextant.mesh.model.settings import CIPHER_SUITE
+from sextant.mesh.model.workloads import INSTANCE_METADATA
+from sextant.mesh.validation.schemas import fields_of
+
+REFUSED: Final = {
+    "EnvoyFilter": ("transportSocket", "waypoint"),
+    "VirtualService": ("exponentialDelay", "http2Error", "sourceSubnet"),
+}
+"""Field names by kind."""
+WITHOUT_EFFECT: Final = {
+    "BackendTLSPolicy": ("options",),
+    "DestinationRule": (
+        *("backendUtilization", "budgetInterval", "failurePercentageThreshold", "http2KeepAlive"),
+        *("outlierDetectionHttpErrorCodes", "zoneAwareLbSetting"),
+    ),
+    "EnvoyFilter": ("listener.portName",),
+    "Gateway": ("defaultEndpoint", "insecureSkipVerify", "targetPort", "tlsCertificates.caCertificates"),
+    "ProxyConfig": ("image",),
+    "RequestAuthentication": ("timeout",),
+    "ServiceEntry": ("network",),
+    "Sidecar": (
+        *("http2KeepAlive", "httpsRedirect", "insecureSkipVerify", "targetPort", "tlsCertificates.caCertificates"),
+        "h2UpgradePolicy",
+    ),
+    "Telemetry": ("reportingInterval", "disableContextPropagation", "enableIstioTags", "useRequestIdForTraceSampling"),
+    "WorkloadEntry": ("network",),
+}
+"""Field names by kind. ``PARENT.NAME`` stands for the field in that parent only."""
+_CLIENT_CHECKS: Final = frozenset({"subjectAltNames", "verifyCertificateHash", "verifyCertificateSpki"})
+_TLS_OPTIONS: Final = ("gateway.istio.io/tls-terminate-mode", "gateway.istio.io/tls-cipher-suites")
+_WAYPOINT_TARGETS: Final = ("Service", "ServiceEntry")
+
+
+def refusals(config: Config) -> Iterator[str]:
+    """Yield ``PATH: REASON`` for each field of a schema-valid object that makes it unusable here."""
+    for path, name, value in fields_of(config):
+        if name in REFUSED.get(config.kind, ()) or (config.kind, name, value) == ("EnvoyFilter", "context", "WAYPOINT"):
+            yield f"{path}: not supported"
+        elif name.startswith("targetRef") and config.kind != "BackendTLSPolicy" and value["kind"] in _WAYPOINT_TARGETS:
+            yield f"{path}: a {value['kind']} as target needs a waypoint, which is not supported; use a selector"
+        elif (config.kind, name) == ("EnvoyFilter", "metadata"):
+            keys = sorted(value.keys() & INSTANCE_METADATA)
+            yield from (f"{path}[{key}]: not supported, as replicas share their configuration" for key in keys)
+
+
+def warnings(config: Config) -> list[str]:
+    """Return a message for each field of a schema-valid object that has no effect."""
+    paths = (found for field in fields_of(config) for found in _idle(config.kind, *field))
+    return [f"{path} is not supported and has no effect" for path in paths]
+
+
+def _idle(kind: str, path: str, name: str, value: Any) -> Iterator[str]:
+    names, qualified = WITHOUT_EFFECT.get(kind, ()), re.sub(r"\[\d+]", "", path).split(".")[-2:]
+    is_listed = name in names or ".".join(qualified) in names
+    if is_listed or (name == "cipherSuites" and not CIPHER_SUITE.fullmatch(value)):
+        yield path
+    elif name == "options":
+        yield from (f"{path}[{key}]" for key in value if key not in _TLS_OPTIONS)
+    elif name == "tls" and kind in ("Gateway", "Sidecar") and "MUTUAL" not in value.get("mode", ""):
+        yield from (f"{path}.{key} without a mutual mode" for key in sorted(value.keys() & _CLIENT_CHECKS))
