@@ -89,7 +89,8 @@ class CapturedMesh(LocalMesh):
         namespace, host = PODS[pod]
         meta = {"namespace": namespace, "labels": {"app": pod, "security.istio.io/tlsMode": "istio"}}
         proxy = {"name": "istio-proxy", "env": [{"name": "ISTIO_META_ROLE", "value": pod}]}
-        self._add("Pod", pod, meta, spec={"serviceAccountName": pod, "containers": [proxy]}, status={"podIP": host})
+        spec = {"serviceAccountName": pod, "nodeName": f"node-of-{pod}", "containers": [proxy]}
+        self._add("Pod", pod, meta, spec=spec, status={"podIP": host})
         self._tokens.known[pod] = Identity(namespace, pod, pod)
         node = {"id": f"sidecar~{host}~{pod}.{namespace}~{namespace}.svc.cluster.local", "cluster": pod}
         admin = address(f"unix://{self._directory / pod}", 0)

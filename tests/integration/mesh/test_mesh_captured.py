@@ -100,6 +100,18 @@ async def test_a_consumers_route_reaches_a_host_of_another_namespace_that_its_si
     assert [(await mesh.request(CLUSTER_IP, WEB, source=pod)).server for pod in PODS] == ["two", "app"]
 
 
+async def test_a_connected_proxy_fails_over_by_node_once_a_rule_asks_for_it(mesh):
+    ports = [{"name": "http", "port": mesh.ports["http"]}]
+    nodes = {ONE: "node-of-client", TWO: "node-of-web", THREE: "another"}
+    piece = obj("EndpointSlice", labels={"kubernetes.io/service-name": "near"})
+    piece |= {"ports": ports, "endpoints": [{"addresses": [host], "nodeName": node} for host, node in nodes.items()]}
+    failover = "outlierDetection: {}, loadBalancer: {localityLbSetting: {failoverPriority: [kubernetes.io/hostname]}}"
+    rule = obj("DestinationRule", f"host: near, trafficPolicy: {{{failover}}}")
+    await mesh.apply(obj("Service", f"ports: {json.dumps(ports)}", "near"), piece, rule)
+    for pod, server in (("client", "one"), ("web", "two")):
+        assert {(await mesh.request(THREE, "near.default", source=pod)).server for _ in range(10)} == {server}
+
+
 def envoy_filter(*patches, name="istio-system/it"):
     return obj("EnvoyFilter", f"configPatches: [{', '.join(f'{{{patch}}}' for patch in patches)}]", name)
 
@@ -186,7 +198,6 @@ async def test_a_policy_selects_by_the_canonical_labels_that_injection_adds(mesh
 SOURCES = {
     "principals": ["cluster.local/ns/default/sa/client", "*/sa/web", "cluster.local/ns/shop/*", "*"],
     "namespaces": ["default", "sh*", "other"],
-    "serviceAccounts": ["default/client", "web"],
     "requestPrincipals": ["*", "https://login.test/buyer", "https://login.test/*", "*/seller"],
     "ipBlocks": ["127.0.0.0/8", "192.0.2.0/24"],
     "remoteIpBlocks": ["127.0.0.0/8", "192.0.2.0/24"],
@@ -223,8 +234,11 @@ def random_fields(rng, choices):
 
 def random_rule(rng, mesh):
     key = rng.choice(list(CONDITIONS))
+    sources = rng.choice(
+        (SOURCES, SOURCES, {"serviceAccounts": ["default/client", "web"], "ipBlocks": SOURCES["ipBlocks"]})
+    )
     parts = {
-        "from": [{"source": random_fields(rng, SOURCES)} for _ in range(rng.randint(1, 2))],
+        "from": [{"source": random_fields(rng, sources)} for _ in range(rng.randint(1, 2))],
         "to": [{"operation": random_fields(rng, OPERATIONS | {"ports": [str(n) for n in mesh.ports.values()]})}],
         "when": [{"key": key, rng.choice(("values", "notValues")): [rng.choice(CONDITIONS[key])]}],
     }
@@ -297,6 +311,7 @@ async def compare(rng, mesh):
     name, port = rng.choice(NAMES[-3:] if is_internal else NAMES), rng.choice(("http", *PROTOCOLS))
     scheme = rng.choice(("http", "https", "tcp", *[{"tls": "https", "tcp": "tcp"}.get(port, "http")] * 5))
     source, method, path, headers = (rng.choice(one) for one in (list(PODS), ("GET", "POST"), PATHS, HEADERS))
+    source = "client" if host == PODS["web"][1] else source  # a pod's connections to itself are not captured
     if scheme == "http":
         outcome = await mesh.request(host, name, path, headers, port=port, method=method, source=source)
     else:

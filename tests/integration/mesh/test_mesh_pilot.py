@@ -199,7 +199,7 @@ async def test_the_tools_follow_a_mistake_from_plan_to_status(pilot):
     assert (planned.code, planned.lines[0]) == (3, "change RouteConfiguration 80 in app.default")
     pilot.kubectl.apply(json.dumps(BROKEN))
     assert "web+v9" in until(lambda: pilot.kubectl.path("vs/it", "{.status.conditions[*].message}"))
-    assert [one["code"] for one in pilot.tool("analyze", "-o", "json").json] == ["IST0101"]
+    assert [one["code"] for one in pilot.tool("analyze", "-o", "json").json if one["level"] != "Info"] == ["IST0101"]
     assert "VirtualService default/it spec.http[0]" in pilot.tool("explain", "http://web/").out
     pilot.kubectl.apply(json.dumps(obj("DestinationRule", "host: web, subsets: [{name: v9}]")))
     until(lambda: not pilot.kubectl.path("vs/it", "{.status.conditions[*].message}"))

@@ -7,7 +7,7 @@ from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.locality import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
-from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
+from sextant.mesh.model.workloads import GATEWAY_NAME, Workload, pod_workload
 from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES
@@ -210,6 +210,79 @@ def test_a_service_that_prefers_its_clients_zone():
     assert [(one["locality"]["zone"], one.get("priority", 0)) for one in groups] == [("z2", 0), ("z1", 1)]
 
 
+def on_nodes(*documents, service=""):
+    """The endpoints of ``web``, by priority, for a client on node ``n1``. Nodes 1 and 2 share a zone."""
+    names = ("n1", "n2", "n3")
+    nodes = (obj("Node", name=name, labels={"topology.kubernetes.io/zone": f"z{name == 'n3'}"}) for name in names)
+    pods = (obj("Pod", f"nodeName: {name}", name) for name in names)
+    endpoints = [{"addresses": [f"10.0.0.{name[1]}"], "targetRef": {"kind": "Pod", "name": name}} for name in names]
+    piece = obj("EndpointSlice", labels={"kubernetes.io/service-name": "web"})
+    piece |= {"endpoints": endpoints, "ports": [{"name": "http", "port": 80}]}
+    world = world_of(
+        obj("Service", f"ports: [{{name: http, port: 80}}], {service}", "web"), piece, *nodes, *pods, *documents
+    )
+    clients = [pod_workload(world, world.get("Pod", "default", name)) for name in names]
+    found = snapshot_for(world, clients[0], ())[ENDPOINTS].resources
+    name = max(found, key=len)
+    groups = document_of(found[name])["endpoints"]
+    ranks = {address[-1]: group.get("priority", 0) for group in groups for address in values(group, "address")[1::2]}
+    return ranks, len({client.label_items for client in clients})
+
+
+def test_endpoints_have_the_labels_of_their_node_and_replicas_differ_by_node_only_if_that_matters():
+    failover = "outlierDetection: {}, loadBalancer: {localityLbSetting: {failoverPriority: [kubernetes.io/hostname]}}"
+    zoned = obj("DestinationRule", "host: web, subsets: [{name: far, labels: {topology.kubernetes.io/zone: zTrue}}]")
+    assert on_nodes() == ({"1": 0, "2": 0, "3": 0}, 2)
+    assert on_nodes(zoned) == ({"3": 0}, 2)
+    assert on_nodes(rule(failover)) == ({"1": 0, "2": 1, "3": 1}, 3)
+    assert on_nodes(service="trafficDistribution: PreferSameNode") == ({"1": 0, "2": 1, "3": 2}, 3)
+    assert on_nodes(service="internalTrafficPolicy: Local") == ({"1": 0}, 3)
+
+
+def test_a_full_name_goes_before_the_short_name_of_a_service():
+    rival = entry("10.0.0.1", "it")
+    rival["spec"]["hosts"] = ["web.default"]
+    assert [fate(host, rival) for host in ("web.default", "web")] == [["outbound|80||web.default"], [TO_WEB]]
+
+
+def test_a_virtual_service_for_an_alias_without_ports_takes_only_its_full_name():
+    gone = answering(410, "hosts: [a]")
+    assert [fate(host, alias("a", "web"), gone) for host in ("a.default.svc.cluster.local", "a")] == [410, [TO_WEB]]
+
+
+def test_an_alias_counts_only_if_it_is_imported():
+    sidecar = obj("Sidecar", f"egress: [{{hosts: [./{HOST}]}}], outboundTrafficPolicy: {{}}")
+    assert fate("a", alias("a", "web"), sidecar) == 502
+
+
+def test_an_egress_listeners_protocol_goes_before_the_services():
+    sidecar = obj("Sidecar", "egress: [{port: {number: 80, name: a, protocol: TCP}, hosts: ['./*']}]")
+    assert fate("web", answering(410), sidecar) == [TO_WEB]
+
+
+@pytest.mark.parametrize("backend", ["name: a", f"group: networking.istio.io, kind: Hostname, name: {HOST}"])
+def test_a_gateways_backend_may_be_an_alias_or_a_host_name(backend):
+    gateway = obj("KubernetesGateway", "gatewayClassName: istio, listeners: [{name: a, port: 80, protocol: HTTP}]")
+    route = obj("HTTPRoute", f"parentRefs: [{{name: it}}], rules: [{{backendRefs: [{{{backend}, port: 80}}]}}]")
+    assert fate("a.test", alias("a", "web"), gateway, route, source="it") == [TO_WEB]
+
+
+def test_a_host_name_in_another_namespace_needs_a_grant_at_a_gateway():
+    listeners = "gatewayClassName: istio, listeners: [{name: a, port: 80, protocol: HTTP}]"
+    backend = f"{{group: networking.istio.io, kind: Hostname, name: {HOST}, port: 80}}"
+    route = obj("HTTPRoute", f"parentRefs: [{{name: it}}], rules: [{{backendRefs: [{backend}]}}]", "shop/it")
+    origin = "{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}"
+    grant = obj("ReferenceGrant", f"from: [{origin}], to: [{{group: '', kind: Service}}]")
+    documents = obj("KubernetesGateway", listeners, "shop/it"), route
+    assert fate("a.test", *documents, source="it.shop") == ["UnknownService"]
+    assert fate("a.test", *documents, grant, source="it.shop") == [TO_WEB]
+
+
+def test_the_older_server_keeps_a_port_that_cannot_be_shared():
+    older = obj("Gateway", "servers: [{hosts: ['*'], port: {number: 80, name: a, protocol: TCP}}]", "a")
+    assert not served(LISTENER, older, SERVER, proxy=GATEWAY)
+
+
 def test_a_grpc_web_port_is_bridged():
     service = obj("Service", "selector: {app: web}, ports: [{name: grpc-web-a, port: 90}]", "other")
     assert "envoy.filters.http.grpc_web" in values(served(LISTENER, service)["virtualInbound"], "name")
@@ -247,6 +320,40 @@ def test_a_merge_leaves_filters_of_other_types_alone():
     found = served(LISTENER, patch("HTTP_FILTER", "", "MERGE", f"typed_config: {{{router}}}"))
     changed = [one["name"] for one in values(found, "http_filters")[0] if values(one, "suppress_envoy_headers")]
     assert changed == ["envoy.filters.http.router"]
+
+
+def inbound_http_filters(*documents):
+    chains = served(LISTENER, *documents)["virtualInbound"]["filter_chains"]
+    chain = next(chain for chain in chains if chain["name"] == "0.0.0.0_8080")
+    return [one["name"].rpartition(".")[2] for one in values(chain, "http_filters")[0]]
+
+
+def test_a_filter_is_merged_into_after_all_insertions():
+    anchor = "listener: {filterChain: {filter: {subFilter: {name: a}}}}"
+    older = patch("HTTP_FILTER", anchor, "MERGE", "name: b")
+    newer = patch("HTTP_FILTER", "", "INSERT_FIRST", "name: a") | {"metadata": {"name": "newer"}}
+    assert inbound_http_filters(older, newer) == ["b", "fault", "cors", "router"]
+
+
+@pytest.mark.parametrize(("filter_class", "place"), [("AUTHN", 0), ("AUTHZ", 1), ("STATS", 3), ("UNSPECIFIED", 3)])
+def test_a_filter_class_places_an_added_filter(filter_class, place):
+    change = patch("HTTP_FILTER", "", "ADD", "name: a")
+    change["spec"]["configPatches"][0]["patch"]["filterClass"] = filter_class
+    assert inbound_http_filters(change, obj("AuthorizationPolicy")).index("a") == place
+
+
+def test_inbound_chains_and_hosts_have_istios_names():
+    ports = "selector: {matchLabels: {app: web}}, portLevelMtls: {'9000': {mode: STRICT}}"
+    chains = served(LISTENER, obj("PeerAuthentication", ports))["virtualInbound"]["filter_chains"]
+    assert {
+        (chain["name"], *values(chain, "cluster"), *(host[0]["name"] for host in values(chain, "virtual_hosts")))
+        for chain in chains
+    } == {
+        ("virtualInbound-blackhole", "BlackHoleCluster"),
+        ("virtualInbound", "InboundPassthroughCluster"),
+        ("virtualInbound-catchall-http", "InboundPassthroughCluster", "inbound|http|0"),
+        ("0.0.0.0_8080", "inbound|8080||", "inbound|http|80"),
+    }
 
 
 def test_patches_find_things_by_service_and_by_its_port():

@@ -21,6 +21,7 @@ from sextant.mesh.debug.plan import origins_of_change
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.model.config import Config
+from sextant.mesh.model.locality import depends_on_nodes
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
@@ -63,6 +64,7 @@ class PushController:
         self._groups: dict[Workload, str] = {}
         self._served: dict[str, tuple[Snapshot, object]] = {}
         self._changed_pods: set[str] = set()
+        self._has_node_labels = False
         self._logged: set[tuple[str, tuple[str, ...]]] = set()
         """The rejected resources that were logged since the last maintenance: every proxy may reject the same."""
         self._numbers = itertools.count()
@@ -232,6 +234,8 @@ class PushController:
     def _regroup(self) -> None:
         """Move the proxies of changed pods to the groups of their current workloads."""
         pods, self._changed_pods = self._changed_pods, set()
+        if self._has_node_labels != depends_on_nodes(self.world):
+            self._has_node_labels, pods = not self._has_node_labels, set(self.discovery.named)
         for client in [client for pod in pods for client in self.discovery.named.get(pod, ())]:
             if client.group is not None:
                 before = self.workloads[client.group]

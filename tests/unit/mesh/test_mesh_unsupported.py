@@ -1,0 +1,137 @@
+"""Configuration that the mesh cannot honour is refused, warned about or fails closed; none is dropped silently."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import sextant.mesh
+from sextant.mesh.debug.explain import RequestToExplain, explain
+from sextant.mesh.generate.config_generator import snapshot_for
+from sextant.mesh.model.kinds import definitions
+from sextant.mesh.model.push_context import World
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.sources.files import apply, configs_of
+from sextant.mesh.validation.checks import problems
+from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
+from sextant.mesh.xds.documents import document_of
+from sextant.mesh.xds.resources import CLUSTER
+from tests.support.meshes import obj, world_of
+
+WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
+TO_WEB = "outbound|80||web.default.svc.cluster.local"
+ROUTE = "route: [{destination: {host: web}}]"
+READ_INDIRECTLY = re.compile(
+    r"not[A-Z]\w+|(request|response)HeaderModifier"  # by composed names
+    r"|attributes|defaultValue|environment|literal"  # passed to Envoy with their parents
+    r"|extensionRef|description"  # a filter that is refused by its type, and a comment
+)
+
+
+def fields(schema, skipped):
+    schema = schema.get("items") or schema
+    if isinstance(schema.get("additionalProperties"), dict):
+        yield from fields(schema["additionalProperties"], skipped)
+    for name, inner in schema.get("properties", {}).items():
+        if name not in skipped:
+            yield name
+            yield from fields(inner, skipped)
+
+
+def test_every_field_of_every_kind_is_read_or_listed_as_unsupported():
+    """A guard for new versions of the definitions: some code that makes configuration must name each field."""
+    root = Path(sextant.mesh.__file__).parent
+    files = (file for file in root.rglob("*.py") if file.parent.name not in ("validation", "debug", "schema"))
+    words = {
+        word for file in files for word in re.findall(r"""["'](\w+)["']|(\w+)=""", file.read_text()) for word in word
+    }
+    unread = {
+        (kind, name)
+        for kind, definition in definitions().items()
+        for name in fields(
+            definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"],
+            {*REFUSED.get(kind, ()), *WITHOUT_EFFECT.get(kind, ())},
+        )
+        if name not in words and not READ_INDIRECTLY.fullmatch(name)
+    }
+    assert not unread
+
+
+def patch(match):
+    return obj(
+        "EnvoyFilter", f"configPatches: [{{applyTo: CLUSTER, match: {{{match}}}, patch: {{operation: REMOVE}}}}]"
+    )
+
+
+@pytest.mark.parametrize(
+    ("document", "reason"),
+    [
+        (obj("VirtualService", f"hosts: [web], tcp: [{{match: [{{sourceSubnet: a}}], {ROUTE}}}]"), "sourceSubnet"),
+        (
+            obj(
+                "VirtualService",
+                f"hosts: [web], http: [{{match: [{{withoutHeaders: {{'@request.auth.claims.a': {{}}}}}}], {ROUTE}}}]",
+            ),
+            "only for gateways",
+        ),
+        (obj("AuthorizationPolicy", "targetRefs: [{kind: Service, name: web}]"), "needs a waypoint"),
+        (obj("AuthorizationPolicy", "targetRefs: [{group: networking.istio.io, kind: Gateway, name: a}]"), "group"),
+        (patch("context: WAYPOINT, waypoint: {}"), "context: not supported"),
+        (patch("listener: {filterChain: {transportSocket: a}}"), "transportSocket: not supported"),
+        (patch("proxy: {metadata: {NAME: web-1}}"), "replicas share"),
+        (patch("proxy: {proxyVersion: '('}"), "proxyVersion"),
+    ],
+)
+def test_what_would_reach_further_than_written_is_refused(document, reason):
+    assert reason in " ".join(problems(*configs_of([document])))
+
+
+def test_a_field_without_effect_gets_one_warning():
+    tls = "mode: SIMPLE, credentialName: a, subjectAltNames: [a], tlsCertificates: [{caCertificates: a}]"
+    server = f"hosts: [a], port: {{number: 1, name: a, protocol: TLS, targetPort: 2}}, tls: {{{tls}}}"
+    assert [text.split()[0] for text in warnings(*configs_of([obj("Gateway", f"servers: [{{{server}}}]")]))] == [
+        "spec.servers[0].port.targetPort",
+        "spec.servers[0].tls.subjectAltNames",
+        "spec.servers[0].tls.tlsCertificates[0].caCertificates",
+    ]
+    assert len(warnings(*configs_of([obj("ProxyConfig", "image: {imageType: distroless}")]))) == 1
+
+
+def with_invalid(document):
+    world = World()
+    assert len(apply(world, configs_of([WEB, document]))) > 0
+    return world
+
+
+@pytest.mark.parametrize(
+    ("spec", "reachable"),
+    [
+        ("outboundTrafficPolicy: {mode: REGISTRY_ONLY}, egress: [{hosts: ['./*']}, {hosts: [bad]}]", ["web"]),
+        ("outboundTrafficPolicy: {mode: REGISTRY_ONLY}, egress: [{hosts: [bad]}]", []),
+        ("outboundTrafficPolicy: {mode: registry}", ["web"]),
+        ("outboundTrafficPolcy: {mode: REGISTRY_ONLY}", []),
+    ],
+)
+def test_an_invalid_sidecar_opens_no_egress(spec, reachable):
+    world = with_invalid(obj("Sidecar", spec))
+    told = {
+        host: explain(world, lambda proxy: snapshot_for(world, proxy, ()), RequestToExplain(host))
+        for host in ("web", "outside.test")
+    }
+    assert [host for host, explanation in told.items() if not explanation.status] == reachable
+
+
+def test_an_invalid_rule_that_asks_for_tls_lets_no_plain_text_out():
+    world = with_invalid(obj("DestinationRule", "host: web, trafficPolicy: {tls: {mode: MUTUAL}}"))
+    cluster = document_of(snapshot_for(world, Workload(), ())[CLUSTER].resources[TO_WEB])
+    assert cluster["transport_socket"]["name"] == "envoy.transport_sockets.tls"
+    assert not with_invalid(obj("DestinationRule", "host: web, subsets: [{name: 'a b'}]")).all("DestinationRule")
+
+
+def test_a_backend_with_unknown_well_known_authorities_is_not_trusted():
+    validation = "validation: {hostname: a.test, wellKnownCACertificates: example.com/own}"
+    world = world_of(
+        WEB, obj("BackendTLSPolicy", f"targetRefs: [{{group: '', kind: Service, name: web}}], {validation}")
+    )
+    context = document_of(snapshot_for(world, Workload(), ())[CLUSTER].resources[TO_WEB])["transport_socket"]
+    assert "trusted_ca" not in context["typed_config"]["common_tls_context"]["validation_context"]
