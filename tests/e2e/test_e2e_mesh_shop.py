@@ -9,13 +9,14 @@ import sys
 import time
 from collections import Counter
 from contextlib import contextmanager
+from urllib.parse import quote
 
 import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from tests.support.effort import long_test
+from tests.support.effort import LONG, long_test
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
 
 pytestmark = [
@@ -53,7 +54,7 @@ def shop(tmp_path_factory):
     with network_namespace() as prefix:
         cluster = Cluster(root, prefix)
         try:
-            cluster.start("--only", "node,mesh", "--node-name", "node-1")
+            cluster.start("--only", "node,mesh,metrics,telemetry" if LONG else "node,mesh", "--node-name", "node-1")
             subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", root / "hello.tar"], check=True)
             assert cluster.sextant("image load", str(root / "hello.tar")).code == 0
             kubectl = Kubectl(cluster, "shop")
@@ -157,6 +158,73 @@ def test_the_tools_reach_envoys_admin_port(shop):
     assert {"  rbac: debug", "  http: error"} <= set(tool("pc log deploy/cart.shop --level rbac:debug,error").lines)
     assert "unknown logger" in tool("pc log deploy/cart.shop --level nobody:debug").err
     assert "server.live: 1" in tool("envoy-stats deploy/cart -n shop").lines
+
+
+@long_test
+def test_metrics_and_traces_arrive_with_no_set_up(shop):
+    query = quote(
+        'istio_requests_total{reporter="source",source_workload="cart",destination_workload="payments",'
+        'destination_service="payments.shop.svc.cluster.local",destination_version="v1"}'
+    )
+
+    def has_arrived(url):
+        fetch(shop, f"http://{door(shop)}/")
+        return "payments.shop" in fetch(shop, url).out
+
+    until(lambda: has_arrived(f"http://127.0.0.1:9090/api/v1/query?query={query}"), PATIENCE)
+    with applied(shop, obj("Telemetry", "tracing: [{randomSamplingPercentage: 100}]")):
+        until(lambda: has_arrived("http://127.0.0.1:16686/api/v1/traces?service=payments.shop"), PATIENCE)
+
+
+@long_test
+def test_a_rollout_with_a_bad_envoy_filter_keeps_the_old_pod(shop):
+    lua = "{'@type': type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua, inlineCode: 'function f(h) edn'}"
+    bad = (
+        "workloadSelector: {labels: {app: cart}}, configPatches: [{applyTo: HTTP_FILTER, match: {context: "
+        f"SIDECAR_INBOUND}}, patch: {{operation: INSERT_FIRST, value: {{name: lua, typed_config: {lua}}}}}}}]"
+    )
+
+    def verdicts():
+        addresses = shop.path("pods -l app=cart", "{.items[*].status.podIP}").split()
+        return sorted("503" in fetch(shop, f"http://{address}:15021/healthz/ready").err for address in addresses)
+
+    with applied(shop, obj("EnvoyFilter", bad)):
+        shop.ok("rollout restart deploy/cart")
+        until(lambda: verdicts() == [False, True], PATIENCE)
+        assert call(shop, "cart", times=5) == {"cart": 5}
+        assert verdicts() == [False, True]
+    shop.ok("rollout status deploy/cart --timeout=120s", timeout=130)
+
+
+@long_test
+def test_the_dns_proxy_and_merged_metrics_in_a_pod(shop):
+    annotations = {
+        "proxy.istio.io/config": "proxyMetadata: {ISTIO_META_DNS_CAPTURE: 'true'}",
+        "prometheus.io/port": "8080",
+        "prometheus.io/path": "/healthz",
+    }
+    container = "{name: app, image: 'sextant.local/hello:1', command: [httpd, -f, -p, '8080', -h, /www]}"
+    pod = obj("Pod", f"terminationGracePeriodSeconds: 1, containers: [{container}]", "asks", annotations=annotations)
+    backends = {"a.db.test": "cart", "b.in.a.very.long.db.test": "frontend"}
+    entries = [
+        obj(
+            "ServiceEntry",
+            f"hosts: [{host}], ports: [{{number: 5432, targetPort: 8080, name: tcp, protocol: TCP}}], "
+            f"location: MESH_INTERNAL, resolution: STATIC, workloadSelector: {{labels: {{app: {app}}}}}",
+            app,
+        )
+        for host, app in backends.items()
+    ]
+    with applied(shop, pod, *entries):
+        shop.ok("wait --for=condition=Ready pod/asks --timeout=120s", timeout=130)
+        for target, app in (*((f"{host}:5432", app) for host, app in backends.items()), ("cart", "cart")):
+            assert shop.ok(f"exec asks -- wget -qO- http://{target}/").split()[0] == app
+        address = shop.path("pod/asks", "{.status.podIP}")
+        own = shop.ok("exec asks -- wget -qO- http://127.0.0.1:8080/healthz").strip()
+        merged = fetch(shop, f"http://{address}:15020/stats/prometheus").out
+        assert own
+        assert merged.strip().endswith(own)
+        assert "istio_tcp_connections_opened_total{" in merged
 
 
 @long_test

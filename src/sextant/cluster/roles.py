@@ -13,7 +13,9 @@ _EVENTS: Final = "create patch | core | events"
 _EGRESS_POLICY: Final = "get | core | configmaps | sextant-egress sextant-egress-exemptions local-registry-hosting"
 _DEFINE: Final = "get create patch | apiextensions.k8s.io | customresourcedefinitions"
 _WEBHOOKS: Final = "admissionregistration.k8s.io | mutatingwebhookconfigurations validatingwebhookconfigurations"
-_MESH_GROUPS: Final = "networking.istio.io security.istio.io telemetry.istio.io gateway.networking.k8s.io"
+_MESH_GROUPS: Final = (
+    "extensions.istio.io networking.istio.io security.istio.io telemetry.istio.io gateway.networking.k8s.io"
+)
 _TEKTON: Final = ("tasks", "taskruns", "pipelines", "pipelineruns", "stepactions")
 _TRIGGERS: Final = ("eventlisteners", "triggers", "triggerbindings", "clustertriggerbindings", "triggertemplates")
 
@@ -47,6 +49,7 @@ MESH: Final = (
     f"{_READ} | {_MESH_GROUPS} | *",
     f"patch | {_MESH_GROUPS} | */status",
     "patch | networking.k8s.io | ingresses/status",
+    "list | policy.sigstore.dev | clusterimagepolicies",
     "create | gateway.networking.k8s.io | gatewayclasses",
     "update | gateway.networking.k8s.io | gateways/finalizers",
     "get create | apiextensions.k8s.io | customresourcedefinitions",

@@ -5,6 +5,7 @@ from typing import Final
 
 from sextant.mesh.generate import envoyfilters
 from sextant.mesh.generate.clusters import outbound_clusters, outbound_endpoints
+from sextant.mesh.generate.dns import dns_listeners
 from sextant.mesh.generate.gateways import gateway_resources
 from sextant.mesh.generate.inbound import inbound_clusters, inbound_listeners
 from sextant.mesh.generate.outbound import outbound_listeners, outbound_routes
@@ -12,6 +13,7 @@ from sextant.mesh.generate.proxyless import proxyless_resources
 from sextant.mesh.generate.readiness import with_expected_counts
 from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.generate.telemetry import collector_clusters
+from sextant.mesh.generate.wasm_plugins import pending_extensions, with_plugins
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.patches import Patch
@@ -68,7 +70,7 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
         generate = gateway_resources if workload.type == ROUTER else proxyless_resources
         return [resource for resource in generate(world, workload) if resource.type_url == type_url]
     if type_url == LISTENER:
-        return [*inbound_listeners(world, workload), *outbound_listeners(world, scope)]
+        return [*inbound_listeners(world, workload), *outbound_listeners(world, scope), *dns_listeners(world, scope)]
     return outbound_routes(world, scope) if type_url == ROUTES else ()
 
 
@@ -78,7 +80,7 @@ def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[
 
     Also returns the patches that had an effect, as (EnvoyFilter, patch index) pairs.
     """
-    found = _generated(world, workload, type_url)
+    found = with_plugins(world, workload, type_url, _generated(world, workload, type_url))
     if workload.type == PROXYLESS or type_url in (ENDPOINTS, SECRET):
         return found, set()
     if not (refs := envoyfilters.patches_for(world, workload)):
@@ -103,7 +105,8 @@ def _collection(world: World, workload: Workload, type_url: str, patches: tuple[
         if (hook := _HOOKS.get(type_url)) and getattr(type(patch), hook) is not getattr(Patch, hook):
             found = [_patched(world, workload, patch, resource) for resource in found]
         found = [*(resource for resource in _added(world, workload, patch) if resource.type_url == type_url), *found]
-    return shared_collection(Collection({resource.name: resource for resource in reversed(found)}))
+    withheld = pending_extensions(world, workload) if type_url == EXTENSION else frozenset()
+    return shared_collection(Collection({resource.name: resource for resource in reversed(found)}, withheld))
 
 
 @derived

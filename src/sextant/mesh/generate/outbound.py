@@ -28,6 +28,7 @@ from sextant.mesh.generate.virtualhosts import (
     sidecar_routes,
     unknown_destination,
 )
+from sextant.mesh.model.auto_addresses import auto_address
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.push_context import World
@@ -95,6 +96,9 @@ def _sockets(world: World, scope: Workload, service: Service, port: Port) -> lis
         hosts = [endpoint.address for endpoint in endpoints_of(world, service)]
     elif port.protocol.may_be_tcp and service.addresses:
         hosts = [ANY_ADDRESS if "/" in address else address for address in service.addresses]
+    elif port.protocol.may_be_tcp and scope.captures_dns and (automatic := auto_address(world, service)):
+        # server names tell hosts apart even if the application did not ask the DNS proxy
+        hosts = [automatic, ANY_ADDRESS] if port.protocol is Protocol.TLS else [automatic]
     return [
         _Socket(host, port.number)
         for host in hosts

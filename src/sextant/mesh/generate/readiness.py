@@ -8,7 +8,7 @@ from typing import Final
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.documents import resource
-from sextant.mesh.xds.resources import Collection
+from sextant.mesh.xds.resources import Collection, shared_collection
 
 READINESS_LAYER: Final = "readiness"
 
@@ -18,4 +18,4 @@ def with_expected_counts(_world: World, layers: Collection, clusters: int, liste
     """Add the runtime layer that ``assets/readiness.lua`` reads to a workload's other ``layers``."""
     counts = {"mesh.expected": f"clusters={clusters};listeners={listeners}"}
     layer = resource("Runtime", {"name": READINESS_LAYER, "layer": counts})
-    return Collection({**layers.resources, READINESS_LAYER: layer})
+    return shared_collection(Collection({**layers.resources, READINESS_LAYER: layer}))

@@ -18,6 +18,7 @@ from sextant.mesh.generate.envoy import seconds
 from sextant.mesh.inject.agent import METRICS_PORT, PROBE_PORT, READY_PATH, STATUS_PORT, Agent
 from sextant.mesh.inject.bootstrap import TOKEN_DIRECTORY, TRUST_BUNDLE, TRUST_DIRECTORY, pod_bootstrap
 from sextant.mesh.inject.capture import PROXY_USER, InjectionError, flag, ruleset
+from sextant.mesh.inject.dns import DNS_CAPTURE, add_search_domain, dns_ruleset
 from sextant.mesh.inject.prometheus import merge_metrics
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
@@ -83,6 +84,10 @@ class _ProxyConfig(msgspec.Struct, rename="camel"):
     termination_drain_duration: str = "5s"
     proxy_metadata: dict[str, str] = {}
     gateway_topology: Topology | None = None
+
+    @property
+    def captures_dns(self) -> bool:
+        return self.interception_mode != "NONE" and flag(self.proxy_metadata.get(DNS_CAPTURE), default=False)
 
 
 def idle_annotations(pod: JSONMapping) -> list[str]:
@@ -167,7 +172,9 @@ def inject(
     if workload.type == ROUTER:
         _add_gateway(spec, proxy)
     else:
-        _add_sidecar(spec, proxy, _init_container(proxy, annotations, own_init) if captures else None)
+        _add_sidecar(spec, proxy, _init_container(proxy, annotations, config, own_init) if captures else None)
+        if config.captures_dns:
+            add_search_domain(spec)
     volumes = [*(spec.get("volumes") or ()), *_VOLUMES.values(), *_named_items(annotations, "userVolume")]
     spec["volumes"] = list({volume.get("name"): volume for volume in volumes}.values())
     labels = {**({TLS_MODE: "istio"} if captures else {}), **workload.labels}
@@ -261,6 +268,8 @@ def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:
     variables = config.proxy_metadata.items()
     metadata = {name.removeprefix("ISTIO_META_"): value for name, value in variables if name.startswith("ISTIO_META_")}
     metadata |= {"INTERCEPTION_MODE": config.interception_mode, "STANDARD_METRICS": "true", "INJECTED": "true"}
+    if config.captures_dns and workload.type == SIDECAR:
+        metadata["DNS_PROXY"] = "true"
     if config.interception_mode == "NONE":
         metadata["HTTP_PROXY_PORT"] = str(HTTP_PROXY_PORT)
     return {
@@ -393,7 +402,9 @@ def _add_gateway(spec: JSONObject, proxy: JSONObject) -> None:
     }
 
 
-def _init_container(proxy: JSONMapping, annotations: Mapping[str, str], own: JSONMapping) -> JSONObject:
+def _init_container(
+    proxy: JSONMapping, annotations: Mapping[str, str], config: _ProxyConfig, own: JSONMapping
+) -> JSONObject:
     """Return the init container that redirects the pod's traffic, except that of the proxy's user."""
     user = proxy["securityContext"]["runAsUser"]
     if not isinstance(user, int) or user <= 0:
@@ -407,7 +418,7 @@ def _init_container(proxy: JSONMapping, annotations: Mapping[str, str], own: JSO
     container = {
         "name": _INIT_CONTAINER,
         "image": proxy["image"],
-        "command": ["nft", ruleset(annotations, user)],
+        "command": ["nft", ruleset(annotations, user) + (f"\n{dns_ruleset(user)}" if config.captures_dns else "")],
         "resources": proxy["resources"],
         "securityContext": _CONFINED | rights,
     }

@@ -58,6 +58,7 @@ ISTIO_KINDS: Final = {
         ResourceType(SECURITY, "v1", "peerauthentications", "PeerAuthentication"),
         ResourceType(SECURITY, "v1", "requestauthentications", "RequestAuthentication"),
         ResourceType(SECURITY, "v1", "authorizationpolicies", "AuthorizationPolicy"),
+        ResourceType("extensions.istio.io", "v1alpha1", "wasmplugins", "WasmPlugin"),
         ResourceType("telemetry.istio.io", "v1", "telemetries", "Telemetry"),
     )
 }

@@ -62,6 +62,8 @@ class Workload:
     """The name of the Deployment or other controller of the proxy's pod."""
     is_injected: bool = False
     """Whether the proxy's bootstrap and environment name it in traces, and check its readiness."""
+    captures_dns: bool = False
+    """Whether the pod's queries for the hosts of ServiceEntries are redirected to the proxy."""
 
     def __hash__(self) -> int:
         """Hash only the namespace and labels, for speed: a workload is part of most memoization keys."""
@@ -128,6 +130,7 @@ def workload_of(world: World, node: Node) -> Workload:
         metadata_items=_shared_metadata(metadata),
         owner=str(metadata.get("WORKLOAD_NAME") or ""),
         is_injected="INJECTED" in metadata,
+        captures_dns="DNS_PROXY" in metadata,
     )
     pod = world.peek("Pod", namespace, name)
     return claimed if pod is None else with_pod(world, claimed, pod)

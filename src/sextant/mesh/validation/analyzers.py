@@ -12,6 +12,7 @@ from sextant.mesh.model.kinds import CUSTOM_KINDS, GATEWAY_KINDS
 from sextant.mesh.model.policies import mtls_mode
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.settings import PROVIDER_TYPES
+from sextant.mesh.model.wasm_modules import FETCHER, module_of
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.validation import (
     gateway_analyzers,
@@ -94,6 +95,14 @@ def _ingress_tls(world: World, config: Config) -> Iterator[Finding]:
             yield Finding("IneffectivePolicy", message)
 
 
+def _wasm_module(world: World, config: Config) -> Iterator[Finding]:
+    if world.get(*FETCHER.key) and (module := module_of(world, config)) and module.error:
+        effect = "is skipped" if config.spec.get("failStrategy") == "FAIL_OPEN" else "denies what it matches"
+        yield Finding(
+            "ReferencedResourceNotFound", f"The plugin {effect}, as its module cannot be used: {module.error}"
+        )
+
+
 def _peer_attributes(_world: World, config: Config) -> Iterator[Finding]:
     for path, name, value in walk(config.spec.get("metrics", []), "spec.metrics"):
         if name == "value" and isinstance(value, str) and peer_label(value) == "":
@@ -126,6 +135,7 @@ _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]
     "AuthorizationPolicy": (selection, _providers, targets, _source_namespaces),
     "RequestAuthentication": (selection, targets),
     "Telemetry": (_peer_attributes, selection, shadowing, _providers, targets),
+    "WasmPlugin": (selection, targets, _wasm_module),
     "Sidecar": (selection, shadowing, _ingress_tls),
     **dict.fromkeys(("PeerAuthentication", "ProxyConfig"), (selection, shadowing)),
     "Namespace": (workload_analyzers.namespace, workload_analyzers.annotations),

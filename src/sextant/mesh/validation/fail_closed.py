@@ -12,6 +12,7 @@ _KEY_SOURCES: Final = ("jwks", "jwksUri", "jwks_uri")
 _SIDECAR_FIELDS: Final = frozenset(
     {"egress", "inboundConnectionPool", "ingress", "outboundTrafficPolicy", "workloadSelector"}
 )
+_REQUIRED: Final = {"WasmPlugin": {"url": "oci://registry.invalid/module"}}
 _MAX_RULES: Final = 512
 IsValid = Callable[[JSONMapping], bool]
 
@@ -29,7 +30,7 @@ def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | No
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
     scope = {key: spec[key] for key in _SCOPE if key in spec}
-    return (scope if is_valid(scope) else {}) | _STRICT[kind](spec, is_valid)
+    return (scope if is_valid(scope | _REQUIRED.get(kind, {})) else {}) | _STRICT[kind](spec, is_valid)
 
 
 def _rules(spec: JSONMapping, key: str) -> list[Any]:
@@ -100,5 +101,9 @@ def _destination_rule(spec: JSONMapping, is_valid: IsValid) -> JSONObject | None
 _STRICT: Final[dict[str, Callable[[JSONMapping, IsValid], JSONObject]]] = {
     "AuthorizationPolicy": _authorization,
     "RequestAuthentication": _request_authentication,
+    "WasmPlugin": lambda spec, _is_valid: {  # no module can be had from this URL
+        "url": "file://",
+        "failStrategy": "FAIL_OPEN" if spec.get("failStrategy") == "FAIL_OPEN" else "FAIL_CLOSE",
+    },
     "PeerAuthentication": lambda _spec, _is_valid: {"mtls": {"mode": "STRICT"}},
 }

@@ -34,6 +34,7 @@ WITHOUT_EFFECT: Final = {
         "h2UpgradePolicy",
     ),
     "Telemetry": ("reportingInterval", "disableContextPropagation", "enableIstioTags", "useRequestIdForTraceSampling"),
+    "WasmPlugin": ("verificationKey",),
     "WorkloadEntry": ("network",),
 }
 """Field names by kind. ``PARENT.NAME`` stands for the field in that parent only."""

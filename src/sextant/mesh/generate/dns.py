@@ -1,0 +1,54 @@
+"""The DNS proxy: a sidecar's listener that resolves the hosts of ServiceEntries.
+
+Envoy's DNS filter distorts what it forwards: it drops SRV and TXT records, replaces TTLs, and reports a name without
+an IPv6 address as missing. So it forwards nothing. The pod gets the search domain ``SEARCH_DOMAIN``, only queries in
+that domain are redirected here, and every other query goes to the pod's name server untouched.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sextant.mesh.generate.envoy import address, listener_filter
+from sextant.mesh.generate.schema.listener import Listener
+from sextant.mesh.model.auto_addresses import auto_address
+from sextant.mesh.model.graph import derived
+from sextant.mesh.model.push_context import World
+from sextant.mesh.model.sidecar_scope import visible_services
+from sextant.mesh.model.workloads import LOOPBACK, Workload
+from sextant.mesh.xds.documents import resource
+from sextant.mesh.xds.resources import Resource
+
+DNS_PORT: Final = 15053
+SEARCH_DOMAIN: Final = "sextant.alt"
+MAX_HOST_LENGTH: Final = 127
+_TTL: Final = "30s"
+
+
+@derived
+def dns_listeners(world: World, scope: Workload) -> Sequence[Resource]:
+    if not scope.captures_dns:
+        return ()
+    table: dict[str, list[str]] = {}
+    for service in visible_services(world, scope):
+        if service.source.kind == "ServiceEntry" and service.hostname != "*":
+            given = [*service.addresses, auto_address(world, service)]
+            if hosts := [host for host in given if host and "/" not in host and ":" not in host]:
+                table.setdefault(service.hostname, []).extend(hosts)
+    domains = [
+        {
+            "name": f"{host}.{SEARCH_DOMAIN}",
+            # musl takes a name for missing if the filter says so of its IPv6 address
+            "endpoint": {"address_list": {"address": sorted({*hosts, *(f"::ffff:{one}" for one in hosts)})}},
+            "answer_ttl": _TTL,
+        }
+        for host, hosts in sorted(table.items())
+    ]
+    server = {"inline_dns_table": {"virtual_domains": domains}}
+    listener: Listener = {
+        "name": "dns",
+        "address": {"socket_address": address(LOOPBACK, DNS_PORT)["socket_address"] | {"protocol": "UDP"}},
+        "listener_filters": [
+            listener_filter("filters.udp.dns_filter.v3.DnsFilterConfig", stat_prefix="mesh", server_config=server)
+        ],
+    }
+    return [resource("Listener", listener)]
