@@ -14,13 +14,15 @@ from sextant.telemetry.component import CONNECTOR, Level, Payload, PermanentErro
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.connectors.span_metrics.span_metrics import SpanMetrics
 from sextant.telemetry.meter import Instruments
+from sextant.telemetry.ottl.values import raw
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, Client
 from sextant.telemetry.pdata.shallow import count_items
 from sextant.telemetry.pdata.validation import MalformedError, received
-from sextant.telemetry.pdata.wire_reader import read_key
+from sextant.telemetry.pdata.wire_reader import count_checked, is_compiled, read_key
 from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
+from sextant.telemetry.processors.tail_sampling.trace import Trace
 from sextant.telemetry.wireplan.compiler import UnplannedError
-from sextant.telemetry.wireplan.views import PayloadView, is_compiled
+from sextant.telemetry.wireplan.views import PayloadView
 from sextant.testing.telemetry import Sink, counted, settings_for
 from sextant.testing.telemetry_data import SinkOutlets, configured, payload, processor
 from tests.support.effort import scaled
@@ -173,6 +175,23 @@ def test_traces_are_split_alike():
                 ([(id_, a.span_count, a.has_root) for id_, a in arrivals.items()], [*map(canonical, messages)])
             )
         assert found[0] == found[1], seed
+        for id_, arrival in split_encoded([data]).items():
+            traces = [Trace(id_, None, 0, 0, arrival.fragments) for _ in range(2)]
+            traces[0].is_encoded, traces[1].is_encoded = True, False
+            read = [(t.status_codes(), t.extents(), [raw(t.attribute_values(key)) for key in KEYS]) for t in traces]
+            assert read[0] == read[1], seed
+
+
+@pytest.mark.parametrize(("signal", "tags"), [(Signal.TRACES, (0x0A, 0x12)), (Signal.LOGS, (0x4A, 0x52))])
+def test_items_are_counted_and_wrong_ids_noticed(signal, tags):
+    for seed in range(scaled(10)):
+        data = random_request(Random(seed), signal)
+        assert count_checked(data, *tags) == count_items(signal, data)
+    for field in ("trace_id", "span_id"):
+        wrong = payload(signal, [{}, {}]).editable()
+        setattr(wrong.ListFields()[0][1][0].ListFields()[-1][1][0].ListFields()[-1][1][1], field, b"short")
+        assert count_checked(wrong.SerializeToString(), *tags) == -1
+        assert accepted(signal, wrong.SerializeToString()) is None
 
 
 async def test_span_metrics_are_counted_alike():

@@ -15,6 +15,7 @@ TEXTS = [
         '{"b":"\\ud800","\\udc00":1}',
         '{"a":"\\ud800"}',
         "[1]",
+        '{"a":-0,"b":[1e2,18446744073709551617,true,"2026-03"]}',
     ],
     *["ot=th:8", "0af7651916cd43dd8448eb211c80319c"],
 ]
@@ -258,7 +259,7 @@ class Ottl:
             return self.filled(rng.choice(keys), depth + 1)
         if letter == "?":
             return f" {rng.choice(['==', '==', '!=', '!=', '<', '<=', '>', '>='])} "
-        choices = {"T": TEXTS, "K": KEYS, "N": INTEGERS[:-1], "R": _PATTERNS, "J": TEXTS[11:15]}
+        choices = {"T": TEXTS, "K": KEYS, "N": INTEGERS[:-1], "R": _PATTERNS, "J": TEXTS[11:16]}
         return json.dumps(rng.choice(choices.get(letter, ["insert", "update", "upsert"])), ensure_ascii=False)
 
 

@@ -112,15 +112,28 @@ def _skip_group(data: bytes, at: i64, end: i64) -> i64:
     return at
 
 
-def find_last(data: bytes, wanted: i64, at: i64, end: i64) -> i64:
-    """Return the position after the last tag ``wanted`` in a message, or -1. Of a scalar field, the last one counts."""
-    found: i64 = -1
-    while at < end:
-        tag, at = read_varint(data, at, end)
-        if tag == wanted:
-            found = at
-        at = skip(data, tag, at, end)
-    return found
+def next_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
+    """Return the tag of the field at ``at``, and where its content, without a length, starts and ends."""
+    if at + 2 < end:  # the usual cases need no further call
+        tag: i64 = data[at]
+        first: i64 = data[at + 1]
+        if tag & 0x87 == DELIMITED:
+            start = at + 2
+            if first >= 0x80:
+                second: i64 = data[start]
+                first = (first & 0x7F) | second << 7 if second < 0x80 else end
+                start += 1
+            if first <= end - start:
+                return tag, start, start + first
+        elif tag & 0x87 == FIXED64 and at + 9 <= end:
+            return tag, at + 1, at + 9
+        elif tag & 0x87 == VARINT and first < 0x80:
+            return tag, at + 1, at + 2
+    tag, at = read_varint(data, at, end)
+    if tag & 7 == DELIMITED:
+        start, at = read_delimited(data, at, end)
+        return tag, start, at
+    return tag, at, skip(data, tag, at, end)
 
 
 def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i64, i64]:
@@ -132,11 +145,9 @@ def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i6
     last: i64 = -1
     pieces: list[bytes] | None = None
     while at < end:
-        tag, at = read_varint(data, at, end)
+        tag, start, at = next_field(data, at, end)
         if tag != wanted:
-            at = skip(data, tag, at, end)
             continue
-        start, at = read_delimited(data, at, end)
         if first < 0:
             first, last = start, at
         elif pieces is None:
@@ -149,6 +160,35 @@ def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i6
     if first < 0:
         return data, 0, 0
     return data, first, last
+
+
+def count_checked(data: bytes, trace_id: i64, span_id: i64) -> i64:
+    """Count the spans or log records of a request, whose IDs have these tags.
+
+    Return -1 if an ID has a wrong length, though a later one might replace it.
+    """
+    return _count_checked(data, 0, len(data), 3, trace_id, span_id)
+
+
+def _count_checked(data: bytes, at: i64, end: i64, depth: i64, trace_id: i64, span_id: i64) -> i64:
+    count: i64 = 0 if depth else 1
+    wanted: i64 = 0x0A if depth == 3 else 0x12
+    while at < end:
+        tag, start, at = next_field(data, at, end)
+        if depth == 0:
+            if at > start and ((tag == trace_id and at - start != 16) or (tag == span_id and at - start != 8)):
+                return -1
+        elif tag == wanted:
+            inner = _count_checked(data, start, at, depth - 1, trace_id, span_id)
+            if inner < 0:
+                return -1
+            count += inner
+    return count
+
+
+def is_compiled() -> bool:
+    """Whether mypyc has compiled this reader. If not, the protobuf library decodes faster than it reads."""
+    return not hasattr(_KEYS[0], "__dict__")
 
 
 def read_text(data: bytes, start: i64, end: i64) -> str:
@@ -184,7 +224,7 @@ def read_key(data: bytes, start: i64, end: i64) -> str:
             digest = digest * 31 + byte
     slot = ((digest & 0x7FFF_FFFF) * 0x61C8_8647 >> 20) & (_KEY_SLOTS - 1)
     key = _KEYS[slot]
-    if len(key.data) != length or not _is_at(key.data, data, start, length):
+    if len(key.data) != length or not is_at(key.data, data, start, length):
         key = _KEYS[slot] = _Key(data[start:end], read_text(data, start, end))
     return key.text
 
@@ -193,7 +233,8 @@ def _folded(word: i64) -> i64:
     return (word ^ (word >> 29)) & 0xFFFF_FFFF_FFFF
 
 
-def _is_at(known: bytes, data: bytes, start: i64, length: i64) -> bool:
+def is_at(known: bytes, data: bytes, start: i64, length: i64) -> bool:
+    """Whether ``known``, which has this ``length``, is in ``data`` at ``start``."""
     at: i64 = 0
     if length < 8:
         while at < length and known[at] == data[start + at]:

@@ -7,7 +7,7 @@ from mypy_extensions import i64, mypyc_attr
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue, KeyValueList
 
 from sextant.telemetry.ottl.values import Map, as_map, get_value, set_value
-from sextant.telemetry.pdata.wire_reader import read_delimited, read_int64, read_key, read_text, read_varint, skip
+from sextant.telemetry.pdata.wire_reader import is_at, next_field, read_int64, read_key, read_text, read_varint
 from sextant.telemetry.pdata.wire_writer import any_value, field_size, write_bytes, write_header
 
 _KEY: Final = 0x0A
@@ -46,6 +46,10 @@ class Pair:
         if self.message is not None:
             return -1
         return self.data[self.at] if self.at < self.end else 0
+
+    def is_scalar(self) -> bool:
+        kind = self.kind()
+        return kind >= 0 and kind not in (_ARRAY, _KVLIST)
 
     def get(self) -> object:
         """Return the OTTL value. A map or list is a live view."""
@@ -164,18 +168,28 @@ def _is_usual_value(data: bytes, at: i64, end: i64) -> bool:
     if at == end:
         return True
     tag: i64 = data[at]
-    is_known = tag in (_STRING, _INT, _BOOL, _DOUBLE, _ARRAY, _KVLIST, _BYTES)
-    return is_known and skip(data, tag, at + 1, end) == end
+    return tag in (_STRING, _INT, _BOOL, _DOUBLE, _ARRAY, _KVLIST, _BYTES) and next_field(data, at, end)[2] == end
+
+
+def _locate(data: bytes, start: i64, end: i64) -> tuple[i64, i64, i64]:
+    """Return where a ``KeyValue``'s key starts and ends and its value starts, or -1 unless it has just these two."""
+    if end - start >= 4 and data[start] == _KEY:
+        length: i64 = data[start + 1]
+        after = start + 2 + length
+        if length < 0x80 and after + 2 <= end and data[after] == _VALUE:
+            size: i64 = data[after + 1]
+            if size < 0x80:
+                return start + 2, after, after + 2 if after + 2 + size == end else -1
+            _, at, last = next_field(data, after, end)
+            return start + 2, after, at if last == end else -1
+    return -1, -1, -1
 
 
 def _read_pair(data: bytes, field: i64, start: i64, end: i64) -> Pair:
     """Read the ``KeyValue`` in ``data[start:end]``, whose tag is at ``field``."""
-    if start < end and data[start] == _KEY:
-        key, after = read_delimited(data, start + 1, end)
-        if after < end and data[after] == _VALUE:
-            at, last = read_delimited(data, after + 1, end)
-            if last == end and _is_usual_value(data, at, end):
-                return Pair(read_key(data, key, after), data, field, at, end)
+    key, after, at = _locate(data, start, end)
+    if at >= 0 and _is_usual_value(data, at, end):
+        return Pair(read_key(data, key, after), data, field, at, end)
     message = KeyValue.FromString(data[start:end])
     pair = empty_pair(message.key)
     pair.hold(message)
@@ -269,14 +283,25 @@ def read_attributes(data: bytes, wanted: i64, at: i64, end: i64) -> Attributes:
     """Read the ``KeyValue`` fields with the tag ``wanted`` from the message in ``data[at:end]``."""
     pairs: list[Pair] = []
     while at < end:
-        tag, after = read_varint(data, at, end)
+        tag, start, after = next_field(data, at, end)
         if tag == wanted:
-            start, after = read_delimited(data, after, end)
             pairs.append(_read_pair(data, at, start, after))
-            at = after
-        else:
-            at = skip(data, tag, after, end)
+        at = after
     return Attributes(pairs)
+
+
+def find_attribute(data: bytes, wanted: i64, at: i64, end: i64, key: str, name: bytes) -> Pair | None:
+    """Find one attribute as ``read_attributes`` would, without reading the others. ``name`` is the encoded ``key``."""
+    length: i64 = len(name)
+    while at < end:
+        tag, start, at = next_field(data, at, end)
+        if tag == wanted:
+            first, after, value = _locate(data, start, at)
+            if value < 0 or (after - first == length and is_at(name, data, first, length)):
+                pair = _read_pair(data, -1, start, at)
+                if pair.key == key:
+                    return pair
+    return None
 
 
 def attributes_of(value: object) -> Attributes:

@@ -176,6 +176,8 @@ def _converter(name: str, call: Callable[..., object], arguments: list[Expressio
     given = [_node(argument) for argument in arguments]
     if name == "Concat":
         return nodes.Concat(call, *given)
+    if name == "ParseJSON":
+        return nodes.ParseJson(call, given[0])
     if name == "IsMatch" and arguments[1].is_constant:
         return nodes.IsMatch(given[0], nodes.Matcher(arguments[1].constant.search))
     if name == "Len" and (role := _map_role(arguments[0])) is not None:

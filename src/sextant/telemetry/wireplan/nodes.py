@@ -7,6 +7,7 @@ OTTL's compiler, with the cursor standing in for the transform context.
 from collections.abc import Callable
 from typing import Any, Final, final
 
+import orjson
 from mypy_extensions import i64
 
 from sextant.telemetry.ottl.comparison import compare
@@ -25,6 +26,7 @@ INNER: Final = 5
 """A span event or a data point."""
 CACHE: Final = 6
 
+_DEEPEST_JSON: Final = 64
 REMEMBERED_TEXTS: Final = 1024
 LONGEST_REMEMBERED: Final = 256
 
@@ -207,6 +209,53 @@ class Concat(Node):
             if not isinstance(value, str):
                 return function(values, delimiter)
         return delimiter.join(values)
+
+
+@final
+class ParseJson(Node):
+    """``ParseJSON`` with a faster parser. Its Python ``function`` gets what that refuses or reads otherwise."""
+
+    def __init__(self, function: Callable[..., object], target: Node) -> None:
+        self._function = function
+        self._target = target
+
+    def get(self, cursor: Cursor) -> object:
+        text, function = self._target.get(cursor), self._function
+        assert isinstance(text, str)
+        try:
+            value = orjson.loads(text)
+            if isinstance(value, (dict, list)) and not _has_negative_zero(text):
+                return _with_doubles(value, 0)
+        except ValueError:
+            pass  # the function says what is wrong, if anything
+        return function(text)
+
+
+def _has_negative_zero(text: str) -> bool:
+    """Whether ``-0`` may be a number in ``text``, which would lose its sign as an integer. Dates do not count."""
+    at = text.find("-0")
+    while at >= 0:
+        if not text[at + 2 : at + 3].isdigit():
+            return True
+        at = text.find("-0", at + 2)
+    return False
+
+
+def _with_doubles(value: object, depth: i64) -> object:
+    """Turn the integers in a parsed value into doubles, in place."""
+    if isinstance(value, (str, bool)):
+        return value
+    if depth > _DEEPEST_JSON:
+        raise ValueError("the value is nested too deeply")
+    if isinstance(value, int):
+        return float(value)
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(item, str):
+                value[key] = _with_doubles(item, depth + 1)
+    elif isinstance(value, list):
+        return [_with_doubles(item, depth + 1) for item in value]
+    return value
 
 
 @final

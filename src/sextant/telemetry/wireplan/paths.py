@@ -10,7 +10,7 @@ from sextant.telemetry.ottl.paths.indexing import entry_for, get_inner, indexed_
 from sextant.telemetry.ottl.values import Map, set_map, set_value, to_text
 from sextant.telemetry.pdata.wire_writer import write_fixed64, write_int, write_string
 from sextant.telemetry.wireplan.attributes import UNREAD, Attributes, Pair, attributes_of
-from sextant.telemetry.wireplan.nodes import Cursor, Node, Predicate
+from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node, Predicate
 
 # the types of scalar fields
 TEXT: Final = 0
@@ -166,6 +166,7 @@ class Keyed(Node):
         self.role = role
         self._first = keys[0]
         self._name: str | None = self._first.constant if isinstance(self._first.constant, str) else None
+        self._encoded_name = b"" if self._name is None else self._name.encode("utf-8", "replace")
         self._rest = keys[1:]
         self._names = _constant_names(self._rest)
 
@@ -173,7 +174,10 @@ class Keyed(Node):
         return key_name(self._first, cursor) if self._name is None else self._name
 
     def get(self, cursor: Cursor) -> object:
-        pair = cursor.attributes(self.role).find(self._key(cursor))
+        if self._name is None or self.role == CACHE or self._rest:
+            pair = cursor.attributes(self.role).find(self._key(cursor))
+        else:
+            pair = cursor.view(self.role).lookup(self._name, self._encoded_name)
         if pair is None:
             return None
         if not self._rest:

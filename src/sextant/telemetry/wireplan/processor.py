@@ -7,9 +7,10 @@ from typing import Final, Self
 from sextant.telemetry.component import Consumer, Level, Payload, PermanentError, Processor
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
+from sextant.telemetry.pdata.wire_reader import is_compiled
 from sextant.telemetry.wireplan.compiler import UnplannedError
 from sextant.telemetry.wireplan.steps import Step, run_steps
-from sextant.telemetry.wireplan.views import PayloadView, is_compiled
+from sextant.telemetry.wireplan.views import PayloadView
 
 NOT_COMPILED: Final = "this installation is not compiled"
 

@@ -11,19 +11,14 @@ from opentelemetry.proto.metrics.v1 import metrics_pb2
 from opentelemetry.proto.resource.v1 import resource_pb2
 from opentelemetry.proto.trace.v1 import trace_pb2
 
-from sextant.telemetry.pdata.wire_reader import (
-    find_last,
-    find_message,
-    read_delimited,
-    read_int64,
-    read_text,
-    read_uint64,
-    read_varint,
-    skip,
-)
+from sextant.telemetry.pdata.wire_reader import find_message, next_field, read_int64, read_text, read_uint64
 from sextant.telemetry.pdata.wire_writer import write_bytes
-from sextant.telemetry.wireplan.attributes import Attributes, Pair, read_attributes, value_pair
+from sextant.telemetry.wireplan.attributes import Attributes, Pair, find_attribute, read_attributes, value_pair
 
+SPAN_START_TIME: Final = 0x39
+SPAN_END_TIME: Final = 0x41
+_STATUS: Final = 0x7A
+_CODE: Final = 0x18
 _BODY: Final = 0x2A
 _NO_TAG: Final = -1
 
@@ -56,13 +51,11 @@ def _tag_of(message_type: Any, name: str) -> i64:
     return number << 3 | 2
 
 
-def _request(module: Any, signal: str, items: str, item: Layout) -> Layout:
+def _resource(module: Any, signal: str, items: str, item: Layout) -> Layout:
     name = signal.capitalize()
     scope = Layout(getattr(module, f"Scope{name}"), (items, item), {"scope": Layout(common_pb2.InstrumentationScope)})
     heads = {"resource": Layout(resource_pb2.Resource)}
-    resource = Layout(getattr(module, f"Resource{name}"), (f"scope_{signal}", scope), heads)
-    data = module.TracesData if signal == "spans" else getattr(module, f"{name}Data")
-    return Layout(data, (f"resource_{signal}", resource))
+    return Layout(getattr(module, f"Resource{name}"), (f"scope_{signal}", scope), heads)
 
 
 def _points(data: Any, point: Any) -> Layout:
@@ -76,10 +69,14 @@ _METRIC_DATA: Final = {
     "exponential_histogram": _points(metrics_pb2.ExponentialHistogram, metrics_pb2.ExponentialHistogramDataPoint),
     "summary": _points(metrics_pb2.Summary, metrics_pb2.SummaryDataPoint),
 }
+SPAN: Final = Layout(trace_pb2.Span, ("events", Layout(trace_pb2.Span.Event)))
+RESOURCE_SPANS: Final = _resource(trace_pb2, "spans", "spans", SPAN)
+_RESOURCE_LOGS: Final = _resource(logs_pb2, "logs", "log_records", Layout(logs_pb2.LogRecord))
+_RESOURCE_METRICS: Final = _resource(metrics_pb2, "metrics", "metrics", Layout(metrics_pb2.Metric, None, _METRIC_DATA))
 LAYOUTS: Final = {
-    "traces": _request(trace_pb2, "spans", "spans", Layout(trace_pb2.Span, ("events", Layout(trace_pb2.Span.Event)))),
-    "logs": _request(logs_pb2, "logs", "log_records", Layout(logs_pb2.LogRecord)),
-    "metrics": _request(metrics_pb2, "metrics", "metrics", Layout(metrics_pb2.Metric, None, _METRIC_DATA)),
+    "traces": Layout(trace_pb2.TracesData, ("resource_spans", RESOURCE_SPANS)),
+    "logs": Layout(logs_pb2.LogsData, ("resource_logs", _RESOURCE_LOGS)),
+    "metrics": Layout(metrics_pb2.MetricsData, ("resource_metrics", _RESOURCE_METRICS)),
 }
 
 
@@ -104,37 +101,63 @@ class View:
         self._children: list[View] | None = None
         self._has_lost_children = False
         self._message: Any = None
+        # What the first search for a field learns for the later ones: a bit for each field number that occurs, and
+        # a run of attributes to jump over.
+        self._present: i64 = 0
+        self._run_start: i64 = -1
+        self._run_end: i64 = -1
+        self._was_peeked = False
 
     # scalar fields, by tag
 
     def text(self, tag: i64) -> str:
-        at = find_last(self.data, tag, self.start, self.end)
-        if at < 0:
-            return ""
-        start, end = read_delimited(self.data, at, self.end)
-        return read_text(self.data, start, end)
+        start, end = self._find(tag)
+        return read_text(self.data, start, end) if start < end else ""
 
     def binary(self, tag: i64) -> bytes:
-        at = find_last(self.data, tag, self.start, self.end)
-        if at < 0:
-            return b""
-        start, end = read_delimited(self.data, at, self.end)
+        start, end = self._find(tag)
         return self.data[start:end]
 
     def enum(self, tag: i64) -> int:
-        at = find_last(self.data, tag, self.start, self.end)
-        return 0 if at < 0 else ((read_int64(self.data, at, self.end) + 0x8000_0000) & 0xFFFF_FFFF) - 0x8000_0000
+        start, end = self._find(tag)
+        return ((read_int64(self.data, start, end) + 0x8000_0000) & 0xFFFF_FFFF) - 0x8000_0000 if start < end else 0
 
     def fixed32(self, tag: i64) -> int:
-        at = find_last(self.data, tag, self.start, self.end)
-        return 0 if at < 0 else int(read_i32_le(self.data, at)) & 0xFFFF_FFFF
+        start, end = self._find(tag)
+        return int(read_i32_le(self.data, start)) & 0xFFFF_FFFF if start < end else 0
 
     def fixed64(self, tag: i64) -> int:
-        at = find_last(self.data, tag, self.start, self.end)
-        return 0 if at < 0 else read_uint64(self.data, at)
+        start, end = self._find(tag)
+        return read_uint64(self.data, start) if start < end else 0
+
+    def _find(self, wanted: i64) -> tuple[i64, i64]:
+        """Return where the content of the last field with this tag starts and ends. A missing one is empty."""
+        data, at, end, attributes_tag = self.data, self.start, self.end, self.layout.attributes_tag
+        first: i64 = 0
+        last: i64 = 0
+        if self._present and not self._present >> ((wanted >> 3) & 31) & 1:
+            return first, last
+        present: i64 = 1
+        while at < end:
+            if at == self._run_start and self._present:
+                at = self._run_end
+                continue
+            tag, start, after = next_field(data, at, end)
+            present |= 1 << ((tag >> 3) & 31)
+            if tag == wanted:
+                first, last = start, after
+            elif tag == attributes_tag and not self._present:
+                if at != self._run_end:
+                    self._run_start = at
+                self._run_end = after
+            at = after
+        self._present |= present
+        return first, last
 
     def inner(self, tag: i64) -> "View":
         """Return a singular message field, such as a span's status, for reading its scalar fields."""
+        if self._present and not self._present >> ((tag >> 3) & 31) & 1:
+            return View(self.layout, self.data, -1, 0, 0)
         data, start, end = find_message(self.data, tag, self.start, self.end)
         return View(self.layout, data, -1, start, end)
 
@@ -163,6 +186,8 @@ class View:
         self.field = -1
         self.start = 0
         self.end = len(data)
+        self._present = 0
+        self._run_start = self._run_end = -1
 
     # parts that are opened
 
@@ -171,6 +196,21 @@ class View:
         if found is None:
             found = self._attributes = read_attributes(self.data, self.layout.attributes_tag, self.start, self.end)
         return found
+
+    def peek(self, key: str, name: bytes) -> Pair | None:
+        """Return an attribute for reading only, without opening the others. ``name`` is the encoded ``key``."""
+        if self._attributes is not None:
+            return self._attributes.find(key)
+        return find_attribute(self.data, self.layout.attributes_tag, self.start, self.end, key, name)
+
+    def lookup(self, key: str, name: bytes) -> Pair | None:
+        """Return an attribute; a map or list can be edited. One scalar is not worth opening the others, but two are."""
+        if self._attributes is None and not self._was_peeked:
+            self._was_peeked = True
+            pair = self.peek(key, name)
+            if pair is None or pair.is_scalar():
+                return pair
+        return self.attributes().find(key)
 
     def body(self) -> Pair:
         """Return a log record's body."""
@@ -201,8 +241,7 @@ class View:
         count: i64 = 0
         at = self.start
         while at < self.end:
-            tag, at = read_varint(self.data, at, self.end)
-            at = skip(self.data, tag, at, self.end)
+            tag, _, at = next_field(self.data, at, self.end)
             if tag in self.layout.heads:
                 self.head_tag = tag
                 count += 1
@@ -217,13 +256,10 @@ class View:
         data, at, end, wanted, layout = self.data, self.start, self.end, self.layout.children_tag, self.layout.child
         assert layout is not None
         while at < end:
-            tag, after = read_varint(data, at, end)
+            tag, start, after = next_field(data, at, end)
             if tag == wanted:
-                start, after = read_delimited(data, after, end)
                 found.append(View(layout, data, at, start, after))
-                at = after
-            else:
-                at = skip(data, tag, after, end)
+            at = after
         self._children = found
         return found
 
@@ -286,8 +322,7 @@ class View:
         data, at, end = self.data, self.start, self.end
         kept = at
         while at < end:
-            tag, after = read_varint(data, at, end)
-            after = skip(data, tag, after, end)
+            tag, _, after = next_field(data, at, end)
             if tag == first or tag == second or tag == third:  # noqa: PLR1714, SIM109 - no tuple is built
                 if kept < at:
                     out.write(data[kept:at])
@@ -329,6 +364,5 @@ class PayloadView:
         return [request.data if request.is_intact() else request.encoded() for request in self.requests]
 
 
-def is_compiled() -> bool:
-    """Whether mypyc has compiled the views. If not, the protobuf library decodes faster than they read."""
-    return not hasattr(View(LAYOUTS["logs"], b"", 0, 0, 0), "__dict__")
+def status_code(span: View) -> int:
+    return span.inner(_STATUS).enum(_CODE)

@@ -7,7 +7,9 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config
+from sextant.telemetry.connectors.span_metrics.signatures import Signer
 from sextant.telemetry.ottl.values import Map
+from sextant.telemetry.wireplan.nodes import Matcher
 
 OWN: Final = ("service.name", "span.kind", "status.code", "span.name", "collector.instance.id")
 
@@ -93,9 +95,10 @@ class Dimensions:
     def __bool__(self) -> bool:
         return bool(self._named or self._globs)
 
-    def selects(self, key: str) -> bool:
-        """Whether the attribute ``key`` is one of the dimensions."""
-        return any(key == name for name, _ in self._named) or any(pattern.fullmatch(key) for pattern in self._globs)
+    def signer(self, *, counts_events: bool) -> Signer:
+        """Return the reader of signatures that include these dimensions."""
+        globs = Matcher(lambda key: any(pattern.fullmatch(key) for pattern in self._globs)) if self._globs else None
+        return Signer([name for name, _ in self._named], globs, counts_events)
 
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
         """Yield each dimension's name and value, from the first attribute list in ``owners`` that has the attribute."""

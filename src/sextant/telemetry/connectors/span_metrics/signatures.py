@@ -1,42 +1,52 @@
 """Span signatures: what decides a span's series, read from the encoded span. Equal signatures mean the same series."""
 
-from typing import Final
+from typing import Final, final
 
 from sextant.telemetry.wireplan.nodes import Matcher
-from sextant.telemetry.wireplan.views import View
+from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_START_TIME, View, status_code
 
 _TRACE_STATE: Final = 0x1A
 _NAME: Final = 0x2A
 _KIND: Final = 0x30
-_START_TIME: Final = 0x39
-_END_TIME: Final = 0x41
-_STATUS: Final = 0x7A
-_CODE: Final = 0x18
+_MOST_PEEKS: Final = 3
+"""With more dimensions, reading all attributes once is faster than searching for each."""
 Signature = tuple[object, ...]
 
 
-def dimension_values(view: View, is_dimension: Matcher | None) -> list[object]:
-    """Return the keys and encoded values of the attributes that are dimensions."""
-    values: list[object] = []
-    if is_dimension is not None:
-        for pair in view.attributes().pairs:
-            if is_dimension.matches(pair.key):
-                values.append(pair.key)
-                values.append(pair.encoded_value())
-    return values
+@final
+class Signer:
+    """Reads signatures. The dimensions are the attributes with these ``names``, and those that match ``globs``."""
 
+    def __init__(self, names: list[str], globs: Matcher | None, counts_events: bool) -> None:
+        self._names = names
+        self._encoded_names = [name.encode() for name in names]
+        self._globs = globs
+        self._counts_events = counts_events
 
-def span_signature(span: View, is_dimension: Matcher | None, counts_events: bool) -> Signature | None:
-    """Return a span's signature, or None if there is more to count: its events, or the spans that it stands for."""
-    if "ot=" in span.text(_TRACE_STATE) or (counts_events and span.children()):
-        return None
-    values = dimension_values(span, is_dimension)
-    values.append(span.binary(_NAME))
-    values.append(span.enum(_KIND))
-    values.append(span.inner(_STATUS).enum(_CODE))
-    return tuple(values)
+    def dimensions(self, view: View) -> list[object]:
+        """Return the encoded values of a span's or a resource's dimensions."""
+        values: list[object] = []
+        if self._globs is not None:
+            globs = self._globs
+            values = [(pair.key, pair.encoded_value()) for pair in view.attributes().pairs if globs.matches(pair.key)]
+        elif len(self._names) > _MOST_PEEKS:
+            view.attributes()
+        for name, encoded in zip(self._names, self._encoded_names):  # noqa: B905 - compiled to a plain loop
+            found = view.peek(name, encoded)
+            values.append(None if found is None else found.encoded_value())
+        return values
+
+    def of_span(self, span: View) -> Signature | None:
+        """Return a span's signature, or None if there is more to count: its events, or the spans it stands for."""
+        if "ot=" in span.text(_TRACE_STATE) or (self._counts_events and span.children()):
+            return None
+        values = self.dimensions(span)
+        values.append(span.binary(_NAME))
+        values.append(span.enum(_KIND))
+        values.append(status_code(span))
+        return tuple(values)
 
 
 def duration_of(span: View) -> int:
     """Return a span's duration in nanoseconds, or 0 if it ends before it starts."""
-    return max(0, span.fixed64(_END_TIME) - span.fixed64(_START_TIME))
+    return max(0, span.fixed64(SPAN_END_TIME) - span.fixed64(SPAN_START_TIME))

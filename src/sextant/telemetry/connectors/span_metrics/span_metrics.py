@@ -22,17 +22,15 @@ from sextant.telemetry.connectors.span_metrics.selftime import self_times
 from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Series, Table
 from sextant.telemetry.connectors.span_metrics.signatures import (
     Signature,
-    dimension_values,
     duration_of,
-    span_signature,
 )
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.identity import identity
+from sextant.telemetry.pdata.wire_reader import is_compiled
 from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
-from sextant.telemetry.wireplan.nodes import Matcher
 from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_form
-from sextant.telemetry.wireplan.views import PayloadView, View, is_compiled
+from sextant.telemetry.wireplan.views import PayloadView, View
 
 _TEMPORALITIES: Final = {
     True: AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA,
@@ -85,7 +83,7 @@ class SpanMetrics(Connector):
         self._evicted: dict[bytes, ResourceSeries] = {}
         self._last_times: OrderedDict[tuple[bytes, Key], int] = OrderedDict()
         every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
-        self._is_dimension = Matcher(every.selects) if every else None
+        self._signer = every.signer(counts_events=config.events.enabled)
         reasons = ["self times need the decoded spans"] if config.histogram.self_time else []
         reasons += [] if is_compiled() else [NOT_COMPILED]
         log_form(settings.logger, reasons)
@@ -113,20 +111,20 @@ class SpanMetrics(Connector):
                 series.seen_at = now
                 for scope in group.children():
                     around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
-                    self._count_encoded(series, around, dimension_values(group.head(), self._is_dimension), scope, now)
+                    self._count_encoded(series, around, self._signer.dimensions(group.head()), scope, now)
 
     def _count_encoded(
         self, series: ResourceSeries, around: "_Span", of_resource: list[object], scope: View, now: float
     ) -> None:
         """Count the spans of a scope. Only those with a new signature are decoded."""
-        config, is_dimension = self._config, self._is_dimension
+        config, signature_of = self._config, self._signer.of_span
         is_named = around.scope.name in config.include_instrumentation_scope
         outer = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
         shortcuts = series.shortcuts.get(outer, {})
         room = 2 * config.aggregation_cardinality_limit or math.inf  # overflowing spans have signatures without end
-        counts_events, unit = config.events.enabled, config.histogram.nanoseconds
+        unit = config.histogram.nanoseconds
         for span in scope.children():
-            signature = span_signature(span, is_dimension, counts_events)
+            signature = signature_of(span)
             found = None if signature is None else shortcuts.get(signature)
             if found is not None:
                 calls, duration = found

@@ -8,7 +8,7 @@ from typing import Any, Final
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.ottl.conditions import read_conditions
 from sextant.telemetry.ottl.signature import Environment
-from sextant.telemetry.ottl.values import Map, Value
+from sextant.telemetry.ottl.values import Value
 from sextant.telemetry.ottl.walk import span_events, spans
 from sextant.telemetry.processors.tail_sampling.policy_config import (
     BooleanAttribute,
@@ -23,22 +23,19 @@ from sextant.telemetry.processors.tail_sampling.trace import Decision, Policy, T
 
 _CODES: Final = {"UNSET": 0, "OK": 1, "ERROR": 2}
 _CACHED_VALUES: Final = 128
+_MILLISECOND: Final = 1_000_000
 _STATE_LIMIT: Final = 256
 _INT64: Final = (-(1 << 63), (1 << 63) - 1)
 
 
 def latency(config: Latency) -> Policy:
     """Build the ``latency`` policy. A trace's duration runs from its earliest span start to its latest span end."""
-    upper = config.upper_threshold_ms
+    least = (config.threshold_ms + 1) * _MILLISECOND
+    beyond = (config.upper_threshold_ms + 1) * _MILLISECOND if config.upper_threshold_ms else 1 << 64
 
     def decide(trace: Trace) -> Decision:
-        first = last = 0
-        for span in trace.spans():
-            if not first or span.start_time_unix_nano < first:
-                first = span.start_time_unix_nano
-            last = max(last, span.end_time_unix_nano)
-            taken = int((last - first) / 1_000_000)
-            if taken > config.threshold_ms and (not upper or taken <= upper):
+        for extent in trace.extents():
+            if least <= extent < beyond:
                 return Decision.SAMPLED
         return Decision.NOT_SAMPLED
 
@@ -98,19 +95,11 @@ def _attribute(key: str, meets: Callable[[Any], bool], *, is_inverted: bool, of_
     With ``is_inverted``, it samples if none does.
     """
 
-    def found(attributes: Any) -> bool:
-        value = Map(attributes).find(key)
-        if value is None:
-            return False
-        kind = value.WhichOneof("value")
-        plain: Value = getattr(value, kind) if kind in {"string_value", "int_value", "bool_value"} else None
-        return isinstance(plain, of_type) and meets(plain)
-
     def decide(trace: Trace) -> Decision:
-        is_found = any(found(holder.resource.attributes) for holder in trace.message.resource_spans) or any(
-            found(span.attributes) for span in trace.spans()
-        )
-        return decision_if(is_found != is_inverted)
+        for value in trace.attribute_values(key):
+            if isinstance(value, of_type) and meets(value):
+                return decision_if(not is_inverted)
+        return decision_if(is_inverted)
 
     return decide
 
@@ -128,7 +117,7 @@ def status_code(config: StatusCode) -> Policy:
         if name not in _CODES:
             raise ValueError(f'unknown status code "{name}", supported: OK, ERROR, UNSET')
     codes = {_CODES[name] for name in config.status_codes}
-    return lambda trace: decision_if(any(span.status.code in codes for span in trace.spans()))
+    return lambda trace: decision_if(not codes.isdisjoint(trace.status_codes()))
 
 
 def trace_flags(trace: Trace) -> Decision:

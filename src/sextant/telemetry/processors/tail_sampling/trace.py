@@ -1,9 +1,22 @@
 """The trace and decision types of tail sampling policies."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any
+from typing import Any, Final, final
+
+from sextant.telemetry.ottl.values import Map, get_value
+from sextant.telemetry.pdata.wire_reader import is_compiled, next_field
+from sextant.telemetry.processors.tail_sampling.fragments import Fragment, joined
+from sextant.telemetry.wireplan.views import (
+    RESOURCE_SPANS,
+    SPAN,
+    SPAN_END_TIME,
+    SPAN_START_TIME,
+    View,
+    status_code,
+)
+
+_IS_COMPILED: Final = is_compiled()
 
 
 class Decision(Enum):
@@ -14,23 +27,80 @@ class Decision(Enum):
     DROPPED = "dropped"
 
 
-@dataclass(slots=True)
+@final
 class Trace:
-    """A trace as policies see it: the spans received so far, as a ``TracesData``. ``size`` is in bytes."""
+    """A trace as policies see it: the spans received so far, as a ``TracesData`` or else as encoded ``fragments``.
 
-    id: bytes
-    message: Any
-    span_count: int
-    size: int
-    _spans: list[Any] | None = field(default=None, init=False, repr=False, compare=False)
+    ``size`` is in bytes. While ``is_encoded``, what most policies ask for is read without decoding the message.
+    """
+
+    def __init__(
+        self,
+        id: bytes,  # noqa: A002
+        message: Any,
+        span_count: int,
+        size: int,
+        fragments: list[Fragment] | None = None,
+    ) -> None:
+        self.id = id
+        self.span_count = span_count
+        self.size = size
+        self.is_encoded = message is None and _IS_COMPILED
+        self._message = message
+        self._fragments = [] if fragments is None else fragments
+        self._views: list[View] | None = None
+
+    @property
+    def message(self) -> Any:
+        if self._message is None:
+            self._message = joined(self._fragments)
+        return self._message
 
     def spans(self) -> Iterator[Any]:
-        if self._spans is None:
-            self._spans = []
-            for holder in self.message.resource_spans[:]:  # a slice is read faster than the field is iterated
-                for scope in holder.scope_spans[:]:
-                    self._spans += scope.spans[:]
-        return iter(self._spans)
+        return iter([span for one in self.message.resource_spans for scope in one.scope_spans for span in scope.spans])
+
+    def status_codes(self) -> list[int]:
+        """Return the status code of each span."""
+        if self.is_encoded:
+            return [status_code(span) for span in self._span_views()]
+        return [span.status.code for span in self.spans()]
+
+    def extents(self) -> list[int]:
+        """Return, after each span, the nanoseconds from the earliest start to the latest end so far."""
+        if self.is_encoded:
+            times = [(span.fixed64(SPAN_START_TIME), span.fixed64(SPAN_END_TIME)) for span in self._span_views()]
+        else:
+            times = [(span.start_time_unix_nano, span.end_time_unix_nano) for span in self.spans()]
+        extents: list[int] = []
+        first = last = 0
+        for start, end in times:
+            if not first or start < first:
+                first = start
+            last = max(last, end)
+            extents.append(last - first)
+        return extents
+
+    def attribute_values(self, key: str) -> list[object]:
+        """Return the OTTL values of the attribute ``key`` in the resources and spans that have it."""
+        if not self.is_encoded:
+            owners = [*(one.resource for one in self.message.resource_spans), *self.spans()]
+            found = [Map(owner.attributes).find(key) for owner in owners]
+            return [get_value(value) for value in found if value is not None]
+        name = key.encode()
+        resources = [View(RESOURCE_SPANS, one.head, 0, 0, len(one.head)).head() for one in self._fragments]
+        pairs = [view.peek(key, name) for view in resources + self._span_views()]
+        return [pair.get() for pair in pairs if pair is not None]
+
+    def _span_views(self) -> list[View]:
+        views = self._views
+        if views is None:
+            views = self._views = []
+            for fragment in self._fragments:
+                for _, spans in fragment.scopes:
+                    for span in spans:
+                        _tag, start, end = next_field(span, 0, len(span))
+                        views.append(View(SPAN, span, 0, start, end))
+        return views
 
 
 Policy = Callable[[Trace], Decision]
