@@ -38,7 +38,7 @@ apiVersion: tekton.dev/v1
 kind: Task
 metadata: {name: unit-test}
 spec:
-  description: Run the tests. They cannot change the sources that are built afterwards.
+  description: Run tests that need only what the image has. They cannot change the sources that are built afterwards.
   params:
     - {name: image, default: TOOLS}
     - {name: command, default: [python, -m, pytest, -q, -p, "no:cacheprovider"]}
@@ -181,4 +181,199 @@ spec:
         applied = subprocess.run([*sextant, "apply", "-f", "-"], input=text, text=True, stdout=subprocess.PIPE)
         print(applied.stdout, end="", flush=True)
         first = applied.stdout.partition(" ")[0]
-        sys.exit(applied.returncode or subprocess.call([*sextant, "wait", f"--for=condition={condition}", "--timeout=5m", first]))
+        states = [f"condition={condition}"]
+        if first.startswith("deployment.") and condition == "Available":  # that it is while its old pods still serve
+            states.append('jsonpath={.status.conditions[?(@.type=="Progressing")].reason}=NewReplicaSetAvailable')
+        for state in states if not applied.returncode else ():
+            if subprocess.call([*sextant, "wait", f"--for={state}", "--timeout=5m", first]):
+                sys.exit(f"{first} did not become ready: see 'sextant why --namespace {namespace} {first}'")
+        sys.exit(applied.returncode)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: python-dependencies}
+spec:
+  description: Install a Python project's dependencies, its test requirements and some tools, for python-run.
+  params:
+    - {name: directory, default: .}
+    - {name: index, default: "https://pypi.org/simple"}
+    - {name: tools, default: [pytest, ruff]}
+  workspaces: [{name: source, readOnly: true}, {name: dependencies}]
+  steps:
+    - name: install
+      image: TOOLS
+      workingDir: /workspace
+      env: [{name: PIP_INDEX_URL, value: $(params.index)}]
+      args: [$(params.directory), "$(params.tools[*])"]
+      script: |
+        cp -a "$(workspaces.source.path)" copy
+        sextant pipeline dependencies --target "$(workspaces.dependencies.path)/python" -- "copy/$@"
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: python-run}
+spec:
+  description: Run a command with the installed dependencies, in a copy of the sources. By default it runs the tests.
+  params:
+    - {name: directory, default: .}
+    - {name: workingDir, default: ., description: Relative to the directory.}
+    - {name: command, default: [python, -m, pytest, -q]}
+    - {name: exitCodes, default: "0", description: Those that mean success.}
+  workspaces: [{name: source, readOnly: true}, {name: dependencies, readOnly: true}]
+  steps:
+    - name: run
+      image: TOOLS
+      workingDir: /workspace
+      args: [$(params.directory), $(params.workingDir), $(params.exitCodes), "$(params.command[*])"]
+      script: |
+        cp -a "$(workspaces.source.path)" copy
+        cd "copy/$1"
+        site="$(workspaces.dependencies.path)/python" passing="$3" code=0
+        export PYTHONPATH="$PWD:$PWD/src:$site" PATH="$site/bin:/usr/local/bin:/usr/bin"
+        cd "./$2"
+        shift 3
+        "$@" || code=$?
+        case " $passing " in *" $code "*) ;; *) echo "$* has failed with exit code $code"; exit 1 ;; esac
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: python-build}
+spec:
+  description: Build the image that 'sextant dev' builds from Python sources, and push it.
+  params:
+    - {name: image}
+    - {name: directory, default: .}
+    - {name: index, default: "https://pypi.org/simple"}
+  workspaces: [{name: source}]
+  results: [{name: IMAGES, description: NAME@DIGEST}]
+  steps:
+    - name: build
+      image: TOOLS
+      workingDir: $(workspaces.source.path)
+      env: [{name: PIP_INDEX_URL, value: $(params.index)}]
+      args: [$(params.image), $(params.directory)]
+      script: |
+        built=$(sextant image build --python-sources --data-dir /workspace/data --push --tag "$1" -- "$2")
+        printf %s "$built" | tee $(results.IMAGES.path)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: build-dockerfile}
+spec:
+  description: Build a Dockerfile with buildah, as 'sextant dev' does, and push the image. The step is privileged.
+  params:
+    - {name: image}
+    - {name: directory, default: .}
+    - {name: options, default: [], description: "Options of 'sextant image build', such as --file or --build-arg."}
+  workspaces: [{name: source, readOnly: true}]
+  results: [{name: IMAGES, description: NAME@DIGEST}]
+  steps:
+    - name: build
+      image: TOOLS
+      workingDir: $(workspaces.source.path)
+      securityContext: {privileged: true}
+      env: [{name: BUILDAH_ISOLATION, value: chroot}, {name: STORAGE_DRIVER, value: overlay}]
+      args: [$(params.image), $(params.directory), "$(params.options[*])"]
+      script: |
+        image="$1" directory="$2"
+        shift 2
+        built=$(sextant image build --data-dir /workspace/data --push --tag "$image" "$@" -- "$directory")
+        printf %s "$built" | tee $(results.IMAGES.path)
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: go-dependencies}
+spec:
+  description: Download a Go module's dependencies, so that the other Go tasks need no network.
+  params:
+    - {name: directory, default: .}
+    - {name: proxy, default: "https://proxy.golang.org"}
+  workspaces: [{name: source, readOnly: true}, {name: dependencies}]
+  steps:
+    - name: download
+      image: TOOLS
+      workingDir: $(workspaces.source.path)/$(params.directory)
+      env: [{name: GOPROXY, value: $(params.proxy)}, {name: GOPATH, value: $(workspaces.dependencies.path)/go}]
+      command: [go, list, -deps, -test, -f, "{{with .Module}}{{if eq .Path $.ImportPath}}{{.}}{{end}}{{end}}", ./...]
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: go-format}
+spec:
+  description: Fail if gofmt would change a file, and show the change.
+  params: [{name: directory, default: .}]
+  workspaces: [{name: source, readOnly: true}]
+  steps:
+    - name: format
+      image: TOOLS
+      workingDir: $(workspaces.source.path)/$(params.directory)
+      script: |
+        find . \( -name vendor -o -name testdata \) -prune -o -name '*.go' -exec gofmt -d {} + > /workspace/diff || failed=1
+        cat /workspace/diff
+        [ -z "$failed" ] && [ ! -s /workspace/diff ] || { echo "the sources are not formatted: run gofmt -w ."; exit 1; }
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: go-vet}
+spec:
+  description: Run go vet.
+  params:
+    - {name: directory, default: .}
+  workspaces:
+    - {name: source, readOnly: true}
+    - {name: dependencies, readOnly: true}
+    - {name: cache, optional: true, mountPath: /cache, description: Keeps compiled packages between runs.}
+  steps:
+    - name: vet
+      image: TOOLS
+      workingDir: $(workspaces.source.path)/$(params.directory)
+      env:
+        - {name: GOPROXY, value: "off"}
+        - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
+        - {name: GOCACHE, value: /cache/go}
+      command: [go, vet, ./...]
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: go-test}
+spec:
+  description: Run the tests. They cannot change the sources that are built afterwards.
+  params:
+    - {name: directory, default: .}
+    - {name: arguments, default: [./...]}
+  workspaces:
+    - {name: source, readOnly: true}
+    - {name: dependencies, readOnly: true}
+    - {name: cache, optional: true, mountPath: /cache, description: Keeps compiled packages between runs.}
+  steps:
+    - name: test
+      image: TOOLS
+      workingDir: $(workspaces.source.path)/$(params.directory)
+      env:
+        - {name: GOPROXY, value: "off"}
+        - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
+        - {name: GOCACHE, value: /cache/go}
+      command: [go, test, "$(params.arguments[*])"]
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: go-build}
+spec:
+  description: Build a program into the sources, for a recipe to copy.
+  params:
+    - {name: directory, default: .}
+    - {name: package, default: .}
+    - {name: output}
+  workspaces:
+    - {name: source}
+    - {name: dependencies, readOnly: true}
+    - {name: cache, optional: true, mountPath: /cache, description: Keeps compiled packages between runs.}
+  steps:
+    - name: build
+      image: TOOLS
+      workingDir: $(workspaces.source.path)/$(params.directory)
+      env:
+        - {name: GOPROXY, value: "off"}
+        - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
+        - {name: GOCACHE, value: /cache/go}
+      command: [go, build, -o, $(params.output), --, $(params.package)]

@@ -5,10 +5,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from sextant.addons.pipelines.model.kinds import KINDS
-from sextant.addons.pipelines.model.runs import condition_of, has_succeeded, is_done
+from sextant.addons.pipelines.model.runs import RunError, condition_of, has_succeeded, is_done, owner_of
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS, ResourceType
-from sextant.client.rest import RestClient
+from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
 
 _POLL_SECONDS = 0.5
@@ -20,6 +20,14 @@ class LogFollower:
     client: RestClient
     namespace: str
     show: Callable[[bytes], None]
+
+    async def newest(self, resource: ResourceType) -> str:
+        """Return the name of the namespace's newest run that is not part of another."""
+        listed = await self.client.list(resource, self.namespace, selection=Selection(metadata_only=True))
+        own = (run["metadata"] for run in listed["items"] if not owner_of(run))
+        if (newest := max(own, key=lambda metadata: metadata["creationTimestamp"], default=None)) is None:
+            raise RunError(f"the namespace {self.namespace} has no {resource.kind} yet")
+        return str(newest["name"])
 
     async def follow(self, resource: ResourceType, name: str, label: str = "") -> JSONObject:
         """Stream a run's logs as ``[TASK : STEP] LINE`` until it finishes, and return the finished run."""

@@ -17,7 +17,7 @@ from sextant.images.errors import InvalidArgumentError
 
 _LIBRARIES = "/usr/lib"
 _PYTHON = "/usr/local/bin/python3"
-_CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
+CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 _NOT_OF_STDLIB = (
     "site-packages",
     "dist-packages",
@@ -49,7 +49,7 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
             raise InvalidArgumentError(f"host.programs: {name!r} is not installed on this machine")
         if Path(name).name == "busybox":
             tree = {f"/usr/bin/{applet}": Entry(link="busybox") for applet in _output(found, "--list").split()} | tree
-        tree[f"/usr/bin/{Path(name).name}"] = Entry(Path(found))
+        tree[f"/usr/bin/{Path(name).name}"] = _portable_ldd() if name == "ldd" else Entry(Path(found))
     if wanted.python is not None:
         stdlib = Path(sysconfig.get_path("stdlib"))
         tree |= {_PYTHON: Entry(Path(sys.executable)), "/usr/local/bin/python": Entry(link="python3")}
@@ -57,14 +57,20 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
         tree |= installed_tree(wanted.python, _PYTHON)
         tree |= bytecode_of(tree)
         env["PYTHON_VERSION"] = platform.python_version()
-        if bundle := _ca_bundle():
-            tree[_CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), _CA_BUNDLE
+        if bundle := ca_bundle():
+            tree[CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), CA_BUNDLE
     return with_parents(tree | shared_libraries(tree)), env
 
 
-def _ca_bundle() -> Path | None:
+def _portable_ldd() -> Entry:
+    """Return an ``ldd`` for any ``sh``, so that images can be built inside the image. glibc's own needs bash."""
+    loader = next(path for name, path in _NEEDED.findall(_output("ldd", sys.executable, "/bin/sh")) if not name)
+    return Entry(f'#!/bin/sh\nfor file; do LD_TRACE_LOADED_OBJECTS=1 {loader} "$file"; done\n'.encode())
+
+
+def ca_bundle() -> Path | None:
     """Return the path of the CA bundle that this Python trusts, else of Debian's or Red Hat's system bundle."""
-    places = (ssl.get_default_verify_paths().cafile, _CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt")
+    places = (ssl.get_default_verify_paths().cafile, CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt")
     return next((Path(place) for place in places if place and Path(place).is_file()), None)
 
 

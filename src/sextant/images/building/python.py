@@ -159,6 +159,9 @@ def bytecode_of(tree: Tree) -> Tree:
         if path.endswith(".py") and isinstance(entry.content, Path):
             cache, source = Path(importlib.util.cache_from_source(str(entry.content))), entry.content.stat()
             code = cache.read_bytes() if cache.exists() else b""
-            if code[4:16] == struct.pack("<III", 0, int(source.st_mtime) & 0xFFFFFFFF, source.st_size):
+            if code[4:16] in (
+                _UNCHECKED_HASH,
+                struct.pack("<III", 0, int(source.st_mtime) & 0xFFFFFFFF, source.st_size),
+            ):
                 found[importlib.util.cache_from_source(path)] = Entry(code[:4] + _UNCHECKED_HASH + code[16:], 0o644)
     return found

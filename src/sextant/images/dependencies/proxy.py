@@ -36,6 +36,8 @@ class DependencyProxy:
             return _text(501, f"this registry was started without {_OPTIONS[name]}")
         if request.method not in ("GET", "HEAD"):
             return _text(405, "dependencies can only be read")
+        if request.path == PREFIXES[name]:
+            return _text(200, f"a caching proxy for {name}; it does not list its packages")
         retrieval = Retrieval(name, self.rules, self.audit, {"user": user, "address": request.peer.address})
         try:
             served = await self.ecosystems[name].answer(_path_of(request, PREFIXES[name]), retrieval)

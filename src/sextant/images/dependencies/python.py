@@ -46,7 +46,7 @@ class PythonProxy:
 
     async def answer(self, path: str, retrieval: Retrieval) -> Served:
         if (found := _REQUEST.fullmatch(path)) is None:
-            raise MissingError("only the pages of projects and their files are served, not a list of all projects")
+            raise MissingError(f"{path!r:.200} is neither a project nor one of its files")
         project, name = canonicalize_name(found["project"]), found["file"]
         retrieval.require(project)
         if not name:

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 @build_arg_option
 @click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
 @click.option("--base", metavar="NAME", help="Override the recipe's base image.")
+@click.option(
+    "--python-sources", is_flag=True, help="Run the Python project PATH from its sources, as 'sextant dev' does."
+)
 @click.option("--load", "is_loaded", is_flag=True, help="Load the image into this machine's node.")
 @click.option("--push", "is_pushed", is_flag=True, help="Push the image to its registry.")
 @click.option("-o", "--output", type=NEW_FILE, help="Write an OCI archive, for 'sextant image load'.")
@@ -64,6 +67,7 @@ async def _built(
     build_args: dict[str, str],
     target: str,
     base: str | None,
+    python_sources: bool = False,
 ) -> AsyncIterator["LocalImage"]:
     """Build the image that the options of ``sextant image build`` describe, and yield it.
 
@@ -75,11 +79,23 @@ async def _built(
     from sextant.images.building.dockerfile_builders import build_dockerfile
     from sextant.images.building.recipe import dockerfile_of, load_recipe
 
+    cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
+    if python_sources:
+        from sextant.dev.building import BuildOptions, build_artifact
+        from sextant.dev.project import BuildKind, Source
+        from sextant.dev.python_project import PythonProject
+
+        if file or build_args or target or base or not PythonProject.is_at(recipe):
+            raise click.UsageError(
+                "--python-sources takes a folder with a pyproject.toml or a requirements.txt, and no Dockerfile or base"
+            )
+        async with cache.locked():
+            yield (await build_artifact(Source("", recipe.absolute(), BuildKind.PYTHON), BuildOptions(), cache)).image
+        return
     if dockerfile := file or dockerfile_of(recipe):
         if base:
             raise click.UsageError(f"--base is for recipes, and {dockerfile} is a Dockerfile: use --build-arg")
         parsed = Dockerfile(dockerfile, build_args, target)
-        cache = open_build_cache(layout, access, lambda line: click.echo(line, err=True))
         async with cache.locked():
             yield await build_dockerfile(parsed, recipe if recipe.is_dir() else recipe.parent, cache)
         return

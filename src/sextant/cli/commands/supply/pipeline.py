@@ -1,8 +1,8 @@
-"""``sextant pipeline``: the task catalogue and the logs of Tekton runs."""
+"""``sextant pipeline``: pipelines for projects, the task catalogue, and the logs of Tekton runs."""
 
-import json
-from importlib import resources
-from typing import TYPE_CHECKING
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -12,13 +12,16 @@ from sextant.foundation import exit_codes
 if TYPE_CHECKING:
     from sextant.cli.kubectl.session import Session
 
+_DIRECTORY = click.Path(path_type=Path, exists=True, file_okay=False)
+
 
 @click.group()
 def pipeline() -> None:
-    """Print the catalogue of tasks, and follow a run's logs.
+    """Set a project's pipeline up, print the catalogue of tasks, and follow a run's logs.
 
     \b
-    Example:
+    Examples:
+      sextant pipeline init
       sextant pipeline logs taskrun/build
     """
 
@@ -29,29 +32,99 @@ def pipeline() -> None:
 )
 def catalogue(image: str) -> None:
     """Print Tasks that fetch, lint, test, build, make SBOMs, sign, verify and deploy, for 'sextant apply -f -'."""
-    from sextant.images.oci.reference import parse_reference
+    from sextant.addons.pipelines.catalogue import catalogue_text
 
-    text = resources.files("sextant.addons.pipelines").joinpath("catalogue.yaml").read_text()
-    click.echo(text.replace("TOOLS", json.dumps(str(parse_reference(image)))), nl=False)
+    click.echo(catalogue_text(image), nl=False)
 
 
 @pipeline.command()
-@click.argument("run", metavar="PIPELINERUN | taskrun/NAME")
+@click.argument("directory", type=_DIRECTORY, default=".")
+@click.option("--name", default="", help="The name of the pipeline and the application; by default the repository's.")
+@click.option("--url", default="", help="Where the cluster fetches the repository; by default the remote origin.")
+@click.option("--branch", default="", help="The branch whose commits are deployed; by default the current one.")
+@click.option(
+    "--trigger",
+    type=click.Choice(["poll", "github", "gitlab", "gitea"]),
+    default="poll",
+    show_default=True,
+    help="Poll the repository, or take this host's webhooks.",
+)
+@click.option("--interval", default="1m", show_default=True, metavar="TIME", help="The time between polls.")
+@click.option("--staging", default="staging", show_default=True, metavar="NAMESPACE", help="Where to deploy.")
+@click.option("--registry", default="", metavar="HOST", help="Where images go; by default the cluster's own registry.")
+@click.option(
+    "--dependency-proxy", default="", metavar="URL", help="A GOPROXY or a Python index; by default the registry's."
+)
+@click.option(
+    "--tools-image", default="", metavar="NAME", help="The steps' image; by default built from this machine's programs."
+)
+@click.option(
+    "--dockerfile/--no-dockerfile",
+    "uses_dockerfile",
+    default=True,
+    help="Build the project's Dockerfile if it has one.",
+)
+@click.option("--package", default="", help="The Go program, such as ./cmd/server, if there are several.")
+@click.option("--command", default="", help="What the container runs, if the project does not tell.")
+@click.option("--port", type=click.IntRange(0, 65535), help="The application's port, also set as $PORT; 0 for none.")
+@click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
+@click.option("--install/--no-install", default=True, help="Set the cluster up too, or only write the files.")
 @connection_options
-def logs(run: str, connection: Connection) -> int:
+def init(connection: Connection, install: bool, **options: Any) -> int:
+    """Write and install the pipeline of a Python or Go project, so that each push ends in staging.
+
+    A commit is formatted, vetted, tested and built. Its image gets an SBOM and a signature, is verified, and is
+    deployed. The files go to DIRECTORY/.tekton; those that exist are kept and installed as they are.
+    """
+    import asyncio
+
+    from sextant.cli.kubectl import session
+    from sextant.dev.delivery.initialization import Options, initialize
+
+    async def with_cluster(opened: "Session") -> int:
+        await initialize(Options(**options), opened.namespace, opened.client, click.echo)
+        return exit_codes.OK
+
+    if install:
+        return session.run(connection, with_cluster)
+    asyncio.run(initialize(Options(**options), connection.namespace or "default", None, click.echo))
+    return exit_codes.OK
+
+
+@pipeline.command()
+@click.argument("directory", type=_DIRECTORY)
+@click.argument("tools", nargs=-1)
+@click.option("--target", type=click.Path(path_type=Path, resolve_path=True), required=True, help="Where to install.")
+def dependencies(directory: Path, tools: tuple[str, ...], target: Path) -> None:
+    """Install a Python project's dependencies, its test requirements and TOOLS, for the task python-run."""
+    import asyncio
+
+    from sextant.dev.delivery.dependencies import install_dependencies
+
+    asyncio.run(install_dependencies(directory, target, tools, partial(click.echo, err=True)))
+
+
+@pipeline.command()
+@click.argument("run", metavar="[PIPELINERUN | taskrun/NAME]", default="")
+@click.option("-L", "--last", is_flag=True, help="Follow the namespace's newest PipelineRun.")
+@connection_options
+def logs(run: str, connection: Connection, last: bool = False) -> int:
     """Print the logs of all steps until the run has ended; fails if the run does."""
     from sextant.addons.pipelines.logs import LogFollower
     from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
     from sextant.addons.pipelines.model.runs import condition_of, has_succeeded
     from sextant.cli.kubectl import session
 
+    if last == bool(run):
+        raise click.UsageError("name a run, or give --last")
     kind, _, name = run.rpartition("/")
     kinds = {"": PIPELINERUNS, "pr": PIPELINERUNS, "pipelinerun": PIPELINERUNS, "tr": TASKRUNS, "taskrun": TASKRUNS}
     if (resource := kinds.get(kind.lower().partition(".")[0].removesuffix("s"))) is None:
         raise click.UsageError(f"{kind!r} is neither pipelinerun nor taskrun")
 
     async def follow(opened: "Session") -> int:
-        ended = await LogFollower(opened.client, opened.namespace, click.echo).follow(resource, name)
+        follower = LogFollower(opened.client, opened.namespace, click.echo)
+        ended = await follower.follow(resource, name or await follower.newest(resource))
         click.echo("{reason}: {message}".format_map(condition_of(ended)), err=True)
         return exit_codes.OK if has_succeeded(ended) else exit_codes.FAILURE
 

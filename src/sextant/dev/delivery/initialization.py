@@ -1,0 +1,109 @@
+"""What ``sextant pipeline init`` does, in order: look at the project, write its files, and install them."""
+
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.client.rest import RestClient
+from sextant.dev.delivery.installation import Installation
+from sextant.dev.delivery.manifests import Flow
+from sextant.dev.delivery.repository import find_repository
+from sextant.dev.delivery.stages import GO, Choices, language_of, stages_of
+from sextant.dev.delivery.tools import ToolImages
+from sextant.dev.errors import DevError
+from sextant.dev.project import resource_name
+from sextant.images.building.steps import Progress
+from sextant.images.dependencies import rules
+from sextant.images.dependencies.proxy import PREFIXES
+from sextant.images.remote.access import Access, user_credentials
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError
+from sextant.wire.http.proxies import is_loopback
+
+_DEFAULT_REGISTRY = "localhost:5000"
+_MAX_NAME_LENGTH = 40  # a run's name adds a suffix, and its TaskRuns' another
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """The flags of ``sextant pipeline init``."""
+
+    directory: Path
+    name: str = ""
+    url: str = ""
+    branch: str = ""
+    trigger: str = "poll"
+    interval: str = "1m"
+    staging: str = "staging"
+    registry: str = ""
+    dependency_proxy: str = ""
+    tools_image: str = ""
+    uses_dockerfile: bool = True
+    package: str = ""
+    command: str = ""
+    port: int | None = None
+    force: bool = False
+
+
+async def initialize(options: Options, namespace: str, client: RestClient | None, say: Progress) -> None:
+    """Write the project's files, except those that exist. With a ``client``, install them in its cluster."""
+    installation = Installation(client) if client else None
+    language_of(options.directory)
+    if installation:
+        await installation.require_controller()
+    registry = options.registry or (await installation.local_registry() if installation else _DEFAULT_REGISTRY)
+    flow = await _plan(options, namespace, registry, say, asks_registry=client is not None)
+    for name, text in flow.files().items():
+        file = options.directory / name
+        if is_written := options.force or not file.exists():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text, "utf-8")
+        say(f"wrote {file}" if is_written else f"kept {file}; --force writes it anew")
+    for note in flow.stages.notes:
+        say(f"note: {note}")
+    if installation is None:
+        return
+    images = ToolImages(registry, Access(user_credentials()), say, options.force)
+
+    async def image_of(kind: str) -> str:
+        return options.tools_image or await images.ensure(kind)
+
+    source = await installation.install(flow, options.directory, image_of)
+    if url := source.get("status", {}).get("address", {}).get("url"):
+        say(f"add a webhook for pushes, as application/json, that reaches {url}; this prints its secret:")
+        say(f"  sextant -n {namespace} get secret {flow.webhook_secret} -o jsonpath={{.data.token}} | base64 -d")
+    say(f"commit .tekton and push to {flow.repository.branch}, then: sextant -n {namespace} pipeline logs --last")
+
+
+async def _plan(options: Options, namespace: str, registry: str, say: Progress, *, asks_registry: bool) -> Flow:
+    repository = await find_repository(options.directory, options.url, options.branch)
+    name = resource_name(options.name or repository.name)[:_MAX_NAME_LENGTH].rstrip("-")
+    if options.name not in ("", name):
+        raise DevError(f"--name: {options.name!r} is not a DNS label of at most {_MAX_NAME_LENGTH} characters")
+    try:
+        command = tuple(shlex.split(options.command))
+    except ValueError as problem:
+        raise DevError(f"--command: {problem}") from problem
+    ecosystem = rules.GO if language_of(options.directory) == GO else rules.PYPI
+    proxy = options.dependency_proxy or (await _proxy_of(registry, ecosystem) if asks_registry else "")
+    if not proxy:
+        say("note: dependencies come straight from the internet: give the registry an upstream, or --dependency-proxy")
+    image = f"{registry}/{namespace}/{name}"
+    choices = Choices(image, repository.directory, proxy, options.uses_dockerfile, options.package, bool(command))
+    stages = await stages_of(options.directory, choices)
+    stages.port = stages.port if options.port is None else options.port
+    return Flow(name, namespace, options.staging, image, repository, stages, options.trigger, options.interval, command)
+
+
+async def _proxy_of(registry: str, ecosystem: str) -> str:
+    """Return the URL of the local registry's proxy for this ecosystem; "" if that is off or needs a login."""
+    if not is_loopback(registry):
+        return ""
+    client = HttpClient(f"http://{registry}")
+    try:
+        reply = await client.request("GET", PREFIXES[ecosystem], timeout_seconds=30)
+    except (TransportError, TimeoutError) as problem:
+        raise DevError(f"the registry {registry} does not answer: {problem}") from problem
+    finally:
+        await client.close()
+    return f"http://{registry}{PREFIXES[ecosystem].rstrip('/')}" if reply.status == 200 else ""

@@ -1,0 +1,156 @@
+"""Gives a cluster what a project's pipeline needs: tasks, keys, policies, the staging namespace and the manifests."""
+
+import base64
+import secrets
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from sextant.addons.imagepolicy import definition as image_policy
+from sextant.addons.pipelines.catalogue import catalogue_text
+from sextant.addons.pipelines.controller import PipelinesConfig
+from sextant.addons.pipelines.model.kinds import TASKS
+from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS
+from sextant.apimachinery.status import StatusError
+from sextant.client import resources
+from sextant.client.controller.operator import install_definitions
+from sextant.client.discovery import Discovery
+from sextant.client.resources import ResourceType
+from sextant.client.response_status import is_conflict, is_not_found
+from sextant.client.rest import RestClient
+from sextant.dev.delivery.manifests import BUILD_CACHE, PIPELINE, RELEASE_KEY, TRIGGERS, Flow, claim_spec, manifest
+from sextant.dev.delivery.tools import image_kind
+from sextant.dev.errors import DevError
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.signing.keys import PrivateKey, load_private_key
+from sextant.wire import egress
+
+_OWN_MANAGER, _APPLY_MANAGER = "sextant-pipeline-init", "sextant"
+_START = "start the cluster with 'sextant up --with registry,pipelines'"
+_READY_SECONDS = 90.0
+
+
+class Installation:
+    def __init__(self, client: RestClient) -> None:
+        self._client = client
+        self._discovery = Discovery(client)
+
+    async def require_controller(self) -> None:
+        if await self._find(resources.CUSTOMRESOURCEDEFINITIONS, GITPOLLERS.group_resource, "") is None:
+            raise DevError(f"the cluster runs no pipelines controller: {_START}")
+
+    async def local_registry(self) -> str:
+        found = await self._find(resources.CONFIGMAPS, egress.LOCAL_REGISTRY_NAME, egress.LOCAL_REGISTRY_NAMESPACE)
+        hosting = yamlio.load(((found or {}).get("data") or {}).get(egress.LOCAL_REGISTRY_KEY, ""))
+        if not isinstance(hosting, dict) or not hosting.get("host"):
+            raise DevError(f"the cluster has no registry: name one with --registry, or {_START}")
+        return str(hosting["host"])
+
+    async def install(self, flow: Flow, directory: Path, image_of: Callable[[str], Awaitable[str]]) -> JSONObject:
+        """Apply the project's manifests as they are in ``directory``, and what they refer to. Keys that exist are kept.
+
+        ``image_of`` returns a tools image by its kind. Return the listener or poller, once it is ready.
+        """
+        documents = [
+            obj for name in (PIPELINE, TRIGGERS) for obj in yamlio.load_all((directory / name).read_bytes()) if obj
+        ]
+        *roles, definition = image_policy.manifests()
+        if await self._find(resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
+            await install_definitions(self._client, [definition], _APPLY_MANAGER)
+        chains, _, signing_secret = PipelinesConfig().signing_secret.partition("/")
+        for name, labels in (
+            (flow.namespace, {}),
+            (chains, {}),
+            (flow.staging, {"policy.sigstore.dev/include": "true"}),
+        ):
+            await self._ensure(resources.NAMESPACES, name, "", lambda labels=labels: {"metadata": {"labels": labels}})
+        keys = [await self._public_key(*place) for place in ((RELEASE_KEY, flow.namespace), (signing_secret, chains))]
+        if flow.uses_cache:
+            await self._ensure(
+                resources.PERSISTENTVOLUMECLAIMS, BUILD_CACHE, flow.namespace, lambda: {"spec": claim_spec("5Gi")}
+            )
+        if any(obj.get("kind") == EVENTLISTENERS.kind for obj in documents):
+            await self._ensure(
+                resources.SECRETS,
+                flow.webhook_secret,
+                flow.namespace,
+                lambda: {"stringData": {"token": secrets.token_hex(24)}},
+            )
+        await self._install_tasks(documents, flow.namespace, image_of)
+        source: JSONObject = {}
+        for obj in (*roles, *flow.policies(*keys), *documents):
+            resource = (await self._discovery.resource_of(obj)).type
+            applied = await self._client.apply(resource, obj, field_manager=_APPLY_MANAGER)
+            if resource.kind in (EVENTLISTENERS.kind, GITPOLLERS.kind):
+                source = await self._ready(resource, applied["metadata"])
+        return source
+
+    async def _install_tasks(
+        self, documents: list[JSONObject], namespace: str, image_of: Callable[[str], Awaitable[str]]
+    ) -> None:
+        used = {
+            task.get("taskRef", {}).get("name", "")
+            for obj in documents
+            for task in obj.get("spec", {}).get("tasks", ())
+        }
+        for kind in sorted(set(map(image_kind, used))):
+            for task in yamlio.load_all(catalogue_text(await image_of(kind))):
+                if (name := task["metadata"]["name"]) in used and image_kind(name) == kind:
+                    task["metadata"]["namespace"] = namespace
+                    try:
+                        await self._client.apply(TASKS, task, field_manager=_OWN_MANAGER)
+                    except StatusError as problem:
+                        if not is_conflict(problem):
+                            raise
+                        remedy = "delete it, or choose another --namespace"
+                        raise DevError(f"{namespace} has another Task named {name}: {remedy}") from problem
+
+    async def _public_key(self, name: str, namespace: str) -> str:
+        def generate() -> JSONObject:
+            key = PrivateKey.generate()
+            return {
+                "stringData": {"cosign.key": key.encrypted_pem(b"").decode(), "cosign.pub": key.public.pem().decode()}
+            }
+
+        secret = await self._ensure(resources.SECRETS, name, namespace, generate)
+        data = {key: base64.b64decode(text) for key, text in (secret.get("data") or {}).items()}
+        if "cosign.pub" in data and "x509.pem" not in data:
+            return data["cosign.pub"].decode()
+        pem = data.get("x509.pem") or data.get("cosign.key", b"")
+        return (
+            load_private_key(pem, data.get("cosign.password", b""), f"secret {namespace}/{name}").public.pem().decode()
+        )
+
+    async def _ready(self, resource: ResourceType, metadata: JSONObject) -> JSONObject:
+        clock, name = self._client.clock, metadata["name"]
+        deadline = clock.monotonic() + _READY_SECONDS
+        while clock.monotonic() < deadline:
+            source = await self._client.get(resource, name, metadata["namespace"])
+            condition = (source.get("status", {}).get("conditions") or [{}])[0]
+            if condition.get("observedGeneration") == metadata["generation"]:
+                if condition["status"] != "True":
+                    raise DevError(f"the {resource.kind} {name} is installed and keeps trying: {condition['message']}")
+                return source
+            await clock.sleep(0.2)
+        raise DevError(
+            f"the pipelines controller has not answered for the {resource.kind} {name}: see 'sextant status'"
+        )
+
+    async def _ensure(
+        self, resource: ResourceType, name: str, namespace: str, fields: Callable[[], JSONObject]
+    ) -> JSONObject:
+        """Return an object, after creating it with ``fields`` if it does not exist."""
+        if found := await self._find(resource, name, namespace):
+            return found
+        obj, given = manifest(resource, name, namespace), fields()
+        return await self._client.create(
+            resource, obj | given | {"metadata": obj["metadata"] | given.get("metadata", {})}
+        )
+
+    async def _find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
+        try:
+            return await self._client.get(resource, name, namespace)
+        except StatusError as problem:
+            if not is_not_found(problem):
+                raise
+        return None

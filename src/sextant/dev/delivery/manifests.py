@@ -1,0 +1,212 @@
+"""The manifests that ``sextant pipeline init`` writes into a repository, and the image policies that go with them."""
+
+import json
+import posixpath
+from dataclasses import dataclass
+
+from sextant.addons.imagepolicy.definition import POLICIES
+from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.pruner import KEEP
+from sextant.addons.pipelines.triggers.interceptors import FORGES
+from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS, TEMPLATES
+from sextant.client import resources
+from sextant.client.resources import ResourceType
+from sextant.dev.delivery.repository import Repository
+from sextant.dev.delivery.stages import CHECKS, RECIPE, Stages, pipeline_task
+from sextant.foundation import yamlio
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.oci.reference import parse_reference
+from sextant.wire.http.proxies import is_loopback
+
+POLL = "poll"
+PIPELINE, TRIGGERS, APPLICATION = ".tekton/pipeline.yaml", ".tekton/triggers.yaml", ".tekton/app/staging.yaml"
+RELEASE_KEY, BUILD_CACHE = "release-key", "build-cache"
+_RBAC = "rbac.authorization.k8s.io"
+
+
+@dataclass(frozen=True, slots=True)
+class Flow:
+    """One project's way from a commit to staging. ``trigger`` is ``POLL`` or the name of a Git host."""
+
+    name: str
+    namespace: str
+    staging: str
+    image: str
+    repository: Repository
+    stages: Stages
+    trigger: str = POLL
+    interval: str = "1m"
+    command: tuple[str, ...] = ()
+
+    @property
+    def webhook_secret(self) -> str:
+        return f"{self.name}-webhook"
+
+    @property
+    def uses_cache(self) -> bool:
+        return any({"name": "cache"} in task["workspaces"] for task in self.stages.tasks)
+
+    def files(self) -> dict[str, str]:
+        """Return the text of each file, by its path below the project's directory."""
+        again = "After a change, run 'sextant pipeline init' or 'sextant apply -f .tekton'."
+        documents = {
+            PIPELINE: (f"The stages from a commit to staging. {again}", [self._pipeline()]),
+            TRIGGERS: (f"What starts the pipeline, and its accounts. {again}", self._triggers()),
+            APPLICATION: ("What runs in staging. Each run applies its own commit's version.", self._application()),
+        }
+        if self.stages.recipe:
+            documents[RECIPE] = (
+                "The image's recipe. The task build writes the program beside it.",
+                [self.stages.recipe],
+            )
+        return {
+            path: f"# {comment}\n" + "---\n".join(yamlio.dump(obj, sort_keys=False) for obj in objects)
+            for path, (comment, objects) in documents.items()
+        }
+
+    def policies(self, release_key: str, builder_key: str) -> list[JSONObject]:
+        """Return the policies for the image, given the public keys of the pipeline's tasks and of the controller."""
+        provenance = {
+            "predicateType": "slsaprovenance1",
+            "builder": f"urn:tekton:pipeline:{self.namespace}/{self.name}",
+            "require": {"buildDefinition": {"resolvedDependencies": [{"uri": f"git+{self.repository.url}"}]}},
+        }
+        authorities = {
+            "signed": {"key": {"data": release_key}},
+            "has-sbom": {"key": {"data": release_key}, "attestations": [{"predicateType": "cyclonedx"}]},
+            "built-by-pipeline": {"key": {"data": builder_key}, "attestations": [provenance]},
+        }
+        images = [{"glob": self.image}]
+        return [
+            manifest(
+                POLICIES, f"{self.namespace}.{self.name}-{name}", "", spec={"images": images, "authorities": [one]}
+            )
+            for name, one in authorities.items()
+        ]
+
+    def _pipeline(self) -> JSONObject:
+        built, source = "$(tasks.image.results.IMAGES)", {"url": self.repository.url, "revision": "$(params.revision)"}
+        application = posixpath.normpath(posixpath.join(self.repository.directory, APPLICATION))
+        tasks = [
+            pipeline_task("fetch", "git-fetch", "", "source", {**source}),
+            *self.stages.tasks,
+            pipeline_task("sbom", "sbom", "image", "key", {"image": built}),
+            pipeline_task("sign", "sign", "sbom", "key", {"images": [built]}),
+            pipeline_task("verify", "verify", "sign", "", {"images": [built]}),
+            pipeline_task(
+                "deploy",
+                "deploy",
+                "verify",
+                "source",
+                {"manifest": application, "images": [built], "namespace": self.staging},
+            ),
+        ]
+        spec = {
+            "params": [{"name": "revision", "default": self.repository.branch}],
+            "workspaces": [{"name": name} for name in ("work", "key", *["cache"] * self.uses_cache)],
+            "tasks": tasks,
+        }
+        return manifest(PIPELINES, self.name, self.namespace, spec=spec)
+
+    def _run(self) -> JSONObject:
+        workspaces = [
+            {"name": "work", "volumeClaimTemplate": {"spec": claim_spec("1Gi")}},
+            {"name": "key", "secret": {"secretName": RELEASE_KEY}},
+            *[{"name": "cache", "persistentVolumeClaim": {"claimName": BUILD_CACHE}}] * self.uses_cache,
+        ]
+        accounts = {"fetch": "trigger", "verify": "deployer", "deploy": "deployer"}
+        overrides: list[JSONObject] = [
+            {"pipelineTaskName": task, "serviceAccountName": f"{self.name}-{role}"} for task, role in accounts.items()
+        ]
+        spec = {"pipelineRef": {"name": self.name}, "params": as_pairs({"revision": "$(tt.params.commit)"})}
+        settings: JSONObject = {"workspaces": workspaces, "taskRunSpecs": overrides}
+        if is_loopback(parse_reference(self.image).host):  # the project's own code stays off the machine's network
+            settings["taskRunTemplate"] = {"podTemplate": {"hostNetwork": True}}
+            overrides += [{"pipelineTaskName": task, "podTemplate": {"hostNetwork": False}} for task in CHECKS]
+        metadata = {"generateName": f"{self.name}-", "annotations": {KEEP: "5"}}
+        return {
+            "apiVersion": PIPELINERUNS.api_version,
+            "kind": PIPELINERUNS.kind,
+            "metadata": metadata,
+            "spec": spec | settings,
+        }
+
+    def _triggers(self) -> list[JSONObject]:
+        name, namespace, ref = self.name, self.namespace, f"refs/heads/{self.repository.branch}"
+        trigger = {
+            "name": "push",
+            "bindings": [{"name": "commit", "value": "$(body.after)"}],
+            "template": {"ref": name},
+        }
+        account = {"serviceAccountName": f"{name}-trigger"}
+        if self.trigger == POLL:
+            polling = {"url": self.repository.url, "refs": [ref], "interval": self.interval}
+            source = manifest(GITPOLLERS, name, namespace, spec=account | polling | {"triggers": [trigger]})
+        else:
+            secret = {"name": "secretRef", "value": {"secretName": self.webhook_secret, "secretKey": "token"}}
+            wanted = f"body.ref == {json.dumps(ref, ensure_ascii=False)} && !body.after.matches('^0+$')"
+            interceptors = [
+                {
+                    "ref": {"name": self.trigger},
+                    "params": [secret, *as_pairs({"eventTypes": [FORGES[self.trigger].push_event]})],
+                },
+                {"ref": {"name": "cel"}, "params": as_pairs({"filter": wanted})},
+            ]
+            source = manifest(
+                EVENTLISTENERS, name, namespace, spec=account | {"triggers": [trigger | {"interceptors": interceptors}]}
+            )
+        deploying = {"apiGroups": ["", "apps"], "resources": ["configmaps", "deployments", "services"]}
+        return [
+            *self._account(
+                "trigger", namespace, {"apiGroups": ["tekton.dev"], "resources": ["pipelineruns"], "verbs": ["create"]}
+            ),
+            *self._account(
+                "deployer", self.staging, deploying | {"verbs": ["get", "list", "watch", "create", "patch"]}
+            ),
+            self._binding(resources.CLUSTERROLEBINDINGS, "deployer", "", "ClusterRole", "sextant:image-policy-reader"),
+            manifest(
+                TEMPLATES, name, namespace, spec={"params": [{"name": "commit"}], "resourcetemplates": [self._run()]}
+            ),
+            source,
+        ]
+
+    def _account(self, role: str, namespace: str, rule: JSONObject) -> list[JSONObject]:
+        """Return a service account of the pipeline's namespace, and what gives it ``rule`` in ``namespace``."""
+        name = f"{self.namespace}.{self.name}-{role}"
+        return [
+            manifest(resources.SERVICEACCOUNTS, f"{self.name}-{role}", self.namespace),
+            manifest(resources.ROLES, name, namespace, rules=[rule]),
+            self._binding(resources.ROLEBINDINGS, role, namespace, "Role", name),
+        ]
+
+    def _binding(self, resource: ResourceType, role: str, namespace: str, kind: str, target: str) -> JSONObject:
+        subject = {"kind": "ServiceAccount", "name": f"{self.name}-{role}", "namespace": self.namespace}
+        reference = {"apiGroup": _RBAC, "kind": kind, "name": target}
+        return manifest(
+            resource, f"{self.namespace}.{self.name}-{role}", namespace, roleRef=reference, subjects=[subject]
+        )
+
+    def _application(self) -> list[JSONObject]:
+        port, labels = self.stages.port, {"app.kubernetes.io/name": self.name}
+        container: JSONObject = {"name": "app", "image": self.image} | (
+            {"command": list(self.command)} if self.command else {}
+        )
+        if port:
+            container |= {"env": [{"name": "PORT", "value": str(port)}], "ports": [{"containerPort": port}]}
+            container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 2}
+        pod = {"automountServiceAccountToken": False, "enableServiceLinks": False, "containers": [container]}
+        spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+        service = manifest(
+            resources.SERVICES, self.name, "", spec={"selector": labels, "ports": [{"port": 80, "targetPort": port}]}
+        )
+        return [manifest(resources.DEPLOYMENTS, self.name, "", spec=spec), *[service] * bool(port)]
+
+
+def manifest(resource: ResourceType, name: str, namespace: str, **fields: object) -> JSONObject:
+    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
+    return {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **fields}
+
+
+def claim_spec(size: str) -> JSONObject:
+    return {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}

@@ -1,0 +1,49 @@
+"""Where a project lies: its Git repository's URL, its branch, and its directory within the repository."""
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.addons.pipelines.git import GitError, parse_url
+from sextant.dev.errors import DevError
+from sextant.foundation.programs import find_program, run_program
+
+_SSH = re.compile(r"ssh://(?:[^/@]+@)?([^/:]+)(?::[0-9]+)?/(.+)|(?:[^/@]+@)?([^/:]+):(?!//)/?(.+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Repository:
+    url: str
+    branch: str
+    directory: str
+    """The project's directory, relative to the repository's root."""
+
+    @property
+    def name(self) -> str:
+        return self.url.rstrip("/").removesuffix(".git").rpartition("/")[2]
+
+
+async def find_repository(directory: Path, url: str, branch: str) -> Repository:
+    """Ask git about the checkout that contains ``directory``, for whatever of ``url`` and ``branch`` is empty."""
+
+    async def git(*arguments: str, remedy: str) -> str:
+        done = await run_program(find_program("git") or "git", "-C", str(directory), *arguments)
+        if done.code:
+            raise DevError(f"{directory}: {done.err.decode(errors='replace').strip()}: {remedy}")
+        return done.out.decode(errors="replace").rstrip("\n")
+
+    prefix = await git("rev-parse", "--show-prefix", remedy="run 'git init' first")
+    url = url or fetch_url(await git("remote", "get-url", "origin", remedy="name the repository with --url"))
+    branch = branch or await git("symbolic-ref", "--short", "HEAD", remedy="name the branch with --branch")
+    try:
+        parse_url(url)
+    except GitError as problem:
+        raise DevError(f"{problem}: say with --url where the cluster can fetch the repository") from problem
+    return Repository(url, branch, prefix.rstrip("/") or ".")
+
+
+def fetch_url(remote: str) -> str:
+    """Return a remote's URL without its login. An SSH remote becomes HTTPS, as Git hosts offer both."""
+    if found := _SSH.fullmatch(remote):
+        return f"https://{found[1] or found[3]}/{found[2] or found[4]}"
+    return re.sub(r"://[^/]*@", "://", remote, count=1)

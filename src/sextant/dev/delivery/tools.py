@@ -1,0 +1,102 @@
+"""The images in which the catalogue's tasks run, made of this machine's own programs, so that no other is pulled."""
+
+import asyncio
+import compileall
+import hashlib
+import py_compile
+import shutil
+import sys
+import tempfile
+import zipfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant import __version__
+from sextant.dev.errors import DevError
+from sextant.foundation.programs import find_program, output_of
+from sextant.images.building.builder import build_image, extend_image
+from sextant.images.building.host import CA_BUNDLE, ca_bundle
+from sextant.images.building.layers import Entry, Tree, tree_of
+from sextant.images.building.python import PACKAGES, bytecode_of, pip_command
+from sextant.images.building.recipe import FromHost, Recipe
+from sextant.images.building.steps import Progress
+from sextant.images.content import ContentStore
+from sextant.images.errors import NotFoundError
+from sextant.images.local import LocalImage
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import Access
+
+_GIT = ("busybox", "git", "git-remote-http", "git-remote-https")
+_PROGRAMS = {"tools": (*_GIT, "ldd"), "go": _GIT, "buildah": ("busybox", "buildah")}
+_GOROOT = "/usr/local/go"
+_CONTAINERS_POLICY = b'{"default": [{"type": "insecureAcceptAnything"}]}'
+"""buildah needs such a file. It only reads images that Sextant hands to it."""
+
+
+def image_kind(task: str) -> str:
+    """Return which of the images a task of the catalogue runs in."""
+    return "go" if task.startswith("go-") else "buildah" if task == "build-dockerfile" else "tools"
+
+
+@dataclass(frozen=True, slots=True)
+class ToolImages:
+    registry: str
+    access: Access
+    progress: Progress
+    rebuilds: bool = False
+
+    async def ensure(self, kind: str) -> str:
+        """Return ``NAME@DIGEST`` of an image, and build it if the registry has none for these versions of the tools."""
+        versions = [__version__, sys.version]
+        for program in {"tools": ("busybox", "git"), "go": ("busybox", "go"), "buildah": ("busybox", "buildah")}[kind]:
+            if not (path := find_program(program)):
+                raise DevError(f"the pipeline's steps need {program}: install it, or name an image with --tools-image")
+            versions.append(str(Path(path).stat().st_mtime))  # noqa: ASYNC240 - one call
+        tag = hashlib.sha256(str(versions).encode()).hexdigest()[:12]
+        async with self.access.open(parse_reference(f"{self.registry}/sextant/{kind}:{tag}")) as repository:
+            try:
+                top = None if self.rebuilds else await repository.resolve()
+            except NotFoundError:
+                top = None
+            if top is None:
+                self.progress(f"building {repository.reference} from this machine's programs")
+                with tempfile.TemporaryDirectory(prefix="sextant-image-") as work:
+                    image = await self._build(kind, Path(work))
+                    await image.push(repository)
+                top = image.top
+            return str(repository.reference.with_digest(top.digest))
+
+    async def _build(self, kind: str, work: Path) -> LocalImage:
+        host = FromHost(_PROGRAMS[kind], None if kind == "go" else ("sextant-cloud",))
+        base = await build_image(Recipe(host=host), work, ContentStore(work / "content"), self.access)
+        settings = Recipe()
+        if kind == "go":
+            tree = await _go_toolchain()
+            settings.env = {"PATH": f"{_GOROOT}/bin:/usr/bin", "GOROOT": _GOROOT, "CGO_ENABLED": 0}
+        elif kind == "buildah":
+            tree = {"/etc/containers/policy.json": Entry(_CONTAINERS_POLICY, 0o644), "/var/tmp": Entry(mode=0o1777)}  # noqa: S108 - in the image
+        else:
+            location = (await output_of(*pip_command(), "--version")).decode().partition(" from ")[2]
+            tree = await asyncio.to_thread(_pip, Path(location.rpartition(" (python")[0]), work / "site/pip")
+        return await asyncio.to_thread(extend_image, base, {kind: tree}, settings)
+
+
+async def _go_toolchain() -> Tree:
+    root = Path((await output_of(find_program("go"), "env", "GOROOT")).decode().strip())
+    tree = {CA_BUNDLE: Entry(bundle, 0o644)} if (bundle := ca_bundle()) else {}
+    for name in ("VERSION", "go.env", "bin", "lib", "pkg", "src"):
+        if (root / name).exists():
+            tree |= tree_of((root / name).resolve(), f"{_GOROOT}/{name}", ("testdata", "*_test.go"))
+    return {path: entry for path, entry in tree.items() if not path.startswith(f"{_GOROOT}/src/cmd")}
+
+
+def _pip(package: Path, copy: Path) -> Tree:
+    """Return the layer entries of pip with its bytecode. Its ``package`` is a directory, or lies in a wheel."""
+    if package.is_dir():
+        shutil.copytree(package, copy)
+    else:
+        with zipfile.ZipFile(package.parent) as wheel:
+            wheel.extractall(copy.parent)
+    compileall.compile_dir(copy, quiet=2, invalidation_mode=py_compile.PycInvalidationMode.TIMESTAMP)
+    tree = tree_of(copy, f"{PACKAGES}/pip")
+    return tree | bytecode_of(tree)
