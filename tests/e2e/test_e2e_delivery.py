@@ -1,0 +1,96 @@
+"""``sextant pipeline init`` and a push end with a verified image in staging, and each kind of mistake stops that."""
+
+import base64
+import hashlib
+import hmac
+import json
+import sys
+
+import pytest
+
+from tests.support.clusters import needs_node, until
+from tests.support.delivery import UPSTREAM_PORT, delivering
+from tests.support.effort import long_test
+from tests.support.git_servers import git
+from tests.support.package_indexes import PackageIndex
+from tests.support.peers import peer
+
+pytestmark = [*needs_node, pytest.mark.timeout(3600), long_test]
+
+MODULE = "example.com/greet"
+PROGRAM = f"""package main
+
+import "{MODULE}"
+
+func main() {{
+\tprintln(greet.Text)
+\tgreet.Wait()
+}}
+"""
+LIBRARY = 'package greet\nimport "time"\nconst Text = "hello"\nfunc Wait() { time.Sleep(time.Hour) }\n'
+TEST = 'package main\n\nimport "testing"\n\nfunc TestGreeting(t *testing.T) {{ t.{}("the greeting is rude") }}\n'
+POST = """
+import json, sys, http.client
+connection = http.client.HTTPConnection("127.0.0.1", 8089)
+connection.request("POST", "/default/hello", sys.argv[1], json.loads(sys.argv[2]))
+print(connection.getresponse().read().decode())
+"""
+
+
+def test_from_a_push_to_staging(tmp_path):
+    def push(files, secret):
+        commit = delivery.push(project, files)
+        payload = json.dumps({"ref": "refs/heads/main", "after": commit})
+        signature = hmac.new(secret, payload.encode(), hashlib.sha256).hexdigest()
+        headers = json.dumps({"X-Gitea-Event": "push", "X-Gitea-Signature": signature})
+        return delivery.cluster.run([sys.executable, "-c", POST, payload, headers], timeout=120).json
+
+    def run(files):
+        (name,) = push(files, secret)["created"]
+        return delivery.sextant("pipeline", "logs", name, timeout=2400)
+
+    def requiring(version):
+        sums = (index.root / f"go/sumdb/sum.example.com/lookup/{MODULE}@{version}").read_text().split("\n")[1:3]
+        return {"go.mod": f"module hello\n\ngo 1.21\n\nrequire {MODULE} {version}\n", "go.sum": "\n".join([*sums, ""])}
+
+    def deployed():
+        return delivery.sextant("get", "deployment", "hello", "-n", "staging", "-o", "jsonpath={..image}").out.strip()
+
+    peer("go")
+    index, project = PackageIndex(tmp_path / "upstream"), tmp_path / "hello"
+    for version in ("v1.0.0", "v1.1.0"):
+        index.add_module(MODULE, version, LIBRARY)
+    git(tmp_path, "init", "--initial-branch=main", project)
+    good = requiring("v1.0.0") | {"main.go": PROGRAM, "main_test.go": TEST.format("Log")}
+    for name, text in good.items():
+        (project / name).write_text(text)
+    settings = index.settings(UPSTREAM_PORT) | {"deny_dependency": [f"go:{MODULE}@v1.1.0"]}
+    with delivering(tmp_path / "cluster", index.root, **settings) as delivery:
+        delivery.publish(project)
+        done = delivery.sextant("pipeline", "init", project, "--trigger=gitea", "--port=0")
+        assert done.code == 0, done.out + done.err
+        secret = base64.b64decode(
+            delivery.sextant("get", "secret", "hello-webhook", "-o", "json").json["data"]["token"]
+        )
+
+        assert "does not match the webhook's secret" in push({}, b"guess")["errorMessage"]
+        assert not delivery.runs()
+        done = run({})
+        assert done.code == 0, done.out + done.err
+        until(lambda: "hello" in delivery.sextant("logs", "-n", "staging", "deployment/hello").out)
+        image = deployed()
+        assert f"pkg:golang/{MODULE}@v1.0.0" in delivery.sextant("image", "sbom", image).out
+
+        for mistake, reason in [
+            (requiring("v1.1.0"), f"{MODULE} v1.1.0 is denied by the registry's rule"),
+            ({"main.go": PROGRAM.replace("\t", "  ")}, "the sources are not formatted"),
+            ({"main_test.go": TEST.format("Error")}, "the greeting is rude"),
+        ]:
+            done = run(good | mistake)
+            assert (done.code, reason in done.out) == (1, True), done.out + done.err
+
+        (tmp_path / "image.yaml").write_text("files: [{from: hello/go.mod, to: /}]")
+        assert delivery.sextant("image", "build", "--push", "-t", image.partition("@")[0], tmp_path).code == 0
+        refused = delivery.sextant("apply", "-n", "staging", "-f", project / ".tekton/app/staging.yaml")
+        assert "failed policy default.hello-" in refused.err
+        assert deployed() == image
