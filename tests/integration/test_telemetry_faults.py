@@ -13,7 +13,7 @@ from sextant.testing.collector import collector
 from sextant.testing.http_stub import answering
 from sextant.testing.ports import free_port
 from sextant.testing.telemetry import Sink, spans
-from sextant.testing.telemetry_data import payload
+from sextant.testing.telemetry_data import SinkOutlets, connector, payload
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.client import HttpClient
@@ -135,3 +135,9 @@ async def test_an_identity_encoding_and_a_number_too_large_to_convert_are_accept
         port = running.address("otlp", "http")[1]
         assert await post(port, "traces", body, PROTOBUF, ("content-encoding", "identity")) == 200
     assert [span["attributes"]["h"] for span in all_items(running.sinks["sink"])] == [str(2**63), 7]
+
+
+def test_a_route_for_another_signal_is_refused_instead_of_failing_each_request():
+    config = "table: [{condition: 'log.body == 1', pipelines: [traces]}]"
+    with pytest.raises(ValueError, match="cannot take traces"):
+        connector("routing", config, Signal.TRACES, Signal.TRACES, SinkOutlets(["traces"]))

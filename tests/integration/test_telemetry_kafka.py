@@ -12,7 +12,7 @@ from sextant.telemetry.component import Payload, PermanentError, RefusedError, S
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.pdata.payload import Client
 from sextant.testing.telemetry import Sink, settings_for, spans
-from sextant.testing.telemetry_data import configured, exporter, items, payload, resources
+from sextant.testing.telemetry_data import configured, exporter, items, payload, receiver, resources
 from tests.support.collectors import eventually
 from tests.support.effort import long_test
 from tests.support.kafka import KAFKA, apache_broker, builtin_broker
@@ -195,8 +195,6 @@ async def test_a_silent_broker_is_a_retryable_error(broker):
 @pytest.mark.parametrize(
     ("kind", "config", "message"),
     [
-        ("receiver", "traces: {encoding: raw}", 'encoding "raw" is not supported'),
-        ("receiver", "logs: {encoding: text_none}", "unsupported encoding"),
         ("receiver", "logs: {exclude_topics: [a]}", "regex pattern"),
         ("exporter", "auth: {sasl: {mechanism: OAUTHBEARER}}", "is not supported"),
         ("exporter", "{include_metadata_keys: [a], sending_queue: {batch: {}}}", "must include"),
@@ -205,6 +203,18 @@ async def test_a_silent_broker_is_a_retryable_error(broker):
 def test_what_cannot_be_honoured_is_refused(kind, config, message):
     with pytest.raises(InvalidError, match=message):
         configured(f"telemetry.{kind}", "kafka", config)
+
+
+def test_an_older_topic_and_encoding_apply_to_the_signals_in_use():
+    text = "{topic: old, encoding: raw, metrics: {topic: own}}"
+    assert configured("telemetry.exporter", "kafka", text)[1].logs.topic == "old"
+    config = configured("telemetry.receiver", "kafka", text)[1]
+    assert (config.logs.topics, config.logs.encoding, config.metrics.topics) == (["old"], "raw", ["own"])
+    assert receiver("kafka", text, {Signal.LOGS: Sink()})
+    with pytest.raises(ValueError, match='traces: encoding "raw" is not supported'):
+        receiver("kafka", text, {Signal.TRACES: Sink()})
+    with pytest.raises(ValueError, match='encoding "raw" is not supported'):
+        exporter("kafka", text)
 
 
 def test_an_empty_tls_section_turns_tls_on():
@@ -250,10 +260,10 @@ async def test_patterns_of_topics_and_the_clusters_metrics(apache):
     config["scrapers"] = ["brokers", "topics", "consumers"]
     async with (
         consuming(apache, sink, "lag", logs=topics, autocommit={"enable": False}),
-        receiving("kafka_metrics", json.dumps(config), {Signal.METRICS: measured}) as receiver,
+        receiving("kafka_metrics", json.dumps(config), {Signal.METRICS: measured}) as scraper,
     ):
         await eventually(lambda: sink.attempts.count("c") >= 2)
-        await receiver.controller.scrape()
+        await scraper.controller.scrape()
     assert bodies(sink) == ["a", "b"]
     assert {name[6:]: value for name, about, value in points(measured) if not about.get("partition")} == {
         "brokers": 1,

@@ -1,6 +1,6 @@
 """The settings of every Kafka client (otelcol's ``configkafka``), and their librdkafka properties."""
 
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -128,3 +128,19 @@ def _tls_properties(tls: ClientTLSConfig) -> dict[str, Any]:
 
 def milliseconds(seconds: float) -> int:
     return round(seconds * 1000)
+
+
+def with_signal_sections(raw: dict[str, Any], topic_key: Literal["topic", "topics"]) -> dict[str, Any]:
+    """Move the older top-level ``topic`` and ``encoding`` into each signal's section, unless it has its own."""
+    shared = {key: raw[key] for key in ("topic", "encoding") if key in raw}
+    found = {key: value for key, value in raw.items() if key not in shared}
+    for signal in ("traces", "metrics", "logs", "profiles"):
+        given = raw.get(signal)
+        if given is not None and not isinstance(given, dict):
+            continue
+        section = shared | (given or {})
+        if topic_key == "topics" and "topic" in section:
+            section.setdefault("topics", [section.pop("topic")])
+        if section:
+            found[signal] = section
+    return found

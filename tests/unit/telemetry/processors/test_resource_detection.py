@@ -13,7 +13,7 @@ from sextant.telemetry.processors.resource_detection.processor import ResourceDe
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.http_stub import answering
 from sextant.testing.telemetry import Sink, settings_for
-from sextant.testing.telemetry_data import configured, payload, resources
+from sextant.testing.telemetry_data import configured, payload, processor, resources
 
 
 async def found(config: str, environ: dict[str, str] | None = None, root: Path = Path("/nowhere")) -> dict[str, Any]:
@@ -154,3 +154,12 @@ async def test_resources_get_what_was_found(override: str, expected: dict[str, s
 async def test_mistakes(config: str, problem: str) -> None:
     with pytest.raises(InvalidError, match=problem):
         await found(config)
+
+
+def test_a_detector_that_will_find_nothing_says_so_before_it_starts(caplog) -> None:
+    config = "{detectors: [env, ec2, gcp, ecs], gcp: {endpoint: 'http://127.0.0.1:0'}, ecs: {resource_attributes: {}}}"
+    processor("resource_detection", config, Signal.TRACES, Sink())
+    assert caplog.messages == [
+        "the detector ec2 finds nothing until 'ec2::endpoint' is set",
+        "the detector ecs is not implemented, and finds nothing",
+    ]

@@ -74,10 +74,10 @@ async def test_validations_size_and_certificate(tmp_path):
             target, enabled=("validation.passed", "validation.failed", "response.size", "tls.cert_remaining")
         )
     outcomes = {about["validation.type"]: name[11:] for name, about, _ in found if "validation.type" in about}
-    assert outcomes == {"contains": "passed", "min_size": "failed", "json_path": "passed", "regex": "failed"}
+    assert outcomes == {"contains": "passed", "size": "failed", "json_path": "passed", "regex": "failed"}
     assert ("response.size", {"http.url": url}, 25) in found
     ((about, seconds),) = (one[1:] for one in found if one[0] == "tls.cert_remaining")
-    assert (about["http.tls.cn"], about["http.tls.san"]) == ("server", ["localhost", "127.0.0.1"])
+    assert (about["http.tls.cn"], about["http.tls.san"]) == ("server", ["127.0.0.1", "localhost"])
     assert 80_000 < seconds <= 86_400
 
 

@@ -20,6 +20,8 @@ from sextant.telemetry.processors.ottl_environment import environment
 _NOTHING: Final = Context(ResourceSpans())
 """The empty context for conditions on request metadata, which read no telemetry."""
 
+_SIGNALS = {"span": Signal.TRACES, "metric": Signal.METRICS, "datapoint": Signal.METRICS, "log": Signal.LOGS}
+
 
 @dataclass(frozen=True, slots=True)
 class CompiledRoute:
@@ -48,6 +50,8 @@ class Routing(Connector):
         surroundings = environment(settings.clock)
         for route in config.table:
             context, statement = route.read(surroundings)
+            if _SIGNALS.get(context, signal) is not signal:
+                raise ValueError(f'a route with the context "{context}" cannot take {signal}')
             if (context, statement.text) in seen:
                 self._logger.warning(
                     'Statement "%s" already exists in the routing table, the route with target pipeline(s) %s will be'

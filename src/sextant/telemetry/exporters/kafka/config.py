@@ -7,7 +7,7 @@ import msgspec
 from sextant.telemetry.component import Config, Duration, Secret, Signal
 from sextant.telemetry.confmap.documents import plain
 from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
-from sextant.telemetry.kafka.config import ClientConfig, milliseconds
+from sextant.telemetry.kafka.config import ClientConfig, milliseconds, with_signal_sections
 from sextant.telemetry.net.config import CompressionParams, with_header_map
 
 
@@ -77,7 +77,7 @@ class KafkaExporterConfig(ClientConfig, frozen=True):
 
     @classmethod
     def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
-        return with_header_map(raw, "record_headers")
+        return with_header_map(with_signal_sections(raw, "topic"), "record_headers")
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -89,9 +89,6 @@ class KafkaExporterConfig(ClientConfig, frozen=True):
         wanted = list(self.include_metadata_keys)
         for signal in (*Signal, Signal.PROFILES):
             own = self.of(signal)
-            valid = ["otlp_proto", "otlp_json", *(["raw"] if signal is Signal.LOGS else [])]
-            if own.encoding not in valid:
-                raise ValueError(f'{signal}: encoding "{own.encoding}" is not supported (valid values: {valid})')
             if own.message_key_from_metadata_key and self.partitioning(signal):
                 raise ValueError(
                     f"{signal}::message_key_from_metadata_key cannot be combined with partition_{signal}_*"

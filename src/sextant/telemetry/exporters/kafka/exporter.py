@@ -6,7 +6,7 @@ from typing import Any, Final
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
-from sextant.telemetry.component import Payload, Settings
+from sextant.telemetry.component import Payload, Settings, Signal
 from sextant.telemetry.errors import ConsumerError, OversizedError, PermanentError, PoisonError, RefusedError
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporters.kafka.config import KafkaExporterConfig
@@ -43,6 +43,13 @@ class KafkaProducer:
     """Produces a payload's records. ``push`` returns once the brokers have acknowledged all of them."""
 
     def __init__(self, config: KafkaExporterConfig, settings: Settings) -> None:
+        for signal in settings.signals:
+            valid, encoding = (
+                ["otlp_proto", "otlp_json", *(["raw"] if signal is Signal.LOGS else [])],
+                config.of(signal).encoding,
+            )
+            if encoding not in valid:
+                raise ValueError(f'{signal}: encoding "{encoding}" is not supported (valid values: {valid})')
         self._library = library()
         self._config = config
         self._logger = settings.logger

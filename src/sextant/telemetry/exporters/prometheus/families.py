@@ -63,7 +63,7 @@ class Families:
             seen.add(key)
             others = {name: value for name, value in resource.items() if name not in IDENTIFYING}
             try:
-                yield self._names.labels(others) | names
+                yield _unreserved(self._names.labels(others) | names)
             except TranslationError as error:
                 self._logger.warning("failed to convert metric target_info: %s", error)
 
@@ -95,10 +95,7 @@ class Families:
         if not self._config.without_scope_info:
             labels |= self._names.scope_labels(one.origin.scope, one.origin.schema_url)
         labels |= identifying_labels(one.origin.resource) | self._config.const_labels
-        for name in ("__name__", _RESERVED.get(one.metric.WhichOneof("data"), "")):
-            if name in labels:  # Prometheus would reject the whole page
-                labels[f"exported_{name}"] = labels.pop(name)
-        return labels
+        return _unreserved(labels, _RESERVED.get(one.metric.WhichOneof("data"), ""))
 
     def _add(
         self, families: dict[str, Any], seen: set[Any], name: str, kind: int, help_: str, labels: Mapping[str, str]
@@ -119,3 +116,10 @@ class Families:
         for key, value in pairs:
             metric.label.add(name=key, value=value)
         return metric
+
+
+def _unreserved(labels: dict[str, str], reserved: str = "") -> dict[str, str]:
+    """Rename ``__name__`` and the label ``reserved``, for which Prometheus would reject the whole page."""
+    for name in labels.keys() & {"__name__", reserved}:
+        labels[f"exported_{name}"] = labels.pop(name)
+    return labels

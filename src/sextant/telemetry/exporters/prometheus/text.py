@@ -44,7 +44,8 @@ class TextEncoder:
         for metric in family.metric:
             labels: dict[str, str] = {}
             for pair in metric.label:
-                key = self._label_name(pair.name)  # escaping may make two names equal
+                # Escaping may make two names equal. Unlike a metric's name, a label's cannot have a colon.
+                key = pair.name if self._is_utf8 else self._label_name(pair.name).replace(":", "_")
                 labels[key] = f"{labels[key]};{pair.value}" if key in labels else pair.value
             yield from self._metric(name, family.type, metric, list(labels.items()))
 

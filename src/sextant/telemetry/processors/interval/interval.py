@@ -5,7 +5,6 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
@@ -50,7 +49,7 @@ class Interval(Processor):
             return
         try:
             await self.next.consume(Payload.of(Signal.METRICS, message))
-        except (SextantError, ExceptionGroup) as error:
+        except Exception as error:  # noqa: BLE001 - nobody waits for an answer
             self._settings.logger.error("Metrics export failed: %s", error)  # noqa: TRY400 - it says what happened
 
     def _takes_resource(self, holder: Any) -> bool:

@@ -59,9 +59,9 @@ class Validation(Config, frozen=True):
             found = _lookup(body, self.json_path)
             yield "json_path", found is not None and self.equals in ("", found)
         if self.max_size is not None:
-            yield "max_size", size <= self.max_size
+            yield "size", size <= self.max_size
         if self.min_size is not None:
-            yield "min_size", size >= self.min_size
+            yield "size", size >= self.min_size
         if self.regex:
             yield "regex", bool(Regex(self.regex).search(body.decode(errors="replace")))
 

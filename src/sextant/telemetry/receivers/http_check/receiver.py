@@ -22,6 +22,8 @@ from sextant.telemetry.receivers.scraping.controller import Controller
 from sextant.wire.http.messages import ClientStream, TransportError
 
 MAX_VALIDATED_BYTES: Final = 10 << 20
+_DEFAULT_SECONDS: Final = 30
+_SAN_KINDS: Final = (x509.IPAddress, x509.UniformResourceIdentifier, x509.DNSName, x509.RFC822Name)
 _MAX_REDIRECTS: Final = 10
 _BODY_METRICS: Final = ("httpcheck.response.size", "httpcheck.validation.passed", "httpcheck.validation.failed")
 
@@ -61,7 +63,7 @@ class HTTPCheck:
 
     async def _check(self, target: Target, client: PostClient) -> None:
         clock, add, about = self._settings.clock, self._metrics.add, {"http.url": _shown(client.url, target)}
-        limit = target.timeout or self._config.timeout or self._config.collection_interval
+        limit = target.timeout or self._config.timeout or _DEFAULT_SECONDS
         began, took, status = clock.monotonic(), None, 0
         try:
             async with AsyncExitStack() as stack, timeout(clock, limit):
@@ -130,7 +132,9 @@ class HTTPCheck:
         described: dict[str, str | tuple[str, ...]] = {
             "http.tls.issuer": certificate.issuer.rfc4514_string(),
             "http.tls.cn": str(common[0].value) if common else "",
-            "http.tls.san": tuple(str(name.value) for names in lists for name in names),
+            "http.tls.san": tuple(
+                str(name.value) for kind in _SAN_KINDS for names in lists for name in names if isinstance(name, kind)
+            ),
         }
         remaining = certificate.not_valid_after_utc.timestamp() - self._settings.clock.now()
         self._metrics.add("httpcheck.tls.cert_remaining", remaining, **about, **described)

@@ -104,8 +104,6 @@ class K8sClusterConfig(ClusterAccess, frozen=True):
         check_measures([CATALOG], self.metrics, self.resource_attributes)
         if self.collection_interval <= 0:
             raise ValueError('"collection_interval": requires positive value')
-        if self.distribution == "openshift":
-            raise ValueError("'openshift' is not a supported distribution. Must be: kubernetes")
         if self.metadata_exporters:
             raise ValueError("'metadata_exporters' is not supported")
 

@@ -19,6 +19,8 @@ class K8sCluster(Controller):
     def __init__(self, config: K8sClusterConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         interval = IntervalConfig(collection_interval=config.collection_interval, initial_delay=Duration(0))
         super().__init__(interval, settings, next_[Signal.METRICS], self._measure)
+        if config.distribution == "openshift":
+            settings.logger.warning("OpenShift's cluster resource quotas are not reported")
         self._config = config
         self._settings = settings
         self._metrics = ClusterMetrics(config)

@@ -6,8 +6,7 @@ import msgspec
 
 from sextant.telemetry.component import Config, Duration, Signal
 from sextant.telemetry.exporterhelper.config import RetryConfig
-from sextant.telemetry.kafka.config import ClientConfig, milliseconds
-from sextant.telemetry.receivers.kafka.decoding import decoder
+from sextant.telemetry.kafka.config import ClientConfig, milliseconds, with_signal_sections
 
 Strategy = Literal["range", "roundrobin", "cooperative-sticky"]
 _DISCOVERY_MILLISECONDS: Final = 10_000
@@ -90,10 +89,12 @@ class KafkaReceiverConfig(ClientConfig, frozen=True):
     header_extraction: HeaderExtraction = HeaderExtraction()
     error_backoff: RetryConfig = RetryConfig(enabled=False, initial_interval=Duration(1))
 
+    @classmethod
+    def prepared(cls, raw: dict[str, Any]) -> dict[str, Any]:
+        return with_signal_sections(raw, "topics")
+
     def __post_init__(self) -> None:
         super().__post_init__()
-        for signal in (*Signal, Signal.PROFILES):
-            decoder(signal, self.of(signal).encoding)
         strategies = self.group_rebalance_strategies
         if self.group_rebalance_strategy and strategies:
             raise ValueError("group_rebalance_strategy and group_rebalance_strategies are mutually exclusive")

@@ -1,0 +1,1 @@
+"""The processor ``log_dedup``."""

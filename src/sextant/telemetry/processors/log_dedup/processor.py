@@ -1,0 +1,171 @@
+"""The ``log_dedup`` processor."""
+
+import asyncio
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import compress
+from typing import Any, Final
+
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue
+from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
+
+from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
+from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
+from sextant.telemetry.ottl.conditions import read_conditions
+from sextant.telemetry.ottl.functions.zones import zone_named
+from sextant.telemetry.ottl.paths.client_metadata import SENDER
+from sextant.telemetry.ottl.statements import ErrorMode
+from sextant.telemetry.ottl.values import Map
+from sextant.telemetry.ottl.walk import logs, remove_if
+from sextant.telemetry.pdata.identity import identity
+from sextant.telemetry.pdata.payload import Client
+from sextant.telemetry.processors.log_dedup.config import LogDedupConfig, path_of
+from sextant.telemetry.processors.ottl_environment import environment
+
+MAX_HELD_BYTES: Final = 64 << 20
+_RECORD_OVERHEAD: Final = 500
+
+
+@dataclass(slots=True)
+class _Count:
+    record: Any
+    first: float
+    last: float
+    number: int = 0
+
+
+@dataclass(slots=True)
+class _Held:
+    """The first of each kind of record from one client, in the message that they will leave in."""
+
+    message: LogsData = field(default_factory=LogsData)
+    scopes: dict[bytes, Any] = field(default_factory=dict)
+    counts: dict[bytes, _Count] = field(default_factory=dict)
+
+
+class LogDedup(Processor):
+    """Counts equal log records, and passes one of each on at an interval."""
+
+    def __init__(self, _: Signal, config: LogDedupConfig, settings: Settings, next_: Consumer) -> None:
+        super().__init__(next_)
+        self._config = config
+        self._settings = settings
+        surroundings = environment(settings.clock)
+        self._conditions = read_conditions("log", config.conditions, surroundings, ErrorMode.IGNORE, settings.logger)
+        self._included = [path_of(text) for text in config.include_fields]
+        self._excluded = [path_of(text) for text in config.exclude_fields]
+        self._held: dict[tuple[tuple[str, tuple[str, ...]], ...], _Held] = {}
+        self._size = 0
+        self._turn = asyncio.Lock()
+
+    async def start(self, host: Host) -> None:
+        host.spawn(self._export_on(), name="interval")
+
+    async def stop(self) -> None:
+        await self.export()
+
+    async def consume(self, payload: Payload) -> None:
+        SENDER.set(payload.client)
+        message, held, now = payload.editable(), self._held_for(payload.client), self._settings.clock.now()
+        taken = [not self._config.conditions or self._conditions.matches(context) for context in logs(message)]
+        verdicts = iter(taken)
+        for holder in message.resource_logs:
+            for scoped in holder.scope_logs:
+                self._take(held, holder, scoped, [next(verdicts) for _ in scoped.log_records], now)
+            remove_if(holder.scope_logs, lambda scoped: not scoped.log_records)
+        remove_if(message.resource_logs, lambda holder: not holder.scope_logs)
+        if self._size > MAX_HELD_BYTES:
+            await self.export()
+        if message.resource_logs:
+            await self.next.consume(payload.replaced(message))
+
+    def _held_for(self, client: Client) -> _Held:
+        names = (key.lower() for key in self._config.metadata_keys)
+        key = tuple((name, client.metadata[name]) for name in names if name in client.metadata)
+        if key not in self._held:
+            if 0 < self._config.metadata_cardinality_limit <= len(self._held):
+                raise PermanentError("too many metadata combinations: see metadata_cardinality_limit")
+            self._held[key] = _Held()
+        return self._held[key]
+
+    def _take(self, held: _Held, holder: Any, scoped: Any, verdicts: list[bool], now: float) -> None:
+        """Count the records of one scope whose verdict is true, and remove them from it."""
+        scope = scoped.scope
+        place = identity(holder.resource.attributes) + identity(scope.attributes, scope.name, scope.version)
+        for record in compress(scoped.log_records, verdicts):
+            key = place + self._key(record)
+            if key not in held.counts:
+                if place not in held.scopes:
+                    into = held.message.resource_logs.add(resource=holder.resource, schema_url=holder.schema_url)
+                    held.scopes[place] = into.scope_logs.add(scope=scope, schema_url=scoped.schema_url)
+                    self._size += into.ByteSize()
+                held.scopes[place].log_records.append(record)
+                held.counts[key] = _Count(held.scopes[place].log_records[-1], now, now)
+                self._size += record.ByteSize() + _RECORD_OVERHEAD
+            held.counts[key].last = now
+            held.counts[key].number += 1
+        remaining = iter(verdicts)
+        remove_if(scoped.log_records, lambda _: next(remaining))
+
+    def _key(self, record: Any) -> bytes:
+        """Remove the excluded fields from a record, and return what identifies it."""
+        for path in self._excluded:
+            if path == ["attributes"]:
+                del record.attributes[:]
+            else:
+                _parent(record, path).remove(path[-1])
+        values = [
+            _parent(record, path).find(path[-1])
+            if len(path) > 1
+            else AnyValue(kvlist_value={"values": record.attributes})
+            for path in self._included
+        ]
+        if any(value is not None for value in values):
+            return identity([], *("" if value is None else _canonical(value) for value in values))
+        whole = AnyValue(kvlist_value={"values": record.attributes})
+        return identity([], _canonical(whole), _canonical(record.body), record.severity_number, record.severity_text)
+
+    async def _export_on(self) -> None:
+        while True:
+            await self._settings.clock.sleep(self._config.interval)
+            await self.export()
+
+    async def export(self) -> None:
+        """Pass on everything that is held. What the pipeline refuses is logged and lost."""
+        async with self._turn:
+            held, self._held, self._size = self._held, {}, 0
+            for metadata, one in held.items():
+                if not one.counts:
+                    continue
+                for count in one.counts.values():
+                    self._finish(count)
+                try:
+                    await self.next.consume(Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))))
+                except Exception as error:  # noqa: BLE001 - nobody waits for an answer
+                    self._settings.logger.error("Failed to consume logs: %s", one_sentence(error))  # noqa: TRY400
+
+    def _finish(self, count: _Count) -> None:
+        record, zone = count.record, zone_named(self._config.timezone)
+        record.time_unix_nano = record.observed_time_unix_nano = int(self._settings.clock.now() * 1e9)
+        attributes = Map(record.attributes)
+        attributes.put(self._config.log_count_attribute, count.number)
+        for name, time in (("first", count.first), ("last", count.last)):
+            text = datetime.fromtimestamp(int(time), zone).isoformat().replace("+00:00", "Z")
+            attributes.put(f"{name}_observed_timestamp", text)
+
+
+def _parent(record: Any, path: list[str]) -> Map:
+    """Return the map that holds the last key of ``path``, or an empty one if the record has no such map."""
+    found = Map(record.attributes if path[0] == "attributes" else record.body.kvlist_value.values)
+    for key in path[1:-1]:
+        value = found.find(key)
+        found = Map() if value is None else Map(value.kvlist_value.values)
+    return found
+
+
+def _canonical(value: Any) -> str:
+    """Return a text that is equal for equal values, in whatever order the keys of their maps are."""
+    if value.HasField("kvlist_value"):
+        return repr(sorted((pair.key, identity([], _canonical(pair.value))) for pair in value.kvlist_value.values))
+    return str(value.SerializeToString(deterministic=True).hex())
