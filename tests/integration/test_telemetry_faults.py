@@ -140,4 +140,4 @@ async def test_an_identity_encoding_and_a_number_too_large_to_convert_are_accept
 def test_a_route_for_another_signal_is_refused_instead_of_failing_each_request():
     config = "table: [{condition: 'log.body == 1', pipelines: [traces]}]"
     with pytest.raises(ValueError, match="cannot take traces"):
-        connector("routing", config, Signal.TRACES, Signal.TRACES, SinkOutlets(["traces"]))
+        connector("routing", config, Signal.TRACES, Signal.TRACES, SinkOutlets("traces"))

@@ -51,7 +51,7 @@ async def test_the_self_metrics_of_every_component(tmp_path, monkeypatch):
                     if signal in INPUTS:
                         await component.consume(payload(signal, INPUTS[signal], {"service.name": "shop"}))
     names = {instrument.name.split("_")[1] for instrument in instruments}
-    assert names >= {"receiver", "processor", "exporter", "deltatocumulative", "k8s"}
+    assert names >= {"receiver", "processor", "exporter", "connector", "deltatocumulative"}
     about = {"service.name": "a", "service_name": "b", "1st": "line\nend"}
     for reader in (PrometheusReader(), PrometheusReader(without_units=False, without_type_suffix=False)):
         assert_prometheus_accepts(exposition(instruments, reader, about))
