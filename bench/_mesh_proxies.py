@@ -114,10 +114,17 @@ class Proxy(asyncio.Protocol):
         self._pod, self._context = pod, context
         self.states = dict.fromkeys((CLUSTER, ENDPOINTS, *FIXED), NOTHING)
         self.told: Callable[[str], object] = len
-        self.received = 0
+        self.received = self.retries = 0
 
     async def connect(self, port: int) -> None:
         """Connect, and wait for the whole configuration or, with one from an earlier connection, for the secrets."""
+        while True:
+            try:
+                return await self._attempt(port)
+            except (ConnectionError, ssl.SSLEOFError):  # the server's handshake timeout, while it is busy
+                self.retries += 1
+
+    async def _attempt(self, port: int) -> None:
         sock = socket.socket()
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -127,14 +134,14 @@ class Proxy(asyncio.Protocol):
         await handshake(secured)
         self._frames, self._pieces, self._missing = b"", list[bytes](), 0
         self._is_wanted, self._subscribed = True, set[str]()
+        self._complete = complete = asyncio.get_running_loop().create_future()
         self._transport = SocketTLSTransport(secured, self, 1)
         self._transport.write(PREFACE)
         self._subscribe(CLUSTER, encoded(node={"id": self._pod.node_id}))
         self.states[SECRET] = NOTHING
-        complete = asyncio.Event()
-        self.told = lambda _: complete.set() if self._advance() else None
+        self.told = lambda _: complete.set_result(None) if not complete.done() and self._advance() else None
         self._advance()
-        await complete.wait()
+        await complete
         self.told = len
 
     def disconnect(self) -> None:
@@ -160,7 +167,9 @@ class Proxy(asyncio.Protocol):
             )
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self._is_wanted and self._transport.is_closing():
+        if not self._complete.done():
+            self._complete.set_exception(ConnectionResetError())
+        elif self._is_wanted:
             sys.exit(f"a proxy has lost its connection: {exc}")
 
     def data_received(self, data: bytes) -> None:
@@ -241,7 +250,8 @@ async def main(directory: Path, port: int, pods: int, workloads: int) -> None:
             await endpoints_arrive(staying)
             say("arrived")
             await storm
-        say(sum(proxy.received for proxy in proxies))
+        megabytes = sum(proxy.received for proxy in proxies) / pods / 1e6
+        say(f"{megabytes:.1f} MB to each, {sum(proxy.retries for proxy in proxies)} retries")
 
 
 if __name__ == "__main__":

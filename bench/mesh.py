@@ -165,7 +165,7 @@ def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
         cpu,
         "CPU s",
         f"{pods} delta proxies with mutual TLS, {SERVICES} services and workloads in {NAMESPACES} namespaces, STRICT, "
-        f"no Sidecar resources; {int(received[0]) / pods / 1e6:.1f} MB to each; {wall:.0f} s elapsed",
+        f"no Sidecar resources; {received[0].strip()}; {wall:.0f} s elapsed",
     )
 
     def change(workload: int) -> tuple[float, float]:

@@ -12,7 +12,17 @@ from typing import Final
 from sextant.foundation.errors import SextantError
 from sextant.mesh.xds.interning import shared_versions
 from sextant.mesh.xds.messages import Request
-from sextant.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Plan, Planner, Versions, shared_names
+from sextant.mesh.xds.planning import (
+    NO_NAMES,
+    NOTHING,
+    Interest,
+    Plan,
+    Planner,
+    Versions,
+    shared_names,
+    with_served,
+    without,
+)
 from sextant.mesh.xds.resources import (
     CLUSTER,
     EMPTY,
@@ -163,7 +173,7 @@ class Exchange:
             return
         subscription.waiting = None
         if self._warming and plan.type_url == ENDPOINTS:
-            self._warming = self._warming - plan.names or NO_NAMES
+            self._warming = without(self._warming, plan.names)
         if request.error is not None:
             self._narrow_down(subscription, plan, request.error)
         elif not self.is_delta:
@@ -265,7 +275,7 @@ class Exchange:
         subscription.held = () if self.is_delta else plan.resources
         subscription.synced = wanted if plan.is_complete else None
         if subscription.again:
-            subscription.again = subscription.again - plan.names or NO_NAMES
+            subscription.again = without(subscription.again, plan.names)
         if type_url == CLUSTER:
             self.due = now + WARMING_SECONDS
         for needed, names in plan.needs.items():
@@ -302,5 +312,4 @@ class Exchange:
         if found is not None and (known := found.known.keys() & names):
             found.again, found.synced = shared_names(found.again | known), None
         if type_url == ENDPOINTS:
-            served = self._snapshot.get(ENDPOINTS, EMPTY).resources.keys() & names
-            self._warming = shared_names(self._warming | served)
+            self._warming = with_served(self._warming, names, self._snapshot.get(ENDPOINTS, EMPTY))

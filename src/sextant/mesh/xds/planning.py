@@ -8,7 +8,7 @@ import copy
 import itertools
 import weakref
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, lru_cache
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
@@ -25,7 +25,7 @@ RESPONSE_BYTES: Final = 1 << 20
 MEMORY: Final = 512
 """The most responses that are cached for one collection."""
 CACHED_BYTES: Final = 64 << 10
-"""A larger delta response is joined from its encoded resources for each client, and not kept."""
+"""The encoding of a delta response up to this size lives as long as its plan. Of larger ones, only recent ones do."""
 NO_NAMES: Final[frozenset[str]] = frozenset()
 
 Versions = Mapping[str, str]
@@ -37,6 +37,18 @@ _names = Interner[frozenset[str]]()
 def shared_names(names: frozenset[str]) -> frozenset[str]:
     """Intern a set of names, so that streams with equal subscriptions share it."""
     return _names(names)
+
+
+@lru_cache(maxsize=64)
+def without(names: frozenset[str], others: frozenset[str]) -> frozenset[str]:
+    """Subtract sets of names. It is computed once for all streams in the same state."""
+    return shared_names(names - others) or NO_NAMES
+
+
+@lru_cache(maxsize=64)
+def with_served(names: frozenset[str], others: frozenset[str], served: Collection) -> frozenset[str]:
+    """Add to ``names`` those of ``others`` that are served. It is computed once for all streams in the same state."""
+    return shared_names(names | (served.resources.keys() & others))
 
 
 class Interest(NamedTuple):
@@ -85,16 +97,16 @@ class Plan:
     @property
     def framed(self) -> bytes:
         """The encoded response, with gRPC message framing."""
-        if self._framed:
-            return self._framed
-        framed = frame_delta_response(self.type_url, self.nonce, self._entries, self.removed)
+        framed = self._framed or _framed_delta(self)
         if len(framed) <= CACHED_BYTES:
             self._framed = framed
         return framed
 
-    @cached_property
-    def _entries(self) -> Sequence[bytes]:
-        return [resource.delta_field for resource in self.resources]
+
+@lru_cache(maxsize=64)
+def _framed_delta(plan: Plan) -> bytes:
+    entries = [resource.delta_field for resource in plan.resources]
+    return frame_delta_response(plan.type_url, plan.nonce, entries, plan.removed)
 
 
 class StatePlan(Plan):

@@ -125,15 +125,21 @@ class SocketTLSTransport(asyncio.Transport):
     def _send(self) -> None:
         """Write the unsent output until the socket would block."""
         unsent, send = self._unsent, self._socket.send
+        is_corked = len(unsent[0]) > RECORD_BYTES and hasattr(socket, "TCP_CORK")
         try:
+            if is_corked:  # the kernel then sends full segments instead of one for each record
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
             while unsent:
                 while (sent := send(unsent[0])) < len(unsent[0]):
                     unsent[0] = unsent[0][sent:]
                 del unsent[0]
         except _WOULD_BLOCK:
-            return
+            pass
         except OSError as error:
             self._lose(error)
+            return
+        if is_corked:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
     def _on_writable(self) -> None:
         self._send()
