@@ -3,6 +3,7 @@
 import base64
 import secrets
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 from sextant.addons.imagepolicy import definition as image_policy
@@ -63,7 +64,7 @@ class Installation:
             (chains, {}),
             (flow.staging, {"policy.sigstore.dev/include": "true"}),
         ):
-            await self._ensure(resources.NAMESPACES, name, "", lambda labels=labels: {"metadata": {"labels": labels}})
+            await self._ensure(resources.NAMESPACES, name, "", partial(dict, metadata={"labels": labels}))
         keys = [await self._public_key(*place) for place in ((RELEASE_KEY, flow.namespace), (signing_secret, chains))]
         if flow.uses_cache:
             await self._ensure(
