@@ -1,122 +1,215 @@
-"""Regular expressions with the syntax and meaning of Go's ``regexp``, which is RE2's, in time linear in the text."""
+"""Regular expressions with the syntax and meaning of Go's ``regexp``, which is RE2's, in time linear in the text.
+
+RE2's binding is called directly, as its ``re``-like wrapper takes several times as long as the matching. The patterns
+that ``regex_linear`` can translate are searched for with ``re``.
+"""
 
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Any, Final
 
-import re2
+from mypy_extensions import mypyc_attr
+from re2 import _re2
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.regex_linear import translate
 
 MAX_PROGRAM_BYTES: Final = 8 << 20
+_ANYWHERE: Final = _re2.RE2.Anchor.UNANCHORED
+_WHOLE: Final = _re2.RE2.Anchor.ANCHOR_BOTH
+_Spans = list[tuple[int, int]]
+"""The byte offsets of a match and of its groups; -1 for those that did not match."""
 
 
+@mypyc_attr(native_class=False)
 class PatternError(SextantError, ValueError):
     """The pattern is not one that RE2 accepts; ``str()`` is RE2's reason with the pattern."""
+
+
+class _Program:
+    """What is compiled once for a pattern."""
+
+    def __init__(self, pattern: str, dot_takes_newline: bool) -> None:
+        options = _re2.RE2.Options()
+        options.log_errors = False
+        options.dot_nl = dot_takes_newline
+        options.max_mem = MAX_PROGRAM_BYTES
+        compiled = _re2.RE2(pattern.encode(), options)
+        if not compiled.ok():
+            raise PatternError(f"error parsing regexp {pattern!r}: {compiled.error().decode('utf-8', 'replace')}")
+        self.pattern = pattern
+        self.dot_takes_newline = dot_takes_newline
+        self.match: Callable[[Any, bytes, int, int], _Spans] = compiled.Match
+        self.group_count: int = compiled.NumberOfCapturingGroups()
+        named = sorted((number, name.decode()) for name, number in compiled.NamedCapturingGroups())
+        self.numbers: dict[str, int] = {name: number for number, name in named}
+        self.is_anchored = False
+        self._is_translated = False
+        self._match_start: Any = None
+
+    def match_start(self, text: str) -> Any:
+        """Return the ``match`` method of the translated pattern, or None if only RE2 may match this text."""
+        if not self._is_translated:
+            translation = translate(self.pattern)
+            if translation is not None:
+                self._match_start, self.is_anchored = translation.pattern.match, translation.is_anchored
+            self._is_translated = True
+        return None if "\n" in text else self._match_start
 
 
 class Regex:
     """A compiled pattern. ``dot_takes_newline`` is Go's ``(?s)``."""
 
-    __slots__ = ("_compiled", "pattern")
+    __slots__ = ("_program", "pattern")
 
     def __init__(self, pattern: str, *, dot_takes_newline: bool = False) -> None:
         self.pattern = pattern
-        self._compiled = _compile(pattern, dot_takes_newline)
+        self._program: _Program = _compile(pattern, dot_takes_newline)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restored, (self.pattern, self._program.dot_takes_newline)
 
     @property
     def group_names(self) -> tuple[str | None, ...]:
         """The names of the capture groups in order; None for unnamed groups."""
-        names = {number: name for name, number in self._compiled.groupindex.items()}
-        return tuple(names.get(number) for number in range(1, self._compiled.groups + 1))
+        names = {number: name for name, number in self._program.numbers.items()}
+        return tuple(names.get(number) for number in range(1, self._program.group_count + 1))
 
     def fullmatch(self, text: str) -> bool:
-        return self._compiled.fullmatch(text) is not None
+        return self._first(_WHOLE, text.encode()) is not None
 
     def search(self, text: str) -> bool:
-        return self._compiled.search(text) is not None
+        match = self._program.match_start(text)
+        if match is not None and self._program.is_anchored:
+            return match(text) is not None
+        return self._first(_ANYWHERE, text.encode()) is not None
 
     def groups(self, text: str) -> tuple[str | None, ...] | None:
         """Match the whole text and return it followed by the capture groups; None if it does not match."""
-        match = self._compiled.fullmatch(text)
-        return None if match is None else (match.group(0), *match.groups())
+        data = text.encode()
+        spans = self._first(_WHOLE, data)
+        return None if spans is None else tuple([None if span[0] < 0 else _text(data, span) for span in spans])
 
-    def named_groups(self, text: str) -> dict[str, str | None] | None:
-        """Return the named groups of the first match anywhere in the text; None without a match."""
-        match = self._compiled.search(text)
-        return None if match is None else dict(match.groupdict())
+    def named_groups(self, text: str, absent: str | None = None) -> dict[str, str | None] | None:
+        """Return the named groups of the first match anywhere in the text; None without a match.
+
+        A group that took no part in the match has the value ``absent``.
+        """
+        match = self._program.match_start(text)
+        if match is not None:
+            found = match(text)
+            if found is not None:
+                groups: dict[str, str | None] = found.groupdict(absent)
+                return groups
+            if self._program.is_anchored:
+                return None
+        data = text.encode()
+        spans = self._first(_ANYWHERE, data)
+        if spans is None:
+            return None
+        numbers = self._program.numbers
+        return {name: absent if spans[at][0] < 0 else _text(data, spans[at]) for name, at in numbers.items()}
 
     def find_all(self, text: str) -> Iterator[str]:
         """Yield all matches, like Go's ``FindAllString``: an empty match adjacent to the previous match is skipped."""
-        end = -1
-        for match in self._compiled.finditer(text):
-            if match.start() == match.end() == end:
-                continue
-            end = match.end()
-            yield match.group(0)
+        data = text.encode()
+        for spans in self._matches(data):
+            yield _text(data, spans[0])
 
     def spans(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield the start and end of each non-empty match."""
-        return (match.span() for match in self._compiled.finditer(text) if match.start() < match.end())
+        data = text.encode()
+        done = position = 0
+        for spans in self._matches(data):
+            begin, end = spans[0]
+            if begin == end:
+                continue
+            if len(data) == len(text):
+                yield begin, end
+            else:
+                start = position + len(_text(data, (done, begin)))
+                done, position = end, start + len(_text(data, (begin, end)))
+                yield start, position
 
     def expand(self, text: str, template: str) -> str | None:
         """Expand ``$1`` and ``$name`` in ``template`` from a full match, like Go's ``Expand``; None without a match."""
-        match = self._compiled.fullmatch(text)
-        return None if match is None else self._fill(match, template)
+        data = text.encode()
+        spans = self._first(_WHOLE, data)
+        return None if spans is None else self._fill(data, spans, template)
 
     def replace_all(self, text: str, template: str, change: Callable[[str], str] = str) -> str:
         """Replace every match by the expanded ``template``, like Go's ``ReplaceAllString``.
 
         ``change`` is applied to each replacement.
         """
-        return self._replaced(text, lambda match: change(self._fill(match, template)))
+        return self._replaced(text, template, change)
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
         """Replace every match by ``change(match)``, like Go's ``ReplaceAllStringFunc``."""
-        return self._replaced(text, lambda match: change(match.group(0)))
-
-    def _replaced(self, text: str, fill: Callable[[Any], str]) -> str:
-        pieces: list[str] = []
-        end = 0
-        for match in self._compiled.finditer(text):
-            if pieces and match.start() == match.end() == end:
-                continue  # Go: an empty match counts only apart from the one before it
-            pieces += (text[end : match.start()], fill(match))
-            end = match.end()
-        return "".join((*pieces, text[end:]))
+        return self._replaced(text, "$0", change)
 
     def expansions(self, text: str, template: str) -> Iterator[tuple[str, str]]:
         """Yield each match in the text, paired with ``template`` expanded from that match's groups."""
-        return ((match.group(0), self._fill(match, template)) for match in self._compiled.finditer(text))
+        data = text.encode()
+        for spans in self._matches(data):
+            yield _text(data, spans[0]), self._fill(data, spans, template)
 
-    def _fill(self, match: Any, template: str) -> str:
-        groups = match.groups()
-        names = self._compiled.groupindex
-        pieces = [
-            literal
-            if name is None
-            else _group(match, names.get(name, int(name) if name.isdecimal() else -1), len(groups))
-            for literal, name in _parts(template)
-        ]
+    def _first(self, anchor: Any, data: bytes, position: int = 0) -> _Spans | None:
+        spans = self._program.match(anchor, data, position, len(data))
+        return None if spans[0][0] < 0 else spans
+
+    def _matches(self, data: bytes) -> Iterator[_Spans]:
+        position, previous = 0, -1
+        while position <= len(data):
+            spans = self._first(_ANYWHERE, data, position)
+            if spans is None:
+                return
+            begin, end = spans[0]
+            if end > previous:  # as in Go, an empty match counts only apart from the one before it
+                yield spans
+            position = previous = end
+            if begin == end:
+                position += 1
+                while position < len(data) and data[position] & 0xC0 == 0x80:
+                    position += 1
+
+    def _replaced(self, text: str, template: str, change: Callable[[str], str]) -> str:
+        data = text.encode()
+        pieces: list[str] = []
+        end = 0
+        for spans in self._matches(data):
+            pieces.append(_text(data, (end, spans[0][0])))
+            pieces.append(change(self._fill(data, spans, template)))
+            end = spans[0][1]
+        if not pieces:
+            return text
+        pieces.append(_text(data, (end, len(data))))
+        return "".join(pieces)
+
+    def _fill(self, data: bytes, spans: _Spans, template: str) -> str:
+        pieces: list[str] = []
+        for literal, name in _parts(template):
+            if name is None:
+                pieces.append(literal)
+                continue
+            number = self._program.numbers.get(name, int(name) if name.isdecimal() else -1)
+            if 0 <= number < len(spans) and spans[number][0] >= 0:
+                pieces.append(_text(data, spans[number]))
         return "".join(pieces)
 
 
-def _group(match: Any, number: int, count: int) -> str:
-    return (match.group(number) or "") if 0 <= number <= count else ""
+def _text(data: bytes, span: tuple[int, int]) -> str:
+    # RE2's \C and \B can stop inside a character
+    return data[span[0] : span[1]].decode("utf-8", "replace")
 
 
 @lru_cache(maxsize=4096)
-def _compile(pattern: str, dot_takes_newline: bool) -> Any:
-    options = re2.Options()
-    options.log_errors = False
-    options.dot_nl = dot_takes_newline
-    options.max_mem = MAX_PROGRAM_BYTES
-    try:
-        return re2.compile(pattern, options)
-    except re2.error as error:
-        reason = error.args[0] if error.args else ""
-        text = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
-        raise PatternError(f"error parsing regexp {pattern!r}: {text}") from error
+def _compile(pattern: str, dot_takes_newline: bool) -> _Program:
+    return _Program(pattern, dot_takes_newline)
+
+
+def _restored(pattern: str, dot_takes_newline: bool) -> Regex:
+    return Regex(pattern, dot_takes_newline=dot_takes_newline)
 
 
 @lru_cache(maxsize=1024)
