@@ -18,6 +18,7 @@ from typing import Any
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
+from bench._telemetry_logs import log_scenarios
 from bench._telemetry_pipelines import ITEMS, PIPELINES, UNNUMBERED, Pipeline, request
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import find_program
@@ -221,3 +222,4 @@ def measure(name: str) -> Iterable[Result]:
 def scenarios() -> Iterable[Scenario]:
     for name, pipeline in PIPELINES.items():
         yield Scenario(name, pipeline.summary, partial(measure, name))
+    yield from log_scenarios()

@@ -377,6 +377,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.scrape.settings.quantities": "sextant.prometheus.config.scalars",
     "sextant.scrape.targets": "sextant.prometheus.scrape.targets",
     "sextant.scrape.translation": "sextant.prometheus.otlptranslator.names",
+    "sextant.store.bbolt": "sextant.foundation.bbolt",
     "sextant.store.boot": "sextant.store.recovery",
     "sextant.store.checks": "sextant.store.validation",
     "sextant.store.disk.appending": "sextant.store.disk.appender",
@@ -485,6 +486,13 @@ A package's row is a prefix rule for the modules below it. The longest matching 
 
 RENAMED: dict[str, str] = {
     "sextant.telemetry.ottl.functions.strptime:zone_named": "sextant.telemetry.ottl.functions.zones:zone_named",
+    "sextant.telemetry.receivers.stanza.operators.self_log:SelfLogConfig": "sextant.telemetry.receivers.stanza.operators.config:SelfLogConfig",
+    "sextant.telemetry.receivers.stanza.operators.routing:Route": "sextant.telemetry.receivers.stanza.operators.config:Route",
+    "sextant.telemetry.receivers.stanza.operators.parsers:FieldBlock": "sextant.telemetry.receivers.stanza.operators.parser_config:FieldBlock",
+    "sextant.telemetry.receivers.stanza.operators.parsers:TraceBlock": "sextant.telemetry.receivers.stanza.operators.parser_config:TraceBlock",
+    "sextant.telemetry.receivers.stanza.operators.field_parsers:BlockConfig": "sextant.telemetry.receivers.stanza.operators.parser_config:BlockConfig",
+    "sextant.telemetry.receivers.stanza.operators.syslog_parser:SyslogSettings": "sextant.telemetry.receivers.stanza.operators.parser_config:SyslogSettings",
+    "sextant.telemetry.receivers.stanza.operators.severity:SeverityReader": "sextant.telemetry.receivers.stanza.operators.parsers:SeverityReader",
     "sextant.telemetry.receivers.stanza.times:local_zone": "sextant.telemetry.ottl.functions.zones:local_zone",
     "sextant.mesh.model.endpoints:TOPOLOGY_LABELS": "sextant.mesh.model.locality:TOPOLOGY_LABELS",
     "sextant.mesh.server.control:GATHER_SECONDS": "sextant.mesh.server.debounce:GATHER_SECONDS",

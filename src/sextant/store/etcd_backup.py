@@ -12,10 +12,10 @@ from struct import Struct
 from struct import error as StructError  # noqa: N812 - a class
 from typing import BinaryIO, Final
 
+from sextant.foundation.bbolt import Database, DatabaseError, write_database
 from sextant.store.auth.access import DOCUMENT
 from sextant.store.auth.directory import User, UsersAndRoles
 from sextant.store.auth.permissions import Permission, PermissionType
-from sextant.store.bbolt import Database, DatabaseError, write_database
 from sextant.store.disk.ledger import new_identity
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.hashing import etcd_change

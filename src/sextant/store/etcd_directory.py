@@ -14,11 +14,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation.bbolt import Database, DatabaseError
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockHeldError, fsync_dir, make_dir
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.bbolt import Database, DatabaseError
 from sextant.store.disk.segment import SCRATCH_PREFIX, open_segment
 from sextant.store.disk.wal import Durability, FileOptions, SegmentLog
 from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions

@@ -9,7 +9,7 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from sextant.store.bbolt import Database
+from sextant.foundation.bbolt import Database
 from sextant.store.disk.frame import Frame, decode_rows
 from sextant.store.disk.segment import HEADER_BYTES, OLDER_STORE, Segment, open_segment
 from sextant.store.errors import CorruptLogError

@@ -67,6 +67,15 @@ class Storage(Protocol):
 
 
 @runtime_checkable
+class CollectorStorage(Protocol):
+    """A storage extension whose directory the OpenTelemetry Collector may have used before."""
+
+    def collector_file(self, kind: str, id_: str, name: str = "") -> Path:
+        """Return where the Collector keeps a component's state. The arguments are those of ``Storage.directory``."""
+        ...
+
+
+@runtime_checkable
 class PipelineWatcher(Protocol):
     """An extension that is notified when the pipelines become ready or stop."""
 

@@ -9,8 +9,8 @@ import re
 
 import pytest
 
+from sextant.foundation.bbolt import DatabaseError, write_database
 from sextant.foundation.files import LockHeldError
-from sextant.store.bbolt import DatabaseError, write_database
 from sextant.store.engine import Alarm, RangeRequest
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_directory import AdoptionError, adopt

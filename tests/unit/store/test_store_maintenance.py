@@ -12,11 +12,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.foundation.bbolt import DatabaseError
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.component import Status
 from sextant.foundation.crc32c import checksum
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.bbolt import DatabaseError
 from sextant.store.disk import filesystems
 from sextant.store.disk.filesystems import (
     NetworkFileSystemError,

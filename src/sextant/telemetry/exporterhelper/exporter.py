@@ -14,7 +14,7 @@ from sextant.telemetry.exporterhelper.persistent_queue import PersistentQueueSto
 from sextant.telemetry.exporterhelper.queue import Queue
 from sextant.telemetry.exporterhelper.queue_sender import Counters, QueueSender
 from sextant.telemetry.exporterhelper.retry_sender import RetrySender
-from sextant.telemetry.interfaces import Storage
+from sextant.telemetry.interfaces import CollectorStorage, Storage
 from sextant.telemetry.reload_state import ReloadState
 
 
@@ -101,10 +101,15 @@ class SharedQueue:
         else:
             storage = settings.extensions.get(config.storage, Storage)  # type: ignore[type-abstract]
             directory = storage.directory("exporter", str(settings.id), str(signal))
+            original = None
+            if isinstance(storage, CollectorStorage):
+                original = storage.collector_file("exporter", str(settings.id), str(signal))
             self._key = ("queue", str(settings.id), signal, config.sizer, directory)
             make = lambda: Queue(  # noqa: E731 - one of two
                 config.queue_size,
-                PersistentQueueStore(directory, signal, config, host.clock, host.logger, is_durable=storage.is_durable),
+                PersistentQueueStore(
+                    directory, signal, config, host.clock, host.logger, is_durable=storage.is_durable, original=original
+                ),
             )
         self.queue = self._kept.take(self._key, make)
         self.queue.capacity = config.queue_size

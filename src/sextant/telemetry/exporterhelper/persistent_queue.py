@@ -6,12 +6,15 @@ import logging
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation.bbolt import Database
 from sextant.foundation.clock import Clock
-from sextant.foundation.files import LockFile, fsync_dir
+from sextant.foundation.files import LockFile, fsync_dir, write_atomic
 from sextant.telemetry.errors import RefusedError
+from sextant.telemetry.exporterhelper.collector_queue import queued_requests
 from sextant.telemetry.exporterhelper.config import QueueConfig
 from sextant.telemetry.exporterhelper.queue import Entry, entry_of
 from sextant.telemetry.exporterhelper.segment import (
@@ -27,6 +30,7 @@ from sextant.telemetry.exporterhelper.segment import (
 )
 from sextant.telemetry.pdata.payload import Payload
 from sextant.telemetry.pdata.signal import Signal
+from sextant.telemetry.takeover import resume, take_over
 
 SEGMENT_BYTES: Final = 16 << 20
 SPARE_BYTES: Final = 1 << 20
@@ -53,6 +57,8 @@ class PersistentQueueStore:
 
     ``add`` completes once a payload is written or, with ``is_durable``, synced by a group commit. Corrupt files are
     preserved as ``*.damaged`` and their readable records are used, so corruption never prevents startup.
+
+    ``original`` is where the Collector keeps the same queue. If that file exists, its requests are taken over.
     """
 
     def __init__(
@@ -64,6 +70,7 @@ class PersistentQueueStore:
         logger: logging.Logger,
         *,
         is_durable: bool = True,
+        original: Path | None = None,
     ) -> None:
         self._directory = directory
         self._signal = signal
@@ -81,7 +88,12 @@ class PersistentQueueStore:
         self._number = 0
         self._file_number = 0
         self._active: Segment | None = None
-        self._recovered = self._read_files()
+        self._recovered: list[Entry] = []
+        try:
+            self._recover(original)
+        except BaseException:
+            self._release()
+            raise
 
     def recovered(self) -> Sequence[Entry]:
         entries, self._recovered = self._recovered, []
@@ -125,6 +137,9 @@ class PersistentQueueStore:
     async def close(self) -> None:
         if self._writer is not None:
             await asyncio.wait([self._writer])
+        self._release()
+
+    def _release(self) -> None:
         for segment in self._segments():
             os.close(segment.descriptor)
         self._places.clear()
@@ -260,17 +275,38 @@ class PersistentQueueStore:
 
     # reading after a start
 
-    def _read_files(self) -> list[Entry]:
+    def _recover(self, original: Path | None) -> None:
+        if original is not None:
+            resume(original.parent, self._directory, self._logger)
+        self._recovered = self._read_files(sorted(self._directory.glob("*.queue")))
+        if original is not None:
+            self._recovered += self._read_files(take_over(original, self._directory, self._convert, self._logger))
+        if self._recovered:
+            self._logger.info("%d requests of an earlier run wait in the queue", len(self._recovered))
+
+    def _convert(self, database: Database, staging: Path) -> str:
+        """Write the Collector's requests as segments that follow the existing ones."""
+        numbered = enumerate(queued_requests(database, self._signal), self._number + 1)
+        records = (encode_record(number, payload) for number, payload in numbered)
+        count = 0
+        for file_number, first in enumerate(records, self._file_number + 1):
+            data = bytearray(head(self._signal))
+            for record in chain([first], records):
+                data += record
+                count += 1
+                if len(data) >= SEGMENT_BYTES:
+                    break
+            write_atomic(staging / f"{file_number:012d}.queue", bytes(data))
+        return f"{count} queued requests"
+
+    def _read_files(self, files: list[Path]) -> list[Entry]:
         entries: list[Entry] = []
-        files = sorted(self._directory.glob("*.queue"))
         for path in files:
             self._file_number = max(self._file_number, int(path.stem) if path.stem.isdigit() else 0)
             try:
                 entries += self._read_file(path, is_last=path is files[-1])
             except OSError as error:
                 self._logger.error("%s cannot be read and is left aside: %s", path, error.strerror)  # noqa: TRY400 - told in one line
-        if entries:
-            self._logger.info("%d requests of an earlier run wait in the queue", len(entries))
         return entries
 
     def _read_file(self, path: Path, *, is_last: bool) -> list[Entry]:

@@ -13,6 +13,8 @@ from sextant.telemetry.ottl.errors import EvalError
 Environment = Mapping[str, Any]
 Evaluate = Callable[[Environment], Any]
 MAX_NESTING: Final = 60
+MAX_CHAINED: Final = 2000
+"""The most operators and member accesses in an expression: evaluation recurses, unchecked in compiled code."""
 _ITEM: Final = "#"
 _INDEX: Final = "#index"
 _ACCUMULATOR: Final = "#acc"
@@ -82,6 +84,7 @@ class _Parser:
         self._tokens = tokenize(text)
         self._position = 0
         self._depth = 0
+        self._chained = 0
         self._closures = 0
         self._variables: list[str] = []
 
@@ -117,6 +120,7 @@ class _Parser:
         while self._next.kind in {"sign", "name"} and _BINARY.get(self._next.text, -1) >= floor:
             left = self._binary(left)
         while floor == 0 and self._take("|"):
+            self._chain()
             left = self._postfix(self._call(self._name(), [left]))
             while self._next.kind in {"sign", "name"} and self._next.text in _BINARY:
                 left = self._binary(left)
@@ -126,6 +130,11 @@ class _Parser:
             left = _choice(left, first, self.expression())
         self._depth -= 1
         return left
+
+    def _chain(self) -> None:
+        self._chained += 1
+        if self._chained > MAX_CHAINED:
+            raise ExprError(f"expression has more than {MAX_CHAINED} operations")
 
     def _name(self) -> str:
         token = self._next
@@ -156,6 +165,7 @@ class _Parser:
         return _choice(condition, first, self.expression() if self._next.text == "if" else self._block())
 
     def _binary(self, left: Evaluate) -> Evaluate:
+        self._chain()
         sign = self._next.text
         self._position += 1
         if sign == "not":
@@ -176,6 +186,7 @@ class _Parser:
 
     def _postfix(self, value: Evaluate) -> Evaluate:
         while sign := self._take(".", "?.", "["):
+            self._chain()
             if sign == "[":
                 value = self._subscript(value)
                 continue
@@ -202,7 +213,7 @@ class _Parser:
         token = self._next
         self._position += token.kind != "end"
         if token.kind in {"number", "string"}:
-            return lambda _: token.value
+            return _constant(token.value)
         if token.text == "(":
             inner = self.expression()
             self._expect(")")
@@ -233,7 +244,7 @@ class _Parser:
             return self._call(token.text, [])
         if self._names and token.text not in self._names and token.text not in self._variables:
             raise ExprError(f"unknown name {token.text} (valid values: {', '.join(sorted(self._names))})")
-        return lambda env: env.get(token.text)
+        return _variable(token.text)
 
     def _list(self, end: str) -> list[Evaluate]:
         items: list[Evaluate] = []
@@ -313,6 +324,10 @@ def _constant(value: Any) -> Evaluate:
     return lambda _: value
 
 
+def _variable(name: str) -> Evaluate:
+    return lambda env: env.get(name)
+
+
 def _choice(condition: Evaluate, first: Evaluate, second: Evaluate) -> Evaluate:
     return lambda env: first(env) if condition(env) else second(env)
 
@@ -330,7 +345,7 @@ def _member(value: Evaluate, key: Evaluate) -> Evaluate:
             return None
         if isinstance(whole, dict):
             return whole.get(wanted)
-        if isinstance(whole, list | str) and isinstance(wanted, int):
+        if isinstance(whole, (list, str)) and isinstance(wanted, int):
             return whole[wanted] if -len(whole) <= wanted < len(whole) else None
         raise ExprError(f"cannot fetch {wanted} from {type(whole).__name__}")
 
@@ -360,7 +375,8 @@ def _operation(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
         case "contains" | "startsWith" | "endsWith":
             return _string_test(sign, left, right)
         case _:
-            return lambda env: _apply(_ORDER[sign], left(env), right(env), sign)
+            function = _ORDER[sign]
+            return lambda env: _apply(function, left(env), right(env), sign)
 
 
 def _same(left: Any, right: Any) -> bool:
@@ -368,7 +384,7 @@ def _same(left: Any, right: Any) -> bool:
 
 
 def _contains(items: Any, item: Any) -> bool:
-    return isinstance(items, list | dict) and item in items
+    return isinstance(items, (list, dict)) and item in items
 
 
 def _divide(left: float, right: float) -> float:
@@ -379,7 +395,7 @@ def _divide(left: float, right: float) -> float:
 
 def _apply(function: Callable[[Any, Any], Any], left: Any, right: Any, sign: str) -> Any:
     try:
-        return arithmetic(function, left, right)
+        return function(left, right) if isinstance(left, (str, int, float)) else arithmetic(function, left, right)
     except (TypeError, OverflowError, ZeroDivisionError) as error:
         kinds = f"{type(left).__name__} and {type(right).__name__}"
         raise ExprError(f"invalid operation: {sign} (mismatched types {kinds})") from error
@@ -398,12 +414,16 @@ def _string_test(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
 
 
 def _matching(left: Evaluate, right: Evaluate) -> Evaluate:
+    last = [Regex("")]
+
     def run(env: Environment) -> bool:
         text, pattern = left(env), right(env)
         if not isinstance(text, str) or not isinstance(pattern, str):
             raise ExprError(f"invalid operation: matches needs two strings, but got {type(text).__name__}")
         try:
-            return Regex(pattern).search(text)
+            if last[0].pattern != pattern:
+                last[0] = Regex(pattern)
+            return last[0].search(text)
         except PatternError as error:
             raise ExprError(str(error)) from error
 

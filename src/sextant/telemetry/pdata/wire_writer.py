@@ -4,7 +4,8 @@ Each function appends to a ``BytesWriter``. A ``tag`` is a field's encoded tag, 
 are those that the protobuf library gives for the same values, except that callers decide which zero values to omit.
 A nested message is written to a writer of its own and then appended with ``write_bytes``.
 
-The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is.
+The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is. A byte is
+appended as ``int(byte)``: mypyc inlines ``append`` for an int, but not for an ``i64``.
 """
 
 from typing import Final
@@ -45,19 +46,19 @@ def field_size(length: i64) -> i64:
 def write_varint(out: BytesWriter, value: i64) -> None:
     """Append a varint. A negative value is written in two's complement, as ``int64`` is."""
     if value < 0:
-        out.append(value & 0x7F | 0x80)
+        out.append(int(value & 0x7F | 0x80))
         value = (value >> 7) & 0x01FF_FFFF_FFFF_FFFF
     while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
+        out.append(int(value & 0x7F | 0x80))
         value >>= 7
-    out.append(value)
+    out.append(int(value))
 
 
 def write_header(out: BytesWriter, tag: i64, length: i64) -> None:
     """Append the tag and length of a length-delimited field; the caller appends the content."""
     if tag < 0x80 and length < 0x80:
-        out.append(tag)
-        out.append(length)
+        out.append(int(tag))
+        out.append(int(length))
     else:
         write_varint(out, tag)
         write_varint(out, length)
@@ -189,6 +190,8 @@ def _write_key(out: BytesWriter, tag: i64, name: bytes, value_size: i64) -> None
 
 
 def _int64(value: int) -> i64:
+    if -0x2000_0000_0000_0000 < value < 0x2000_0000_0000_0000:  # compiled, this needs no big integers
+        return value
     if not -0x8000_0000_0000_0000 <= value <= 0x7FFF_FFFF_FFFF_FFFF:
         raise ValueError("an integer does not fit into 64 bits")
-    return i64(value)
+    return value

@@ -7,7 +7,7 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.go.quoting import unquote
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry.component import RefusedError
+from sextant.telemetry.component import Payload, RefusedError, Signal
 from sextant.telemetry.confmap.documents import as_map, read_document
 from sextant.telemetry.feature_gates import GateError, Gates
 from sextant.telemetry.ottl.functions.grok import compile_grok
@@ -15,9 +15,12 @@ from sextant.telemetry.ottl.functions.zones import local_zone, zone_named
 from sextant.telemetry.pdata.builders import LogsBuilder, MetricsBuilder
 from sextant.telemetry.receivers.scraping.controller import PollingReceiver
 from sextant.telemetry.receivers.stanza.entry import Entry
+from sextant.telemetry.receivers.stanza.expressions import Stamp
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
+from sextant.telemetry.receivers.stanza.records import log_records
 from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter
 from sextant.testing.telemetry import Sink, settings_for
+from sextant.testing.telemetry_data import items
 
 NOW = 1_780_000_000 * 10**9
 
@@ -160,3 +163,51 @@ def test_a_built_record_has_its_severity_and_time():
         2 * 10**9,
         "kvlist_value",
     )
+
+
+def pipeline_of(operators):
+    return LogPipeline(as_map(read_document(f"operators: {operators}"))["operators"], logging.getLogger("sextant.test"))
+
+
+def test_an_unexpected_exception_behind_recombine_costs_one_entry(caplog):
+    pipeline = pipeline_of("""[
+        {type: recombine, combine_field: body, is_first_entry: 'true'},
+        {type: add, field: attributes.a, value: 'EXPR(body[body:])', if: 'body == "bad"'}]""")
+    entries = pipeline.run([Entry(body) for body in ("a", "bad", "b", "bad")], NOW) + pipeline.flush(NOW, is_end=True)
+    assert [entry.body for entry in entries] == ["a", "b"]
+    assert [record.exc_info[0] for record in caplog.records] == [TypeError, TypeError]
+
+
+def test_a_failing_expression_of_a_receiver_costs_one_entry(caplog):
+    stamp = Stamp({"n": "EXPR(int(body))"}, {}, logging.getLogger("sextant.test"))
+    assert [entry.attributes for entry in stamp.apply([Entry("1"), Entry("x"), Entry("2")])] == [{"n": 1}, {"n": 2}]
+    assert "Failed to create entry" in caplog.text
+
+
+def test_values_that_otlp_cannot_hold_become_strings():
+    entries = [
+        parsed("""type: add, field: body, value: 'EXPR(date("2026-03-05"))'""", "x"),
+        parsed("type: json_parser, parse_to: body", r'{"a": "\ud800", "b": 1}'),
+        Entry("fine", {"big": 2**64}, {"\ud800": 1}),
+    ]
+    records = items(Payload.of(Signal.LOGS, log_records(entries)))
+    assert [record["body"] for record in records] == ["2026-03-05T00:00:00+00:00", {"a": "\ufffd", "b": 1.0}, "fine"]
+    assert records[2]["attributes"] == {"big": str(2**64)}
+
+
+def test_entries_share_no_added_value():
+    pipeline = pipeline_of("""[
+        {type: add, field: attributes.a, value: {b: {c: 1}}},
+        {type: remove, field: attributes.a.b.c, if: 'body == "first"'},
+        {type: add, field: attributes.all, value: 'EXPR(attributes)'}]""")
+    _, second = pipeline.run([Entry("first"), Entry("second")], NOW)
+    assert second.attributes == {"a": {"b": {"c": 1}}, "all": {"a": {"b": {"c": 1}}}}
+
+
+def test_an_expression_that_would_overflow_the_stack_is_refused():
+    with pytest.raises(ValueError, match="more than 2000 operations"):
+        pipeline_of(f"[{{type: filter, expr: '{'1 + ' * 2001}1 > 0'}}]")
+
+
+def test_facility_15_has_the_collectors_name():
+    assert parsed("type: syslog_parser, protocol: rfc5424", "<121>1 - - - - - -").attributes["facility_text"] == "cron2"

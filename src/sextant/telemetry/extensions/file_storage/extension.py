@@ -2,7 +2,7 @@
 
 import re
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -10,6 +10,10 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir
 from sextant.telemetry.component import Config, Duration, Settings
+from sextant.telemetry.takeover import SUFFIX
+
+_COLLECTOR_FILE: Final = re.compile(r"(?:receiver|processor|exporter|connector|extension)_.+_.*|[0-9a-f]{64}")
+"""The names of the Collector's files. One that would be too long is replaced by a hash."""
 
 
 class FileStorageConfig(Config, frozen=True):
@@ -35,7 +39,7 @@ class FileStorage:
     """The ``file_storage`` extension. Its directories are accessible only to the collector's user."""
 
     def __init__(self, config: FileStorageConfig, settings: Settings) -> None:
-        del settings
+        self._logger = settings.logger
         self._config = config
         self._root = Path(config.directory)
 
@@ -65,3 +69,22 @@ class FileStorage:
         )
         make_dir(folder)
         return folder
+
+    def collector_file(self, kind: str, id_: str, name: str = "") -> Path:
+        """Return where the Collector keeps a component's state. The arguments are those of ``directory``."""
+        type_, _, own_name = id_.partition("/")
+        whole = "_".join((kind, type_, own_name, name) if name else (kind, type_, own_name))
+        return self._root / re.sub(r"[^A-Za-z0-9._-]", lambda found: f"~{ord(found[0]):04X}", whole)
+
+    def pipelines_ready(self) -> None:
+        """Warn of the Collector's files that are still there, now that all components have taken over theirs."""
+        for path in sorted(self._root.glob("*")):
+            if _COLLECTOR_FILE.fullmatch(path.name) and SUFFIX not in path.name and path.is_file():
+                self._logger.warning(
+                    "%s has state of the Collector that is not used: only file_log's checkpoints and exporters' queues"
+                    " are taken over, by components with the same ID and this storage",
+                    path,
+                )
+
+    def pipelines_not_ready(self) -> None:
+        """Do nothing."""

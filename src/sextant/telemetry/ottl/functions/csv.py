@@ -1,44 +1,58 @@
 """Parsing of CSV rows and other delimited text with quotes."""
 
+from typing import Final
+
 from sextant.telemetry.ottl.errors import EvalError
+
+_DOUBLE_QUOTE: Final = 0x22
+_SINGLE_QUOTE: Final = 0x27
+_BACKSLASH: Final = 0x5C
 
 
 def split_quoted(text: str, delimiter: str) -> list[str]:
     """Split at each ``delimiter`` outside quotes. The quotes are removed, and empty pieces are omitted."""
     pieces: list[str] = []
-    current: list[str] = []
-    quote, position, is_escaped = "", 0, False
+    parts: list[str] = []
+    first = ord(delimiter[0])
+    quote = begin = position = 0
+    is_escaped = False
     while position < len(text):
-        char = text[position]
-        if not quote and text.startswith(delimiter, position):
-            if current:
-                pieces.append("".join(current))
-                current = []
-            position += len(delimiter)
+        char = ord(text[position])
+        if char == first and not quote and text[position : position + len(delimiter)] == delimiter:
+            _end_piece(pieces, parts, text[begin:position])
+            begin = position = position + len(delimiter)
             continue
-        if is_escaped or char == "\\":
+        if is_escaped or char == _BACKSLASH:
             is_escaped = not is_escaped
-            current.append(char)
-        elif not quote and char in "\"'":
-            quote = char
-        elif char == quote:
-            quote = ""
-        else:
-            current.append(char)
+        elif (char == quote) if quote else (char in {_DOUBLE_QUOTE, _SINGLE_QUOTE}):
+            quote = 0 if quote else char
+            parts.append(text[begin:position])
+            begin = position + 1
         position += 1
     if quote:
         raise EvalError("never reached the end of a quoted value")
-    return [*pieces, "".join(current)] if current else pieces
+    _end_piece(pieces, parts, text[begin:])
+    return pieces
+
+
+def _end_piece(pieces: list[str], parts: list[str], last: str) -> None:
+    if parts:
+        last = "".join(parts) + last
+        parts.clear()
+    if last:
+        pieces.append(last)
 
 
 def csv_fields(row: str, delimiter: str, *, is_lazy: bool) -> list[str]:
     """Split one row of CSV; a newline is a part of its field. ``is_lazy`` allows quotes within fields."""
     if not row:
         raise EvalError("no csv lines found")
+    if len(delimiter) == 1 and '"' not in row:
+        return row.split(delimiter)
     fields: list[str] = []
     position = 0
     while True:
-        if row.startswith('"', position):
+        if row[position : position + 1] == '"':
             field, position = _quoted_field(row, position + 1, delimiter, is_lazy=is_lazy)
         else:
             end = row.find(delimiter, position)

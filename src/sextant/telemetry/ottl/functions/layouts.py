@@ -47,8 +47,11 @@ def number(field: str, digits: str, valid: range | None = None) -> Element:
     """Return the element for a number that matches the pattern ``digits`` and is checked against its range."""
     allowed = valid or _RANGES.get(field)
 
+    least, limit = (0, 0) if allowed is None else (allowed.start, allowed.stop)
+
     def checked(text: str) -> int:
-        if allowed is not None and (value := int(text)) in allowed:
+        value = int(text)
+        if least <= value < limit:
             return value
         raise ValueError(field)
 
@@ -112,6 +115,7 @@ class Layout:
         self._parts = parts
         self._match = _compiled("".join(f"(?>{element.pattern})" for _, element in parts)).fullmatch
         self._fields = [(element.field, element.convert) for _, element in parts if element.field]
+        self._second_group, self._fraction = _seconds_of([element for _, element in parts if element.field])
 
     def parse(self, text: str, zone: tzinfo) -> Time:
         """Parse like Go's ``time.ParseInLocation``. Omitted fields default to the start of year 0.
@@ -124,11 +128,11 @@ class Layout:
         if found is None:
             raise self._mismatch(text)
         try:
-            fields = {
-                name: convert(group)
-                for (name, convert), group in zip(self._fields, found.groups(), strict=True)
-                if group is not None
-            }
+            fields: dict[str, Any] = {}
+            for index, group in enumerate(found.groups()):
+                if group is not None:
+                    name, convert = self._fields[index]
+                    fields[name] = convert(group)
             seconds, zone = _in_zone(_wall_clock(fields), fields, zone)
         except ValueError as error:
             raise EvalError(f'parsing time "{text}": {error} out of range') from error
@@ -149,6 +153,22 @@ class Layout:
             raise EvalError(f"failed to load location {name}: {error}") from error
         return time if named is UTC else self.parse(text, named)
 
+    def seconds_in(self, text: str) -> tuple[int, int, bool] | None:
+        """Locate the two digits of a text's seconds, with a fraction that follows after one separator.
+
+        Return their start and end, and whether the fraction may have any number of digits. Other digits in their place
+        change nothing else in how the text is read. Return None if the text has no such place.
+        """
+        found = self._match(text) if self._second_group else None
+        if found is None:
+            return None
+        begin, end = found.span(self._second_group)
+        if end != begin + 2 or text[begin] == " ":
+            return None
+        if self._fraction is None or found.start(self._second_group + 1) != end + 1:
+            return begin, end, False
+        return begin, found.end(self._second_group + 1), self._fraction is OPTIONAL_FRACTION
+
     def _mismatch(self, text: str) -> EvalError:
         position = 0
         for written, element in self._parts:
@@ -158,6 +178,17 @@ class Layout:
                 return EvalError(f'parsing time "{text}" as "{self.text}": cannot parse "{rest}" as "{written}"')
             position = found.end()
         return EvalError(f'parsing time "{text}": extra text: "{text[position:]}"')
+
+
+def _seconds_of(fields: Sequence[Element]) -> tuple[int, Element | None]:
+    """Return the number of the seconds' group, or 0 if their digits may matter to others, and the fraction after it."""
+    names = [element.field for element in fields]
+    if names.count("second") != 1 or names.count("nanosecond") > 1:
+        return 0, None
+    group = names.index("second") + 1
+    if "zone" in names[:group]:  # how far an abbreviation such as GMT+1 reaches depends on the digits after it
+        return 0, None
+    return group, fields[group] if names[group : group + 1] == ["nanosecond"] else None
 
 
 def _compiled(pattern: str) -> re.Pattern[str]:

@@ -9,6 +9,7 @@ from zoneinfo import ZoneInfo
 
 from sextant.telemetry.ottl.errors import EvalError
 
+_DAY: Final = 86_400
 _FIRST: Final = int(datetime(2, 1, 1, tzinfo=UTC).timestamp())
 _LAST: Final = int(datetime(9998, 1, 1, tzinfo=UTC).timestamp())
 
@@ -53,7 +54,18 @@ def wall_clock_offset(zone: tzinfo, wall_clock: int) -> int:
     """Return the offset of a wall-clock time in ``zone``. A skipped or repeated hour gets Go's choice."""
     if zone is UTC:
         return 0
-    return in_effect(zone, wall_clock - in_effect(zone, wall_clock)[1])[1]
+    steady: int | None = _steady_offset(zone, wall_clock // _DAY)
+    return in_effect(zone, wall_clock - in_effect(zone, wall_clock)[1])[1] if steady is None else steady
+
+
+@lru_cache(maxsize=1024)
+def _steady_offset(zone: tzinfo, day: int) -> int | None:
+    """Return the offset that ``zone`` has on a day and the two around it, or None if it changes then.
+
+    No zone has changed its offset and changed it back within a day.
+    """
+    offsets = {in_effect(zone, (day + step) * _DAY)[1] for step in range(-1, 3)}
+    return offsets.pop() if len(offsets) == 1 else None
 
 
 def abbreviation_offset(zone: tzinfo, name: str, wall_clock: int) -> int | None:

@@ -28,6 +28,8 @@ class Checkpoint:
     path: str = ""
     stamp: tuple[int, int] = (0, 0)
     """The file's modification time and size at the last poll."""
+    is_packed_offset: bool = False
+    """Whether ``offset`` counts compressed bytes, as the Collector's does. It is converted when the file is found."""
 
 
 class Checkpoints:
@@ -71,11 +73,17 @@ class Checkpoints:
         return (mark for marks in self._by_size.values() for mark in marks.values())
 
 
+def furthest(marks: Iterable[Checkpoint]) -> list[Checkpoint]:
+    """Return, for each fingerprint, the checkpoint with the greatest offset."""
+    return list({mark.fingerprint: mark for mark in sorted(marks, key=lambda mark: mark.offset)}.values())
+
+
 def save(path: Path, marks: Iterable[Checkpoint]) -> None:
     """Save checkpoints atomically."""
     kept = ("offset", "records", "attributes", "is_in_header", "is_cut")
     rows = [
         {"fingerprint": mark.fingerprint.hex(), **{key: value for key, value in asdict(mark).items() if key in kept}}
+        | ({"is_packed_offset": True} if mark.is_packed_offset else {})
         for mark in marks
     ]
     new = path.with_suffix(".new")

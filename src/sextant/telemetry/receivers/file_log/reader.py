@@ -4,26 +4,29 @@ import fcntl
 import gzip
 import os
 import zlib
-from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
+from sextant.telemetry.receivers.stanza.lines import Piece
 from sextant.telemetry.receivers.stanza.splitter import Splitter
 
 _CHUNK: Final = 256 << 10
+_PACKED_CHUNK: Final = 4 << 10
+_GZIP_WINDOW: Final = 31
 _GZIP: Final = b"\x1f\x8b"
 
 
-@dataclass(frozen=True, slots=True)
 class Record:
     """A record read from a log file, with its start offset and the offset of the next record."""
 
-    body: Any
-    begin: int
-    next: int
+    __slots__ = ("begin", "body", "next")
+
+    def __init__(self, body: Any, begin: int, next: int) -> None:  # noqa: A002 - the field's name
+        self.body = body
+        self.begin = begin
+        self.next = next
 
 
 class LogFile:
@@ -63,6 +66,22 @@ class LogFile:
             total += len(data)
         return total
 
+    def unpacked_offset(self, packed: int) -> int:
+        """Return the size of what the first ``packed`` bytes of a compressed file decompress to."""
+        inflater = zlib.decompressobj(_GZIP_WINDOW)
+        total = 0
+        try:
+            for offset in range(0, packed, _PACKED_CHUNK):
+                data = os.pread(self._file.fileno(), min(_PACKED_CHUNK, packed - offset), offset)
+                while data:
+                    total += len(inflater.decompress(data))
+                    data = inflater.unused_data
+                    if inflater.eof:  # another member may follow
+                        inflater = zlib.decompressobj(_GZIP_WINDOW)
+        except (OSError, zlib.error) as error:
+            self.problem = str(error)
+        return total
+
     def lock(self) -> bool:
         """Take a shared file lock. Return False if a writer holds the lock."""
         try:
@@ -87,7 +106,7 @@ class LogFile:
         if not mark.offset and mark.fingerprint.startswith(splitter.byte_order_mark):
             mark.offset = len(splitter.byte_order_mark)
         is_whole = is_last or splitter.encoding == "nop"
-        size, limit = _CHUNK, self._config.max_log_size
+        size, limit = _CHUNK, int(self._config.max_log_size)
         while mark.is_cut:
             data = self._read(mark.offset, size)
             piece = next(splitter.split(data), None)
@@ -97,18 +116,17 @@ class LogFile:
                 return []
         while True:
             data = self._read(mark.offset, size)
-            places = [
-                place for piece in splitter.split(data) for place in self._cut(piece.begin, piece.end, piece.next)
-            ]
-            if not places and len(data) > limit:
+            pieces = self._cut(list(splitter.split(data)), limit)
+            if not pieces and len(data) > limit:
                 mark.is_cut = self._config.max_log_size_behavior == "truncate"
-                ends = [limit] if mark.is_cut else range(limit, len(data), limit)
-                places = [(end - limit, end, end) for end in ends]
-            if places:
+                ends = [limit] if mark.is_cut else list(range(limit, len(data), limit))
+                pieces = [Piece(end - limit, end, end) for end in ends]
+            if pieces:
                 mark.waiting = 0
+                decoder, offset = splitter.decoder, mark.offset
                 return [
-                    Record(splitter.body(data[begin:end]), mark.offset + begin, mark.offset + next_)
-                    for begin, end, next_ in places
+                    Record(decoder.body(data[found.begin : found.end]), offset + found.begin, offset + found.next)
+                    for found in pieces
                 ]
             if len(data) < size:
                 return (
@@ -139,16 +157,19 @@ class LogFile:
         self._window += content.read(max(0, size - len(self._window)))
         return self._window[:size]
 
-    def _cut(self, begin: int, end: int, next_: int) -> Iterator[tuple[int, int, int]]:
-        """Yield a record's (begin, end, next) offsets, splitting or truncating it if it exceeds ``max_log_size``."""
-        limit = self._config.max_log_size
-        if self._config.max_log_size_behavior == "truncate":
-            yield begin, min(end, begin + limit), next_
-            return
-        while end - begin > limit:
-            yield begin, begin + limit, begin + limit
-            begin += limit
-        yield begin, end, next_
+    def _cut(self, pieces: list[Piece], limit: int) -> list[Piece]:
+        """Split or truncate the records that have more than ``limit`` bytes."""
+        result: list[Piece] = []
+        for piece in pieces:
+            if piece.end - piece.begin <= limit:
+                result.append(piece)
+            elif self._config.max_log_size_behavior == "truncate":
+                result.append(Piece(piece.begin, piece.begin + limit, piece.next))
+            else:
+                starts = list(range(piece.begin, piece.end, limit))
+                result += [Piece(begin, begin + limit, begin + limit) for begin in starts[:-1]]
+                result.append(Piece(starts[-1], piece.end, piece.next))
+        return result
 
     def _has_rested(self, mark: Checkpoint, size: int, now: float) -> bool:
         """Whether the incomplete last record has stopped growing for ``force_flush_period``."""

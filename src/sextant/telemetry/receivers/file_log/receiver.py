@@ -5,23 +5,31 @@ import grp
 import os
 import pwd
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
+from sextant.foundation.bbolt import Database
 from sextant.foundation.component import Host
+from sextant.foundation.files import fsync_dir
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Consumer, Settings, Signal
-from sextant.telemetry.interfaces import Storage
-from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint, Checkpoints, load, save
+from sextant.telemetry.interfaces import CollectorStorage, Storage
+from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint, Checkpoints, furthest, load, save
+from sextant.telemetry.receivers.file_log.collector_checkpoints import collector_checkpoints
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
+from sextant.telemetry.receivers.file_log.entries import EntryMaker
 from sextant.telemetry.receivers.file_log.matcher import FileMatcher
 from sextant.telemetry.receivers.file_log.reader import LogFile, Record
 from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
+from sextant.telemetry.takeover import resume, take_over
 
 _FILE: Final = "known_files.json"
+_STORED_TYPES: Final = ("filelog", "file_log")
+"""The spellings in the name of the Collector's file. Version 0.166 uses the first, whichever is configured."""
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver"
 
 
@@ -36,8 +44,7 @@ class FileLog:
         self._matcher = FileMatcher(config.criteria)
         self._splitter = config.splitter()
         self._pipeline = LogPipeline(config.operators, settings.logger)
-        self._attributes = {key: template(value) for key, value in config.attributes.items()}
-        self._resource = {key: template(value) for key, value in config.resource.items()}
+        self._entries = EntryMaker(config, settings.logger)
         self._header = None if config.header is None else Regex(config.header.pattern)
         self._checkpoints = Checkpoints()
         self._open: dict[Checkpoint, LogFile] = {}
@@ -53,12 +60,28 @@ class FileLog:
         if self._config.storage:
             storage = self._settings.extensions.get(self._config.storage, Storage)  # type: ignore[type-abstract]
             self._store = storage.directory("receiver", str(self._settings.id)) / _FILE
+            if isinstance(storage, CollectorStorage):
+                for type_ in _STORED_TYPES:
+                    original = storage.collector_file("receiver", f"{type_}/{self._settings.id.name}")
+                    await asyncio.to_thread(self._take_over, original, self._store)
             marks = await asyncio.to_thread(load, self._store)
             for checkpoint in marks:
                 self._checkpoints.add(checkpoint)
             # what came while nobody looked is new as well
             self._from_beginning = self._from_beginning or bool(marks)
         host.spawn(self._poll_on(), name="log files")
+
+    def _take_over(self, original: Path, store: Path) -> None:
+        """Merge the Collector's checkpoints, if there are any, into the file ``store``."""
+
+        def convert(database: Database, staging: Path) -> str:
+            marks = furthest(collector_checkpoints(database, self._config))
+            save(staging / store.name, furthest([*marks, *load(store)]))
+            fsync_dir(staging)
+            return f"the checkpoints of {len(marks)} files"
+
+        resume(original.parent, store.parent, self._settings.logger)
+        take_over(original, store.parent, convert, self._settings.logger)
 
     async def stop(self) -> None:
         self._is_ending = self._sender.is_ending = True
@@ -162,6 +185,8 @@ class FileLog:
             self._is_dirty = True
         elif checkpoint.seen == self._poll and checkpoint.path != file.path:
             return None  # a copy
+        elif checkpoint.is_packed_offset and file.is_packed:
+            checkpoint.offset, checkpoint.is_packed_offset = file.unpacked_offset(checkpoint.offset), False
         elif not file.is_packed and checkpoint.offset > file.size:
             checkpoint.offset = {"read_whole_file": 0, "read_new": file.size}.get(
                 self._config.on_truncate, checkpoint.offset
@@ -187,11 +212,10 @@ class FileLog:
             )
             if not records:
                 return
-            entries = [
-                self._entry(record, checkpoint.records + number, {**attributes, **checkpoint.attributes})
-                for number, record in enumerate(records, 1)
-                if not self._is_header(checkpoint, record) and record.body
-            ]
+            skipped = sum(1 for _ in takewhile(partial(self._is_header, checkpoint), records))
+            entries = self._entries.of_records(
+                records[skipped:], checkpoint.records + skipped, attributes | checkpoint.attributes, self._now()
+            )
             if not await self._sender.send(self._pipeline.run(entries, self._now())):
                 return  # the checkpoint stays, for the next run
             checkpoint.offset = records[-1].next
@@ -208,18 +232,6 @@ class FileLog:
             for entry in operators.run([Entry(record.body)], self._now()):
                 checkpoint.attributes |= entry.attributes
         return checkpoint.is_in_header
-
-    def _entry(self, record: Record, number: int, attributes: dict[str, Any]) -> Entry:
-        entry = Entry(record.body, attributes, observed=self._now())
-        if self._config.include_file_record_number:
-            attributes["log.file.record_number"] = number
-        if self._config.include_file_record_offset:
-            attributes["log.file.record_offset"] = record.begin
-        for key, value in self._attributes.items():
-            attributes[key] = value(entry)
-        for key, value in self._resource.items():
-            entry.resource[key] = value(entry)
-        return entry
 
     def _about(self, file: LogFile) -> dict[str, Any]:
         """Return the enabled ``log.file.*`` attributes of a file."""

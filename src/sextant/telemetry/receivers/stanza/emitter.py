@@ -6,7 +6,7 @@ from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.records import log_records
+from sextant.telemetry.receivers.stanza.records import encode_logs
 
 
 class LogEmitter:
@@ -28,7 +28,7 @@ class LogEmitter:
         if not entries:
             return True
         retry, clock = self._retry, self._settings.clock
-        payload = Payload.of(Signal.LOGS, log_records(entries, self._scope)).shared()
+        payload = Payload(Signal.LOGS, [encode_logs(entries, self._scope)], counts=[len(entries)]).shared()
         pauses = Backoff(retry.initial_interval, max(retry.max_interval, retry.initial_interval), retry.multiplier)
         deadline = clock.monotonic() + retry.max_elapsed_time
         while True:

@@ -1,9 +1,7 @@
 """The stanza entry: a log record as plain values, which operators work on."""
 
-import copy
 import os
 from contextvars import ContextVar
-from dataclasses import dataclass, field
 from typing import Any, Final
 
 NAMES: Final = ("$", "body", "attributes", "resource", "timestamp", "severity", "env")
@@ -13,27 +11,70 @@ MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
 
 False applies to the task that sets it and the tasks that it starts.
 """
+_FIELDS: Final = (
+    *("body", "attributes", "resource", "time", "observed", "severity", "severity_text"),
+    *("trace_id", "span_id", "flags", "scope"),
+)
+_MAX_DEPTH: Final = 900
+"""Compiled code has no recursion limit of its own."""
 
 
-@dataclass(slots=True)
-class Entry:
+class Entry:  # noqa: PLW1641 - it is mutable
     """A log entry. Times are Unix nanoseconds, and 0 means unset."""
 
-    body: Any = None
-    attributes: dict[str, Any] = field(default_factory=dict)
-    resource: dict[str, Any] = field(default_factory=dict)
-    time: int = 0
-    observed: int = 0
-    severity: int = 0
-    severity_text: str = ""
-    trace_id: bytes = b""
-    span_id: bytes = b""
-    flags: int = 0
-    scope: str = ""
+    # not a dataclass, whose constructor mypyc would leave interpreted
+    __slots__ = _FIELDS
+
+    def __init__(
+        self,
+        body: Any = None,
+        attributes: dict[str, Any] | None = None,
+        resource: dict[str, Any] | None = None,
+        time: int = 0,
+        observed: int = 0,
+        severity: int = 0,
+        severity_text: str = "",
+        trace_id: bytes = b"",
+        span_id: bytes = b"",
+        flags: int = 0,
+        scope: str = "",
+    ) -> None:
+        self.body = body
+        self.attributes: dict[str, Any] = {} if attributes is None else attributes
+        self.resource: dict[str, Any] = {} if resource is None else resource
+        self.time = time
+        self.observed = observed
+        self.severity = severity
+        self.severity_text = severity_text
+        self.trace_id = trace_id
+        self.span_id = span_id
+        self.flags = flags
+        self.scope = scope
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Entry) and self.__reduce__() == other.__reduce__()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Entry, tuple([getattr(self, name) for name in _FIELDS])
+
+    def __repr__(self) -> str:
+        return f"Entry({', '.join([f'{name}={getattr(self, name)!r}' for name in _FIELDS])})"
 
     def copied(self) -> "Entry":
         """Return an entry that can be changed without changing this one."""
-        return copy.deepcopy(self)
+        return Entry(
+            copy_of(self.body),
+            copy_of(self.attributes),
+            copy_of(self.resource),
+            self.time,
+            self.observed,
+            self.severity,
+            self.severity_text,
+            self.trace_id,
+            self.span_id,
+            self.flags,
+            self.scope,
+        )
 
     def environment(self) -> dict[str, Any]:
         """Return the variables that operator expressions can use, such as ``body`` and ``attributes``."""
@@ -46,6 +87,17 @@ class Entry:
             "severity": self.severity,
             "env": _variable,
         }
+
+
+def copy_of(value: Any, depth: int = 0) -> Any:
+    """Return a deep copy of a field's value."""
+    if depth > _MAX_DEPTH:
+        raise RecursionError(f"a value is nested more than {_MAX_DEPTH} levels deep")
+    if isinstance(value, dict):
+        return {key: copy_of(item, depth + 1) for key, item in value.items()}
+    if isinstance(value, list):
+        return [copy_of(item, depth + 1) for item in value]
+    return value
 
 
 def _variable(name: str) -> str:

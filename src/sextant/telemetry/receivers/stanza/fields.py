@@ -6,6 +6,8 @@ from typing import Any, Final
 from sextant.telemetry.receivers.stanza.entry import Entry
 
 _ROOTS: Final = ("body", "attributes", "resource")
+_BODY: Final = 0
+_ATTRIBUTES: Final = 1
 MISSING: Final[Any] = object()
 """The value of a field that does not exist."""
 
@@ -13,11 +15,12 @@ MISSING: Final[Any] = object()
 class Field:
     """A reference to a field of an entry. Setting it creates missing parent maps."""
 
-    __slots__ = ("keys", "root")
+    __slots__ = ("_root", "keys", "root")
 
     def __init__(self, root: str, keys: tuple[str, ...] = ()) -> None:
         self.root = root
         self.keys = keys
+        self._root = _ROOTS.index(root)
 
     @classmethod
     def parse(cls, text: str) -> "Field":
@@ -35,13 +38,13 @@ class Field:
     @classmethod
     def rootable(cls, text: str) -> "Field":
         """Parse a field reference, allowing bare ``attributes`` and ``resource``."""
-        root, *keys = _split(text)
+        root, *keys = list(_split(text))
         if root not in _ROOTS:
             raise ValueError(f'unrecognized prefix in field "{text}" (valid values: {", ".join(_ROOTS)})')
         return cls(root, tuple(keys))
 
     def __str__(self) -> str:
-        return self.root + "".join(f'["{key}"]' if "." in key else f".{key}" for key in self.keys)
+        return self.root + "".join([f'["{key}"]' if "." in key else f".{key}" for key in self.keys])
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Field) and (self.root, self.keys) == (other.root, other.keys)
@@ -49,14 +52,12 @@ class Field:
     def __hash__(self) -> int:
         return hash((self.root, self.keys))
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.root, self.keys)
+
     def get(self, entry: Entry) -> Any:
         """Return this field's value in the log entry, or ``MISSING`` if the entry has no such field."""
-        value = getattr(entry, self.root)
-        for key in self.keys:
-            if not isinstance(value, dict) or key not in value:
-                return MISSING
-            value = value[key]
-        return value
+        return self._at(entry, len(self.keys))
 
     def set(self, entry: Entry, value: Any) -> None:
         """Set the field's value. A map is merged into an existing map.
@@ -65,37 +66,46 @@ class Field:
             ValueError: the field is the root of the attributes or the resource, and the value is not a map.
 
         """
+        depth = len(self.keys)
         if isinstance(value, dict):
-            self._map(entry, self.keys).update(value)
-        elif self.keys:
-            self._map(entry, self.keys[:-1])[self.keys[-1]] = value
-        elif self.root == "body":
+            self._map(entry, depth).update(value)
+        elif depth:
+            self._map(entry, depth - 1)[self.keys[depth - 1]] = value
+        elif self._root == _BODY:
             entry.body = value
         else:
             raise ValueError(f"cannot set {self.root} to a value that is no map")
 
     def delete(self, entry: Entry) -> Any:
         """Remove this field from the log entry and return its value, or ``MISSING`` if the entry has no such field."""
-        value = self.get(entry)
-        if value is MISSING:
-            return value
-        if self.keys:
-            del Field(self.root, self.keys[:-1]).get(entry)[self.keys[-1]]
-        else:
-            setattr(entry, self.root, None if self.root == "body" else {})
+        depth = len(self.keys)
+        if depth:
+            parent = self._at(entry, depth - 1)
+            return parent.pop(self.keys[depth - 1], MISSING) if isinstance(parent, dict) else MISSING
+        value = self._at(entry, 0)
+        setattr(entry, self.root, None if self._root == _BODY else {})
         return value
 
-    def _map(self, entry: Entry, keys: tuple[str, ...]) -> dict[str, Any]:
-        current: Any = getattr(entry, self.root)
-        if not isinstance(current, dict):
-            current = {}
-            setattr(entry, self.root, current)
-        for key in keys:
+    def _at(self, entry: Entry, depth: int) -> Any:
+        """Return the value under the first ``depth`` keys."""
+        value = entry.attributes if self._root == _ATTRIBUTES else entry.body if self._root == _BODY else entry.resource
+        for index in range(depth):
+            if not isinstance(value, dict):
+                return MISSING
+            value = value.get(self.keys[index], MISSING)
+        return value
+
+    def _map(self, entry: Entry, depth: int) -> dict[str, Any]:
+        """Return the map under the first ``depth`` keys, putting new maps in the place of anything else."""
+        if self._root == _BODY and not isinstance(entry.body, dict):
+            entry.body = {}
+        current: dict[str, Any] = self._at(entry, 0)
+        for index in range(depth):
+            key = self.keys[index]
             if not isinstance(current.get(key), dict):
                 current[key] = {}
             current = current[key]
-        found: dict[str, Any] = current
-        return found
+        return current
 
 
 class RootableField(Field):

@@ -8,21 +8,26 @@ from typing import Any, Final
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig
-from sextant.telemetry.receivers.stanza.operators.container import Container, ContainerConfig
+from sextant.telemetry.receivers.stanza.operators.config import SelfLogConfig
+from sextant.telemetry.receivers.stanza.operators.container import Container
 from sextant.telemetry.receivers.stanza.operators.field_parsers import (
     ScopeNameParser,
-    ScopeNameParserConfig,
     SeverityParser,
-    SeverityParserConfig,
     TimeParser,
-    TimeParserConfig,
     TraceParser,
+)
+from sextant.telemetry.receivers.stanza.operators.parser_config import (
+    ContainerConfig,
+    ScopeNameParserConfig,
+    SeverityParserConfig,
+    SyslogParserConfig,
+    TimeParserConfig,
     TraceParserConfig,
 )
 from sextant.telemetry.receivers.stanza.operators.routing import ROUTING, Router
-from sextant.telemetry.receivers.stanza.operators.self_log import SelfLog, SelfLogConfig
+from sextant.telemetry.receivers.stanza.operators.self_log import SelfLog
 from sextant.telemetry.receivers.stanza.operators.standard import PARSERS
-from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogParser, SyslogParserConfig
+from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogParser
 from sextant.telemetry.receivers.stanza.operators.transformers import CHANGES
 
 _TYPES: Final[dict[str, tuple[Any, Any]]] = {
@@ -42,8 +47,8 @@ _TYPES: Final[dict[str, tuple[Any, Any]]] = {
 class _Collector(Operator):
     """The pipeline's final stage, which collects the output."""
 
-    def __init__(self) -> None:
-        self.name = "end"
+    def __init__(self, logger: logging.Logger) -> None:
+        super().__init__(OperatorConfig(id="end"), logger)
         self.entries: list[Entry] = []
 
     def process(self, entry: Entry, now: int) -> None:
@@ -60,9 +65,10 @@ class LogPipeline:
     """
 
     def __init__(self, operators: Sequence[Any], logger: logging.Logger) -> None:
-        self._logger = logger
-        self._end = _Collector()
+        self._end = _Collector(logger)
         self._operators = [_built(index, raw, logger) for index, raw in enumerate(operators)]
+        self._start = Operator(OperatorConfig(), logger)
+        self._start.outputs = self._operators[:1] or [self._end]
         names = Counter(operator.name for operator in self._operators)
         seen: Counter[str] = Counter()
         for operator in self._operators:
@@ -93,13 +99,8 @@ class LogPipeline:
 
     def run(self, entries: Iterable[Entry], now: int) -> list[Entry]:
         """Run entries through the pipeline and return the output. Some operators buffer entries."""
-        first = self._operators[0] if self._operators else self._end
         for entry in entries:
-            try:
-                first.process(entry, now)
-            except Exception:
-                # whoever writes a line of a log must not be able to end the collector
-                self._logger.exception("Failed to process entry: it is dropped")
+            self._start.send_alone(entry, now)
         return self._taken()
 
     def flush(self, now: int, *, is_end: bool = False) -> list[Entry]:

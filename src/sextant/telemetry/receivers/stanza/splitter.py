@@ -1,14 +1,15 @@
 """Splits bytes into log records, at newlines or by multiline patterns."""
 
+import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any, Final
 
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config
 from sextant.telemetry.pdata.charsets import charset_named
+from sextant.telemetry.receivers.stanza.lines import BodyDecoder, Piece, split_lines
 
-_WHITESPACE: Final = "\r\n\t "
+_SURROGATE: Final = re.compile("[\\ud800-\\udfff]")
 
 
 class Multiline(Config, frozen=True):
@@ -37,15 +38,6 @@ class Multiline(Config, frozen=True):
             raise ValueError(f"compile line {'start' if self.line_start_pattern else 'end'} regex: {error}") from error
 
 
-@dataclass(frozen=True, slots=True)
-class Piece:
-    """The byte range of a log record, from ``begin`` to ``end``. The following record starts at ``next``."""
-
-    begin: int
-    end: int
-    next: int
-
-
 class Splitter:
     """Splits bytes in a given character encoding into log records.
 
@@ -70,49 +62,30 @@ class Splitter:
         self._newline = "\n".encode(self._codec)
         self._return = "\r".encode(self._codec)
         self.byte_order_mark = b"" if self._is_whole else "\ufeff".encode(self._codec, "ignore")
-        self._keeps = keeps_leading, keeps_trailing
+        self.decoder = BodyDecoder(self.encoding, self._charset, keeps_leading, keeps_trailing)
 
     def split(self, data: bytes) -> Iterator[Piece]:
         """Yield the byte ranges of the complete records in ``data``, leaving out a possibly incomplete last one."""
         if self._is_whole:
             return iter(())
-        return self._lines(data) if self._pattern is None else self._matches(data, self._pattern)
+        if self._pattern is None:
+            return iter(split_lines(data, self._newline, self._return))
+        return self._matches(data, self._pattern)
 
     def body(self, data: bytes) -> Any:
         """Decode a record into a log body, trimming whitespace as configured."""
-        if self._is_whole:
-            return data
-        if self.encoding == "utf-8-raw":
-            try:
-                text = data.decode()
-            except UnicodeDecodeError:
-                return data.strip(_WHITESPACE.encode())
-        else:
-            text = self._charset.decode(data)
-        keeps_leading, keeps_trailing = self._keeps
-        text = text if keeps_leading else text.lstrip(_WHITESPACE)
-        return text if keeps_trailing else text.rstrip(_WHITESPACE)
-
-    def _lines(self, data: bytes) -> Iterator[Piece]:
-        width, begin = len(self._newline), 0
-        while True:
-            end = data.find(self._newline, begin)
-            while end >= 0 and (end - begin) % width:
-                end = data.find(self._newline, end + 1)
-            if end < 0:
-                return
-            has_return = data.endswith(self._return, begin, end)
-            yield Piece(begin, end - width * has_return, end + width)
-            begin = end + width
+        return self.decoder.body(data)
 
     def _matches(self, data: bytes, pattern: Regex) -> Iterator[Piece]:
         usable = len(data) - (len(data) % 2 if self._codec.startswith("utf-16") else 0)
         text = data[:usable].decode(self._codec, self._errors)
-        plain = "".join("\ufffd" if "\ud800" <= char <= "\udfff" else char for char in text)
+        plain = text if text.isascii() else _SURROGATE.sub("\ufffd", text)
         done = place = 0
 
         def at(position: int) -> int:
             nonlocal done, place
+            if len(text) == usable:
+                return position
             place += len(text[done:position].encode(self._codec, self._errors))
             done = position
             return place

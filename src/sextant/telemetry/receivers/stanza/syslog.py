@@ -2,15 +2,16 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import tzinfo
 from typing import Any, Final
 
-from sextant.telemetry.receivers.stanza.times import by_layout
+from mypy_extensions import mypyc_attr
+
+from sextant.telemetry.receivers.stanza.times import ReadTime, by_layout
 
 _FACILITIES: Final = (
     *("kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp"),
-    *("ntp", "security", "console", "solaris-cron", *(f"local{number}" for number in range(8))),
+    *("ntp", "security", "console", "cron2", *(f"local{number}" for number in range(8))),
 )
 _SEVERITIES: Final = (
     *((21, "emerg"), (19, "alert"), (18, "crit"), (17, "err"), (13, "warning")),
@@ -24,24 +25,44 @@ _OLD_TIME: Final = re.compile(r"[A-Z][a-z]{2} [ \d]\d \d{2}:\d{2}:\d{2}")
 _FRACTION: Final = re.compile(r"\.\d{1,9}")
 _TAG: Final = re.compile(r"([^\s:\[\]]{1,48})(?:\[([^\]]*)\])?:? ?")
 _NEW_HEAD: Final = re.compile(r"([1-9]\d{0,2}) (\S+) (\S{1,255}) (\S{1,48}) (\S{1,128}) (\S{1,32}) ?")
-_ELEMENT: Final = re.compile(r'\[([^\s=\]"]{1,32})((?: [^\s=\]"]{1,32}="(?:[^"\\\]]|\\.)*")*)\]')
-_PARAMETER: Final = re.compile(r' ([^\s=\]"]+)="((?:[^"\\\]]|\\.)*)"')
+_ELEMENT: Final = re.compile(r'\[([^\s=\]"]{1,32})((?: [^\s=\]"]{1,32}="(?:[^"\\\]]++|\\.)*+")*)\]')
+_PARAMETER: Final = re.compile(r' ([^\s=\]"]+)="((?:[^"\\\]]++|\\.)*+)"')
+_ESCAPED: Final = re.compile(r"\\(.)")
+_NAMES: Final = ("hostname", "appname", "proc_id", "msg_id")
 
 
+@mypyc_attr(native_class=False)
 class SyslogError(ValueError):
     """A syslog message is malformed."""
 
 
-@dataclass(frozen=True, slots=True)
 class Syslog:
     """A syslog message parser. ``zone`` is the time zone for RFC 3164 timestamps, which have none."""
 
     protocol: str
     zone: tzinfo
-    has_octet_counts: bool = False
-    may_lack_priority: bool = False
-    takes_rfc3339: bool = False
-    takes_fractions: bool = False
+    has_octet_counts: bool
+    may_lack_priority: bool
+    takes_rfc3339: bool
+    takes_fractions: bool
+
+    def __init__(
+        self,
+        protocol: str,
+        zone: tzinfo,
+        has_octet_counts: bool = False,
+        may_lack_priority: bool = False,
+        takes_rfc3339: bool = False,
+        takes_fractions: bool = False,
+    ) -> None:
+        self.protocol = protocol
+        self.zone = zone
+        self.has_octet_counts = has_octet_counts
+        self.may_lack_priority = may_lack_priority
+        self.takes_rfc3339 = takes_rfc3339
+        self.takes_fractions = takes_fractions
+        self._read_stamp = by_layout("%b %e %H:%M:%S", zone, {})
+        self._read_rfc3339 = by_layout("%Y-%m-%dT%H:%M:%S%j", zone, {})
 
     def read(self, text: str, now: int) -> tuple[dict[str, Any], int]:
         """Parse a syslog message. Return its fields, and its timestamp in nanoseconds or 0 if it has none.
@@ -59,10 +80,13 @@ class Syslog:
         if not found and not self.may_lack_priority:
             raise SyslogError("expecting a priority value within angle brackets [col 0]")
         if self.protocol == "rfc5424":
-            parts, time = _new(rest, now, self.zone)
+            parts, time = _new(rest, now, self._read_rfc3339)
         else:
             parts, time = self._old(rest, now)
-        return {**found, **{key: value for key, value in parts.items() if value is not None}}, time
+        for key, value in parts.items():
+            if value is not None:
+                found[key] = value
+        return found, time
 
     def _old(self, text: str, now: int) -> tuple[dict[str, Any], int]:
         line, newline, others = text.partition("\n")
@@ -80,7 +104,7 @@ class Syslog:
     def _old_time(self, line: str, now: int) -> tuple[int, str]:
         found = _OLD_TIME.match(line)
         if found is not None:
-            time = by_layout("%b %e %H:%M:%S", self.zone, {})(found[0], now)
+            time = self._read_stamp(found[0], now)
             fraction = _FRACTION.match(line, found.end()) if self.takes_fractions else None
             if fraction is None:
                 return time, line[found.end() :]
@@ -88,7 +112,7 @@ class Syslog:
         first, _, rest = line.partition(" ")
         if self.takes_rfc3339:
             try:
-                return _rfc3339(first, now, self.zone), rest
+                return self._read_rfc3339(first, now), rest
             except ValueError as error:
                 raise SyslogError(str(error)) from error
         raise SyslogError(f"expecting a Stamp timestamp [col 4]: {line[:16]!r}")
@@ -104,22 +128,24 @@ def _priority(text: str) -> tuple[dict[str, Any], str]:
     return values, text[found.end() :]
 
 
-def _new(text: str, now: int, zone: tzinfo) -> tuple[dict[str, Any], int]:
+def _new(text: str, now: int, read_time: ReadTime) -> tuple[dict[str, Any], int]:
     head = _NEW_HEAD.match(text)
     if head is None:
         raise SyslogError(
             f"expecting a version, a time, a host, an application, a process and a message id: {text[:80]!r}"
         )
-    version, time, *names = head.groups()
-    parts: dict[str, Any] = {"version": int(version)}
-    for key, value in zip(("hostname", "appname", "proc_id", "msg_id"), names, strict=True):
-        parts[key] = None if value == "-" else value
-    position, data = head.end(), {}
+    words = head.groups()
+    time = words[1]
+    parts: dict[str, Any] = {"version": int(words[0])}
+    for index, key in enumerate(_NAMES):
+        parts[key] = None if words[index + 2] == "-" else words[index + 2]
+    position = head.end()
+    data: dict[str, Any] = {}
     if text.startswith("-", position):
         position += 1
     else:
         while (element := _ELEMENT.match(text, position)) is not None:
-            data[element[1]] = {name: re.sub(r"\\(.)", r"\1", value) for name, value in _PARAMETER.findall(element[2])}
+            data[element[1]] = {name: _unescaped(value) for name, value in _PARAMETER.findall(element[2])}
             position = element.end()
         if not data:
             raise SyslogError(f"expecting a structured data section: {text[position : position + 40]!r}")
@@ -127,13 +153,13 @@ def _new(text: str, now: int, zone: tzinfo) -> tuple[dict[str, Any], int]:
     message = text[position:].removeprefix(" ").removeprefix("\ufeff")
     parts["message"] = message or None
     try:
-        return parts, 0 if time == "-" else _rfc3339(time, now, zone)
+        return parts, 0 if time == "-" else read_time(time, now)
     except ValueError as error:
         raise SyslogError(str(error)) from error
 
 
-def _rfc3339(text: str, now: int, zone: tzinfo) -> int:
-    return by_layout("%Y-%m-%dT%H:%M:%S%j", zone, {})(text, now)
+def _unescaped(value: str) -> str:
+    return _ESCAPED.sub(r"\1", value) if "\\" in value else value
 
 
 def severity_of(parts: Mapping[str, Any]) -> tuple[int, str]:

@@ -11,7 +11,7 @@ from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.net.config import ServerTLSConfig
 from sextant.telemetry.net.listeners import host_and_port
 from sextant.telemetry.receivers.stanza.operators.base import template
-from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogSettings
+from sextant.telemetry.receivers.stanza.operators.parser_config import SyslogSettings
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
 from sextant.telemetry.receivers.stanza.splitter import Multiline, Splitter

@@ -14,7 +14,8 @@ from sextant.telemetry.receivers.sockets.datagrams import DatagramServer
 from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
 from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.operators.base import template
+from sextant.telemetry.receivers.stanza.expressions import Stamp
+from sextant.telemetry.receivers.stanza.splitter import Splitter
 from sextant.telemetry.receivers.syslog.config import SyslogConfig
 from sextant.telemetry.receivers.syslog.framing import Framing
 
@@ -34,8 +35,7 @@ class SyslogReceiver:
         self._settings = settings
         self._pipeline = config.pipeline(settings.logger)
         self._sender = LogEmitter(next_[Signal.LOGS], settings, config.retry_on_failure)
-        self._attributes = {key: template(value) for key, value in config.attributes.items()}
-        self._resource = {key: template(value) for key, value in config.resource.items()}
+        self._stamp = Stamp(config.attributes, config.resource, settings.logger)
         self._tasks = TaskSet(self._on_failure)
         self._waiting: deque[Entry] = deque()
         self._arrived = asyncio.Event()
@@ -91,7 +91,7 @@ class SyslogReceiver:
             except ValueError as error:
                 self._settings.logger.error("Scanner error: %s", error)  # noqa: TRY400 - the sender's fault
                 return
-            entries = [self._entry(splitter.body(message), attributes) for message in messages if message]
+            entries = self._entries(splitter, messages, attributes)
             await self._sender.send(self._pipeline.run(entries, self._now()))
             if not data:
                 return
@@ -111,11 +111,11 @@ class SyslogReceiver:
         pieces = list(self._udp_splitter.split(data)) if has_pattern else []
         messages = [data[piece.begin : piece.end] for piece in pieces]
         messages.append(data[pieces[-1].next if pieces else 0 :])
-        for message in filter(None, messages):
+        for entry in self._entries(self._udp_splitter, messages, attributes):
             if len(self._waiting) >= MAX_WAITING:
                 self._settings.logger.warning("datagrams come faster than they are passed on: some are lost")
                 return
-            self._waiting.append(self._entry(self._udp_splitter.body(message), attributes))
+            self._waiting.append(entry)
         self._arrived.set()
 
     async def _pass_on(self) -> None:
@@ -131,13 +131,9 @@ class SyslogReceiver:
 
     # both
 
-    def _entry(self, body: Any, attributes: Mapping[str, Any]) -> Entry:
-        entry = Entry(body, dict(attributes), observed=self._now())
-        for key, value in self._attributes.items():
-            entry.attributes[key] = value(entry)
-        for key, value in self._resource.items():
-            entry.resource[key] = value(entry)
-        return entry
+    def _entries(self, splitter: Splitter, messages: list[bytes], attributes: dict[str, str]) -> list[Entry]:
+        now, body = self._now(), splitter.decoder.body
+        return self._stamp.apply([Entry(body(data), attributes.copy(), None, 0, now) for data in messages if data])
 
     def _now(self) -> int:
         return int(self._settings.clock.now() * 1e9)

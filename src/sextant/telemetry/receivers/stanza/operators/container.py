@@ -1,21 +1,21 @@
 """The ``container`` operator, which parses the log file formats of Docker, containerd and CRI-O."""
 
-import json
 import logging
 from datetime import UTC
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 from sextant.foundation.regex import Regex
+from sextant.telemetry.ottl.functions.strptime import strptime_layout
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.fields import MISSING, Field
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorError
-from sextant.telemetry.receivers.stanza.operators.parsers import ParserConfig, ParserOperator
-from sextant.telemetry.receivers.stanza.operators.routing import Recombine, RecombineConfig
-from sextant.telemetry.receivers.stanza.operators.standard import text_of
-from sextant.telemetry.receivers.stanza.sizes import ByteSize
-from sextant.telemetry.receivers.stanza.times import by_layout
+from sextant.telemetry.receivers.stanza.operators.config import RecombineConfig
+from sextant.telemetry.receivers.stanza.operators.parser_config import ContainerConfig
+from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
+from sextant.telemetry.receivers.stanza.operators.routing import Recombine
+from sextant.telemetry.receivers.stanza.operators.standard import parse_json, text_of
+from sextant.telemetry.receivers.stanza.times import LayoutReader
 
-_CRI: Final = Regex(r"(?s)(?P<time>[^ ]+) (?P<stream>stdout|stderr) (?P<logtag>[^ ]*) ?(?P<log>.*)")
 _PATH: Final = Regex(
     r".*[/\\](?P<namespace>[^_/\\]+)_(?P<pod>[^_/\\]+)_(?P<uid>[a-f0-9-]+)[/\\](?P<container>[^._/\\]+)[/\\]"
     r"(?P<restart_count>\d+)\.log(\.\d{8}-\d{6})?"
@@ -30,21 +30,17 @@ _RESOURCE: Final = {
 _FILE: Final = "log.file.path"
 
 
-class ContainerConfig(ParserConfig, frozen=True):
-    """Configuration of the ``container`` operator. Without a ``format``, it is detected for each line."""
-
-    format: Literal["", "docker", "crio", "containerd"] = ""
-    add_metadata_from_filepath: bool = True
-    max_log_size: ByteSize = ByteSize(1 << 20)
-
-
 class Container(ParserOperator):
     """The ``container`` operator: parses time, stream and message, and recombines partial lines."""
 
     def __init__(self, config: ContainerConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
-        self._container = config
-        self._time = by_layout("%Y-%m-%dT%H:%M:%S%j", UTC, {})
+        self._format: str = config.format
+        self._reads_path = config.add_metadata_from_filepath
+        self._path = ""
+        self._metadata: dict[str, Any] | None = None
+        """What ``_path``, the last entry's, says of its container."""
+        self._time = LayoutReader(strptime_layout("%Y-%m-%dT%H:%M:%S%j"), UTC, {})
         parts = RecombineConfig(
             type="recombine",
             id=f"{config.name}-parts",
@@ -56,37 +52,36 @@ class Container(ParserOperator):
             max_unmatched_batch_size=0,
         )
         self._parts = Recombine(parts, logger)
-        self._parts.outputs = [_Out(self)]
+        self._parts.outputs = [_Out(self, parts)]
 
     def process(self, entry: Entry, now: int) -> None:
-        is_chosen = self._condition is None or self._condition(entry.environment())
-        if not is_chosen:
-            self.send(entry, now)
-            return
         try:
-            entry = self.change(entry, now)
-        except OperatorError as error:
+            applies = self.applies(entry)
+            if applies:
+                entry = self.change(entry, now)
+        except (OperatorError, ValueError) as error:
             self.fail(entry, now, error)
             return
-        if "logtag" in entry.attributes:
-            self._parts.process(entry, now)
-        else:
+        tag = entry.attributes.get("logtag") if applies else None
+        if tag is None:
             self.send(entry, now)
+        else:
+            self._parts.combine(entry, now, is_match=tag == "F")
 
     def parse(self, value: Any) -> Any:
         text = text_of(value, "container logs")
-        if self._container.format == "docker" or (not self._container.format and text.startswith("{")):
+        if self._format == "docker" or (not self._format and text.startswith("{")):
             try:
-                found = json.loads(text, parse_int=float)
+                found = parse_json(text)
             except (ValueError, RecursionError) as error:
                 raise OperatorError(f"failed to process the docker log: {error}") from error
             if not isinstance(found, dict):
                 raise OperatorError("failed to process the docker log: it is no object")
             return found
-        found = _CRI.named_groups(text)
-        if found is None:
+        parts = text.split(" ", 3)
+        if len(parts) < 3 or not parts[0] or parts[1] not in {"stdout", "stderr"}:
             raise OperatorError("failed to detect a valid container log format")
-        return found
+        return {"time": parts[0], "stream": parts[1], "logtag": parts[2], "log": parts[3] if len(parts) > 3 else ""}
 
     def finish(self, entry: Entry, now: int) -> None:
         attributes = entry.attributes
@@ -94,26 +89,29 @@ class Container(ParserOperator):
             if name not in attributes:
                 raise OperatorError(f"move: field {name} does not exist")
         try:
-            entry.time = self._time(attributes.pop("time"), now)
+            entry.time = self._time.read(attributes.pop("time"), now)
         except ValueError as error:
             raise OperatorError(f"failed to parse time: {error}") from error
         entry.body = attributes.pop("log")
         attributes["log.iostream"] = attributes.pop("stream")
-        if self._container.add_metadata_from_filepath:
+        if self._reads_path:
             self._read_path(entry)
         super().finish(entry, now)
 
     def _read_path(self, entry: Entry) -> None:
-        path = Field("attributes", (_FILE,)).get(entry)
+        path = entry.attributes.get(_FILE, MISSING)
         if path is MISSING:
             raise OperatorError(
                 f"operator '{self.name}' has 'add_metadata_from_filepath' enabled, but the log record attribute"
                 f" '{_FILE}' is missing. Perhaps enable the 'include_file_path' option?"
             )
-        found = _PATH.named_groups(str(path))
-        if found is None:
+        if str(path) != self._path:
+            self._path = str(path)
+            found = _PATH.named_groups(self._path)
+            self._metadata = None if found is None else {key: found[name] for name, key in _RESOURCE.items()}
+        if self._metadata is None:
             raise OperatorError("failed to detect a valid log path")
-        entry.resource |= {key: found[name] for name, key in _RESOURCE.items()}
+        entry.resource.update(self._metadata)
 
     def flush(self, now: int, *, is_end: bool = False) -> None:
         self._parts.flush(now, is_end=is_end)
@@ -122,7 +120,8 @@ class Container(ParserOperator):
 class _Out(Operator):
     """Forwards recombined entries to the operator's outputs."""
 
-    def __init__(self, owner: Operator) -> None:
+    def __init__(self, owner: Operator, config: RecombineConfig) -> None:
+        super().__init__(config, owner.logger)
         self._owner = owner
 
     def process(self, entry: Entry, now: int) -> None:

@@ -1,60 +1,20 @@
 """The base of parser operators, and their embedded ``timestamp``, ``severity`` and ``trace`` blocks."""
 
 import logging
-from datetime import UTC
 from typing import Any, Final
 
-import msgspec
+from mypy_extensions import mypyc_attr
 
-from sextant.telemetry.component import Config, Section
-from sextant.telemetry.ottl.functions.gotime import go_layout
-from sextant.telemetry.ottl.functions.zones import default_zone
-from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.fields import MISSING, Field, RootableField
-from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig, OperatorError
-from sextant.telemetry.receivers.stanza.operators.severity import SeverityBlock, SeverityReader
-from sextant.telemetry.receivers.stanza.times import ReadTime, by_epoch, by_layout, zone
+from sextant.telemetry.receivers.stanza.entry import Entry, copy_of
+from sextant.telemetry.receivers.stanza.fields import MISSING, Field
+from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorError
+from sextant.telemetry.receivers.stanza.operators.parser_config import ParserConfig, TimeBlock
+from sextant.telemetry.receivers.stanza.operators.severity import TEXTS, SeverityBlock
+from sextant.telemetry.receivers.stanza.times import ReadTime
 
-
-class TimeBlock(Config, frozen=True):
-    """The ``timestamp`` block: the source field and its layout."""
-
-    parse_from: Field | None = None
-    layout: str = ""
-    layout_type: str = "strptime"
-    location: str = ""
-    time_zone_locations: dict[str, str] = msgspec.field(default_factory=dict)
-    drop_field: bool = False
-
-    def __post_init__(self) -> None:
-        self.reader()
-
-    def reader(self) -> ReadTime:
-        """Return the timestamp parser.
-
-        Raises:
-            ValueError: the layout, or a time zone, is unknown.
-
-        """
-        if self.parse_from is None:
-            raise ValueError("missing required parameter 'parse_from'")
-        if not self.layout:
-            raise ValueError("missing required configuration parameter `layout`")
-        if self.layout_type == "epoch":
-            return by_epoch(self.layout)
-        if self.layout_type not in {"strptime", "gotime"}:
-            raise ValueError(
-                f"unsupported layout_type {self.layout_type}: valid values are 'strptime', 'gotime', and 'epoch'"
-            )
-        is_go = self.layout_type == "gotime"
-        if self.time_zone_locations and ("MST" if is_go else "%Z") not in self.layout:
-            raise ValueError(
-                "'time_zone_locations' requires the layout to contain a timezone abbreviation directive"
-                f' (%Z for strptime / MST for gotime), but layout "{self.layout}" has none'
-            )
-        others = {name: zone(value, UTC) for name, value in self.time_zone_locations.items()}
-        layout = go_layout(self.layout) if is_go else self.layout
-        return by_layout(layout, zone(self.location, default_zone(self.layout)), others)
+_TRACE_ID: Final = Field("body", ("trace_id",))
+_SPAN_ID: Final = Field("body", ("span_id",))
+_TRACE_FLAGS: Final = Field("body", ("trace_flags",))
 
 
 def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None:
@@ -66,33 +26,54 @@ def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None
         OperatorError: the field is missing, or is not a valid time.
 
     """
-    assert block.parse_from is not None, "the block was checked"
-    value = block.parse_from.get(entry)
-    if value is MISSING:
-        raise OperatorError(f"log entry does not have the expected parse_from field: {block.parse_from}")
+    field = block.parse_from
+    assert field is not None, "the block was checked"
+    value = _expected(field, entry)
     try:
         entry.time = read(value, now)
     except ValueError as error:
         raise OperatorError(f"time parser: {error}") from error
     if block.drop_field:
-        block.parse_from.delete(entry)
+        field.delete(entry)
 
 
-class FieldBlock(Config, frozen=True):
-    """A block that only names a source field."""
-
-    parse_from: Field | None = None
-
-
-class TraceBlock(Config, frozen=True):
-    """The ``trace`` block: the fields that hold the hexadecimal trace and span IDs."""
-
-    trace_id: Section[FieldBlock] = None
-    span_id: Section[FieldBlock] = None
-    trace_flags: Section[FieldBlock] = None
+def _expected(field: Field, entry: Entry) -> Any:
+    value = field.get(entry)
+    if value is MISSING:
+        raise OperatorError(f"log entry does not have the expected parse_from field: {field}")
+    return value
 
 
-_TRACE: Final = {"trace_id": 16, "span_id": 8, "trace_flags": 1}
+class SeverityReader:
+    """Parses the severity of log entries according to a ``severity`` block."""
+
+    def __init__(self, block: SeverityBlock) -> None:
+        assert block.parse_from is not None, "the block was checked"
+        self._field: Field = block.parse_from
+        self._numbers = block.numbers()
+        self._overwrites_text = block.overwrite_text
+        self._drops_field = block.drop_field
+
+    def apply(self, entry: Entry) -> None:
+        """Set an entry's severity from the ``parse_from`` field.
+
+        Raises:
+            OperatorError: the field is missing, or is neither a string nor an integer.
+
+        """
+        value = _expected(self._field, entry)
+        if isinstance(value, str):
+            text = value
+        elif (isinstance(value, int) and not isinstance(value, bool)) or (
+            isinstance(value, float) and value.is_integer()
+        ):
+            text = str(int(value))
+        else:
+            raise OperatorError(f"severity parser: type {type(value).__name__} cannot be a severity")
+        entry.severity = self._numbers.get(text.lower(), 0)
+        entry.severity_text = TEXTS[entry.severity] if self._overwrites_text and entry.severity else text
+        if self._drops_field:
+            self._field.delete(entry)
 
 
 def parse_trace(block: Any, entry: Entry) -> None:
@@ -102,47 +83,40 @@ def parse_trace(block: Any, entry: Entry) -> None:
         OperatorError: an ID is invalid.
 
     """
-    for name, size in _TRACE.items():
-        place = getattr(block, name)
-        field = Field("body", (name,)) if place is None or place.parse_from is None else place.parse_from
-        value = field.get(entry)
-        if value is MISSING:
-            continue
-        try:
-            found = bytes.fromhex(value if isinstance(value, str) else "!")
-        except ValueError as error:
-            raise OperatorError(f"trace parser: {name}: {value!r} is not hexadecimal") from error
-        found = found[:size].ljust(size, b"\0")
-        if name == "trace_flags":
-            entry.flags = found[0]
-        else:
-            setattr(entry, name, found if any(found) else b"")
+    if found := _identifier(block.trace_id, _TRACE_ID, entry, 16):
+        entry.trace_id = found if found != bytes(16) else b""
+    if found := _identifier(block.span_id, _SPAN_ID, entry, 8):
+        entry.span_id = found if found != bytes(8) else b""
+    if found := _identifier(block.trace_flags, _TRACE_FLAGS, entry, 1):
+        entry.flags = found[0]
 
 
-class ParserConfig(OperatorConfig, frozen=True):
-    """Settings common to parsers: the source field, the destination field and the embedded blocks."""
-
-    parse_from: Field = Field("body")
-    parse_to: RootableField = RootableField("attributes")
-    body: Field | None = None
-    drop_field: bool = False
-    timestamp: TimeBlock | None = None
-    severity: SeverityBlock | None = None
-    trace: TraceBlock | None = None
-    scope_name: FieldBlock | None = None
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if self.body is not None and self.parse_to == Field("body"):
-            raise ValueError("`parse_to: body` not allowed when `body` is configured")
+def _identifier(place: Any, default: Field, entry: Entry, size: int) -> bytes:
+    """Return the ``size`` bytes that a field has in hexadecimal, or none if it is missing."""
+    field: Field = default if place is None or place.parse_from is None else place.parse_from
+    value = field.get(entry)
+    if value is MISSING:
+        return b""
+    try:
+        found = bytes.fromhex(value if isinstance(value, str) else "!")
+    except ValueError as error:
+        raise OperatorError(f"trace parser: {default.keys[0]}: {value!r} is not hexadecimal") from error
+    return found if len(found) == size else found[:size].ljust(size, b"\0")
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class ParserOperator(Operator):
     """Base class of parser operators. Subclasses implement ``parse``."""
 
     def __init__(self, config: ParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
-        self._config = config
+        self._from = config.parse_from
+        self._to = config.parse_to
+        self._body = config.body
+        self._drops_field = config.drop_field
+        self._timestamp = config.timestamp
+        self._trace = config.trace
+        self._scope_name = config.scope_name
         self._read_time = None if config.timestamp is None else config.timestamp.reader()
         self._severity = None if config.severity is None else SeverityReader(config.severity)
 
@@ -156,47 +130,49 @@ class ParserOperator(Operator):
         raise NotImplementedError
 
     def change(self, entry: Entry, now: int) -> Entry:
-        config = self._config
-        value = config.parse_from.get(entry)
+        value = self._from.get(entry)
         if value is MISSING:
-            raise OperatorError(f"Entry is missing the expected parse_from field: {config.parse_from}")
+            raise OperatorError(f"Entry is missing the expected parse_from field: {self._from}")
         self.put(entry, self.parse(value))
-        if config.body is not None:
-            body = config.body.get(entry)
-            entry.body = entry.body if body is MISSING else body
+        if self._body is not None:
+            body = self._body.get(entry)
+            entry.body = entry.body if body is MISSING else copy_of(body)
         self.finish(entry, now)
-        if config.drop_field:
-            config.parse_from.delete(entry)
+        if self._drops_field:
+            self._from.delete(entry)
         return entry
 
     def put(self, entry: Entry, parts: Any) -> None:
         try:
-            self._config.parse_to.set(entry, parts)
+            self._to.set(entry, parts)
         except ValueError as error:
             raise OperatorError(f"set parse_to: {error}") from error
 
     def finish(self, entry: Entry, now: int) -> None:
         """Apply the timestamp, severity, trace and scope blocks. All are tried, and the first error is reported."""
-        config = self._config
-        errors: list[OperatorError] = []
-        blocks: list[Any] = []
-        if config.timestamp is not None and self._read_time is not None:
-            block, read = config.timestamp, self._read_time
-            blocks.append(lambda: parse_time(block, read, entry, now))
-        if self._severity is not None:
-            severity = self._severity
-            blocks.append(lambda: severity.apply(entry))
-        if config.trace is not None:
-            blocks.append(lambda: parse_trace(config.trace, entry))
-        if config.scope_name is not None:
-            blocks.append(lambda: parse_scope(config.scope_name, entry))
-        for run in blocks:
+        first: OperatorError | None = None
+        if self._timestamp is not None and self._read_time is not None:
             try:
-                run()
+                parse_time(self._timestamp, self._read_time, entry, now)
             except OperatorError as error:
-                errors.append(error)
-        if errors:
-            raise errors[0]
+                first = error
+        if self._severity is not None:
+            try:
+                self._severity.apply(entry)
+            except OperatorError as error:
+                first = first or error
+        if self._trace is not None:
+            try:
+                parse_trace(self._trace, entry)
+            except OperatorError as error:
+                first = first or error
+        if self._scope_name is not None:
+            try:
+                parse_scope(self._scope_name, entry)
+            except OperatorError as error:
+                first = first or error
+        if first is not None:
+            raise first
 
 
 def parse_scope(block: Any, entry: Entry) -> None:

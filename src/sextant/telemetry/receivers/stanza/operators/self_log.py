@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig, OperatorError
+from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorError
 
 _CALLER: Final = re.compile(r"[^\s:]+\.(?:go|py):\d+")
 _SEVERITIES: Final = {
@@ -14,10 +14,6 @@ _SEVERITIES: Final = {
 }  # fmt: skip
 _MOST_TRIES: Final = 50
 """Maximum number of candidate positions, from the end, tried as the start of the JSON fields."""
-
-
-class SelfLogConfig(OperatorConfig, frozen=True):
-    """Configuration of the ``otelcol`` operator. It has no settings of its own, as the log format is fixed."""
 
 
 class SelfLog(Operator):

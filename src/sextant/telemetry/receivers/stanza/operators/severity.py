@@ -6,9 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from sextant.telemetry.component import Config
-from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.fields import MISSING, Field
-from sextant.telemetry.receivers.stanza.operators.base import OperatorError
+from sextant.telemetry.receivers.stanza.fields import Field
 
 _NAMES: Final = ("trace", "debug", "info", "warn", "error", "fatal")
 ALIASES: Final = {
@@ -70,34 +68,3 @@ def _written(value: Any) -> Iterator[str]:
         yield str(value).lower()
     else:
         raise ValueError(f"type {type(value).__name__} cannot be parsed as a severity")
-
-
-class SeverityReader:
-    """Parses the severity of log entries according to a ``severity`` block."""
-
-    def __init__(self, block: SeverityBlock) -> None:
-        self._block = block
-        self._numbers = block.numbers()
-
-    def apply(self, entry: Entry) -> None:
-        """Set an entry's severity from the ``parse_from`` field.
-
-        Raises:
-            OperatorError: the field is missing, or is neither a string nor an integer.
-
-        """
-        field = self._block.parse_from
-        assert field is not None, "the block was checked"
-        value = field.get(entry)
-        if value is MISSING:
-            raise OperatorError(f"log entry does not have the expected parse_from field: {field}")
-        if isinstance(value, float) and value.is_integer():
-            value = int(value)
-        if isinstance(value, bool) or not isinstance(value, str | int):
-            raise OperatorError(f"severity parser: type {type(value).__name__} cannot be a severity")
-        entry.severity = self._numbers.get(str(value).lower(), 0)
-        entry.severity_text = str(value)
-        if self._block.overwrite_text and entry.severity:
-            entry.severity_text = TEXTS[entry.severity]
-        if self._block.drop_field:
-            field.delete(entry)

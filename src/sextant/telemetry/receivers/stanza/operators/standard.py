@@ -5,12 +5,24 @@ import logging
 from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit
 
-from sextant.foundation.regex import PatternError, Regex
+import msgspec
+
+from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.functions.csv import csv_fields, split_quoted
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import OperatorError
-from sextant.telemetry.receivers.stanza.operators.parsers import ParserConfig, ParserOperator
+from sextant.telemetry.receivers.stanza.operators.parser_config import (
+    CsvParserConfig,
+    JsonArrayParserConfig,
+    JsonParserConfig,
+    KeyValueParserConfig,
+    ParserConfig,
+    RegexParserConfig,
+)
+from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
+
+_decode_json: Final = msgspec.json.Decoder().decode
 
 
 def text_of(value: Any, what: str) -> str:
@@ -25,10 +37,33 @@ def text_of(value: Any, what: str) -> str:
     return value
 
 
-class JsonParserConfig(ParserConfig, frozen=True):
-    """Configuration of ``json_parser``. All numbers become floats unless ``parse_ints`` is true."""
+def parse_json(text: str, *, keeps_ints: bool = False) -> Any:
+    """Parse JSON. As in Go, all numbers become floats, unless ``keeps_ints``.
 
-    parse_ints: bool = False
+    Raises:
+        ValueError: the text is not JSON.
+        RecursionError: it is nested too deeply.
+
+    """
+    try:
+        found = _decode_json(text)
+        return found if keeps_ints else _with_floats(found)
+    except (ValueError, OverflowError, msgspec.DecodeError):
+        # the standard library is slower, but takes lone surrogates and numbers of any size
+        return json.loads(text, parse_int=int if keeps_ints else float)
+
+
+def _with_floats(value: Any) -> Any:
+    """Return ``value`` with floats for its integers, changing maps in place."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(item, str):
+                value[key] = _with_floats(item)
+    elif isinstance(value, list):
+        return [_with_floats(item) for item in value]
+    elif isinstance(value, int) and not isinstance(value, bool):
+        return float(value)
+    return value
 
 
 class JsonParser(ParserOperator):
@@ -36,36 +71,16 @@ class JsonParser(ParserOperator):
 
     def __init__(self, config: JsonParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
-        self._number = int if config.parse_ints else float
+        self._keeps_ints = config.parse_ints
 
     def parse(self, value: Any) -> Any:
         try:
-            found = json.loads(text_of(value, "JSON"), parse_int=self._number)
+            found = parse_json(text_of(value, "JSON"), keeps_ints=self._keeps_ints)
         except (ValueError, RecursionError) as error:
             raise OperatorError(f"failed to parse JSON: {error}") from error
         if not isinstance(found, dict):
             raise OperatorError(f"failed to parse JSON: {type(found).__name__} is no object")
         return found
-
-
-class RegexParserConfig(ParserConfig, frozen=True):
-    """Configuration of ``regex_parser``. The pattern must have named groups."""
-
-    regex: str = ""
-    cache: dict[str, int] | None = None
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if not self.regex:
-            raise ValueError("missing required field 'regex'")
-        try:
-            names = Regex(self.regex).group_names
-        except PatternError as error:
-            raise ValueError(f"compiling regex: {error}") from error
-        if not any(names):
-            raise ValueError(
-                "no named capture groups in regex pattern: use named capture groups like '^(?P<my_key>.*)$'"
-            )
 
 
 class RegexParser(ParserOperator):
@@ -76,33 +91,10 @@ class RegexParser(ParserOperator):
         self._pattern = Regex(config.regex)
 
     def parse(self, value: Any) -> Any:
-        found = self._pattern.named_groups(text_of(value, "regex"))
+        found = self._pattern.named_groups(text_of(value, "regex"), "")
         if found is None:
             raise OperatorError("regex pattern does not match")
-        return {name: group or "" for name, group in found.items()}
-
-
-class CsvParserConfig(ParserConfig, frozen=True):
-    """Configuration of ``csv_parser``. The column names are given directly, or read from an attribute."""
-
-    header: str = ""
-    header_attribute: str = ""
-    delimiter: str = ","
-    header_delimiter: str = ""
-    lazy_quotes: bool = False
-    ignore_quotes: bool = False
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if bool(self.header) == bool(self.header_attribute):
-            problem = "only one of" if self.header else "missing required field, one of"
-            raise ValueError(f"{problem} `header` or `header_attribute` must be set")
-        if self.lazy_quotes and self.ignore_quotes:
-            raise ValueError("only one of 'ignore_quotes' or 'lazy_quotes' can be true")
-        for name in ("delimiter", "header_delimiter"):
-            value = getattr(self, name)
-            if value and (len(value) != 1 or value in "\r\n"):
-                raise ValueError(f"invalid '{name}': '{value}'")
+        return found
 
 
 class CsvParser(ParserOperator):
@@ -112,18 +104,19 @@ class CsvParser(ParserOperator):
         super().__init__(config, logger)
         self._csv = config
         self._header = config.header
+        self._names = config.header.split(config.header_delimiter or config.delimiter)
 
     def change(self, entry: Entry, now: int) -> Entry:
         if self._csv.header_attribute:
             header = entry.attributes.get(self._csv.header_attribute)
             if not isinstance(header, str):
                 raise OperatorError(f"failed to read dynamic header attribute {self._csv.header_attribute}")
-            self._header = header
+            if header != self._header:
+                self._header, self._names = header, header.split(self._csv.header_delimiter or self._csv.delimiter)
         return super().change(entry, now)
 
     def parse(self, value: Any) -> Any:
-        config, text = self._csv, text_of(value, "csv")
-        names = self._header.split(config.header_delimiter or config.delimiter)
+        config, text, names = self._csv, text_of(value, "csv"), self._names
         try:
             fields = (
                 text.split(config.delimiter)
@@ -134,21 +127,7 @@ class CsvParser(ParserOperator):
             raise OperatorError(str(error)) from error
         if len(fields) != len(names):
             raise OperatorError(f"wrong number of fields: expected {len(names)}, found {len(fields)}")
-        return dict(zip(names, fields, strict=True))
-
-
-class KeyValueParserConfig(ParserConfig, frozen=True):
-    """Configuration of ``key_value_parser``. Pairs are separated by spaces unless ``pair_delimiter`` is set."""
-
-    delimiter: str = "="
-    pair_delimiter: str = ""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if not self.delimiter:
-            raise ValueError("delimiter is a required parameter")
-        if self.delimiter == (self.pair_delimiter or " "):
-            raise ValueError("delimiter and pair_delimiter cannot be the same value")
+        return {name: fields[index] for index, name in enumerate(names)}
 
 
 class KeyValueParser(ParserOperator):
@@ -168,10 +147,10 @@ class KeyValueParser(ParserOperator):
             for pair in split_quoted(text, pairs):
                 if not pair.strip():
                     continue
-                key, sign, rest = pair.partition(delimiter)
-                if not sign:
+                at = pair.find(delimiter)
+                if at < 0:
                     raise OperatorError(f"expected '{pair}' to split by '{delimiter}' into two items, got 1")
-                found[key.strip().strip("\"'")] = rest.strip().strip("\"'")
+                found[pair[:at].strip().strip("\"'")] = pair[at + len(delimiter) :].strip().strip("\"'")
         except EvalError as error:
             raise OperatorError(str(error)) from error
         return found
@@ -202,12 +181,6 @@ class UriParser(ParserOperator):
         return {key: part for key, part in found.items() if part}
 
 
-class JsonArrayParserConfig(ParserConfig, frozen=True):
-    """Configuration of ``json_array_parser``. An optional ``header`` gives names to the array's elements."""
-
-    header: str = ""
-
-
 class JsonArrayParser(ParserOperator):
     """The ``json_array_parser`` operator."""
 
@@ -217,7 +190,7 @@ class JsonArrayParser(ParserOperator):
 
     def parse(self, value: Any) -> Any:
         try:
-            found = json.loads(text_of(value, "JSON array"), parse_int=float)
+            found = parse_json(text_of(value, "JSON array"))
         except (ValueError, RecursionError) as error:
             raise OperatorError(f"failed to parse JSON array: {error}") from error
         if not isinstance(found, list):

@@ -4,29 +4,26 @@ import logging
 import random
 from typing import Any, Final
 
-import msgspec
-
 from sextant.foundation.go.quoting import unquote
-from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.expr.tokens import ExprError
-from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.fields import MISSING, Field, RootableField
+from sextant.telemetry.receivers.stanza.entry import Entry, copy_of
+from sextant.telemetry.receivers.stanza.fields import MISSING, Field
 from sextant.telemetry.receivers.stanza.operators.base import (
     Operator,
-    OperatorConfig,
     OperatorError,
     condition,
     template,
 )
-
-_ANSI: Final = r"\x1B\[[\x30-\x3F]*[\x20-\x2F]*[\x40-\x7E]"
-_CLOSED: Final = RootableField("body", ("",))
-"""Stands for a field that was not configured."""
-
-
-def _required(field: Field, name: str) -> None:
-    if field == _CLOSED:
-        raise ValueError(f"missing required field '{name}'")
+from sextant.telemetry.receivers.stanza.operators.config import (
+    AddConfig,
+    AssignKeysConfig,
+    FieldConfig,
+    FilterConfig,
+    FromToConfig,
+    OperatorConfig,
+    RegexReplaceConfig,
+    RetainConfig,
+)
 
 
 def _there(field: Field, entry: Entry, what: str) -> Any:
@@ -34,18 +31,6 @@ def _there(field: Field, entry: Entry, what: str) -> Any:
     if value is MISSING:
         raise OperatorError(f"{what}: field does not exist: {field}")
     return value
-
-
-class AddConfig(OperatorConfig, frozen=True):
-    """Configuration of the ``add`` operator. A string value may contain ``EXPR(...)`` expressions."""
-
-    field: RootableField = _CLOSED
-    value: Any = None
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _required(self.field, "field")
-        template(self.value)
 
 
 class Add(Operator):
@@ -63,16 +48,6 @@ class Add(Operator):
         except ValueError as error:
             raise OperatorError(str(error)) from error
         return entry
-
-
-class FieldConfig(OperatorConfig, frozen=True):
-    """Configuration of an operator that acts on a single field."""
-
-    field: RootableField = _CLOSED
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _required(self.field, "field")
 
 
 class FieldOperator(Operator):
@@ -136,18 +111,6 @@ class Sanitize(FieldOperator):
         return entry
 
 
-class FromToConfig(OperatorConfig, frozen=True):
-    """Configuration of an operator with a source and a destination field."""
-
-    from_: RootableField = msgspec.field(default=_CLOSED, name="from")
-    to: RootableField = _CLOSED
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _required(self.from_, "from")
-        _required(self.to, "to")
-
-
 class Copy(Operator):
     """The ``copy`` operator."""
 
@@ -157,8 +120,7 @@ class Copy(Operator):
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        _there(self._from, entry, self.name)
-        self._put(entry, self._from.get(entry.copied()))
+        self._put(entry, copy_of(_there(self._from, entry, self.name)))
         return entry
 
     def _put(self, entry: Entry, value: Any) -> None:
@@ -178,17 +140,6 @@ class Move(Copy):
         return entry
 
 
-class AssignKeysConfig(FieldConfig, frozen=True):
-    """Configuration of ``assign_keys``: the keys to give to a list's elements."""
-
-    keys: list[str] = msgspec.field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if not self.keys:
-            raise ValueError("assign_keys missing required field keys")
-
-
 class AssignKeys(FieldOperator):
     """The ``assign_keys`` operator, which turns a list into a map."""
 
@@ -204,34 +155,6 @@ class AssignKeys(FieldOperator):
         self.field.delete(entry)
         self.field.set(entry, dict(zip(self._keys, value, strict=True)))
         return entry
-
-
-class RegexReplaceConfig(FieldConfig, frozen=True):
-    """Configuration of ``regex_replace``. The pattern is a ``regex``, or a predefined one named by ``regex_name``."""
-
-    regex: str = ""
-    regex_name: str = ""
-    replace_with: str = ""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        self.pattern()
-
-    def pattern(self) -> Regex:
-        """Compile the pattern.
-
-        Raises:
-            ValueError: it is invalid, or not exactly one of ``regex`` and ``regex_name`` is set.
-
-        """
-        if bool(self.regex) == bool(self.regex_name):
-            raise ValueError("either regex or regex_name must be set")
-        if self.regex_name not in {"", "ansi_control_sequences"}:
-            raise ValueError(f"regex_name {self.regex_name} is unknown (valid values: ansi_control_sequences)")
-        try:
-            return Regex(self.regex or _ANSI)
-        except PatternError as error:
-            raise ValueError(str(error)) from error
 
 
 class RegexReplace(FieldOperator):
@@ -251,46 +174,24 @@ class RegexReplace(FieldOperator):
         return entry
 
 
-class RetainConfig(OperatorConfig, frozen=True):
-    """Configuration of the ``retain`` operator: the fields to keep."""
-
-    fields: list[RootableField] = msgspec.field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if not self.fields:
-            raise ValueError("retain: 'fields' is empty")
-
-
 class Retain(Operator):
     """The ``retain`` operator. In each of body, attributes and resource that it names, all other fields are removed."""
 
     def __init__(self, config: RetainConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         self._fields = config.fields
+        self._roots = sorted({field.root for field in config.fields})
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        kept = [(field, value) for field in self._fields if (value := field.get(entry)) is not MISSING]
-        for root in {field.root for field in self._fields}:
+        kept = [(field, field.get(entry)) for field in self._fields]
+        for root in self._roots:
             if root != "body" or isinstance(entry.body, dict):
                 setattr(entry, root, {})
         for field, value in kept:
-            field.set(entry, value)
+            if value is not MISSING:
+                field.set(entry, value)
         return entry
-
-
-class FilterConfig(OperatorConfig, frozen=True):
-    """Configuration of the ``filter`` operator: which entries to drop, and what share of them."""
-
-    expr: str = ""
-    drop_ratio: float = 1.0
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        condition(self.expr)
-        if not 0 <= self.drop_ratio <= 1:
-            raise ValueError("drop_ratio must be a number between 0 and 1")
 
 
 class Filter(Operator):
@@ -308,7 +209,7 @@ class Filter(Operator):
         except ExprError as error:
             self.logger.error("filter %s: %s", self.name, error)  # noqa: TRY400 - it says what happened
             is_unwanted = False
-        if not is_unwanted or self._random.random() >= self._ratio:
+        if not is_unwanted or (self._ratio < 1 and self._random.random() >= self._ratio):
             self.send(entry, now)
 
 

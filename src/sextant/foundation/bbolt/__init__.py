@@ -1,10 +1,10 @@
-"""Reads and writes bbolt database files, etcd's backend format.
+"""Reads and writes bbolt database files, the format of etcd's backend and of the Collector's ``file_storage``.
 
 Written files pass bbolt's check and can be used by etcd. A damaged file always raises an error. Modifying files and
 nested buckets are not supported. Upstream counterpart: go.etcd.io/bbolt.
 """
 
-from sextant.store.bbolt.reading import Database, DatabaseError
-from sextant.store.bbolt.writing import write_database
+from sextant.foundation.bbolt.reading import Database, DatabaseError
+from sextant.foundation.bbolt.writing import write_database
 
 __all__ = ["Database", "DatabaseError", "write_database"]

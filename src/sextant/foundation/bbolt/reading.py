@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from sextant.foundation.errors import SextantError
-from sextant.store.bbolt.pages import (
+from sextant.foundation.bbolt.pages import (
     BRANCH,
     BRANCH_ELEMENT,
     BUCKET,
@@ -19,6 +18,7 @@ from sextant.store.bbolt.pages import (
     Meta,
     decode_meta,
 )
+from sextant.foundation.errors import SextantError
 
 _PAGE_SIZES: Final = tuple(1 << bits for bits in range(9, 17))
 _MAX_LEVELS: Final = 40
@@ -31,8 +31,10 @@ class DatabaseError(SextantError):
 class Database:
     """A read-only bbolt database. The file must not change while open; data after the last page is ignored."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, owner: str = "etcd") -> None:
+        """``owner`` names the program whose file is expected, for errors."""
         self._path = path
+        self._owner = owner
         with path.open("rb") as file:
             try:
                 self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
@@ -77,7 +79,7 @@ class Database:
         found = [decode_meta(self._data[at : at + META_BYTES]) for at in places]
         metas = [meta for meta in found if meta is not None and meta.page_bytes in _PAGE_SIZES]
         if not metas:
-            raise DatabaseError(f"{self._path} is not a database of etcd")
+            raise DatabaseError(f"{self._path} is not a database of {self._owner}")
         newest = max(metas, key=lambda meta: meta.transaction)
         if newest.end * newest.page_bytes > len(self._data):
             raise self._damaged(f"it has {len(self._data)} bytes of {newest.end * newest.page_bytes}")

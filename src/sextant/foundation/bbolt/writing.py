@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import BinaryIO, Final
 
-from sextant.store.bbolt.pages import (
+from sextant.foundation.bbolt.pages import (
     BRANCH,
     BRANCH_ELEMENT,
     BUCKET,
