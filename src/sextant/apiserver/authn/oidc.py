@@ -26,7 +26,7 @@ class IssuerKeys(RemoteKeySet):
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         tls = ClientTLS(ca_data=issuer.certificate_authority.encode() or None)
-        super().__init__(issuer.url, tls, clock, _log, discovery_url=issuer.discovery_url)
+        super().__init__(issuer.url, tls, clock, _log, discovery_url=issuer.discovery_url or "")
 
 
 class OIDCTokens:

@@ -132,7 +132,7 @@ def milliseconds(seconds: float) -> int:
 
 def with_signal_sections(raw: dict[str, Any], topic_key: Literal["topic", "topics"]) -> dict[str, Any]:
     """Move the older top-level ``topic`` and ``encoding`` into each signal's section, unless it has its own."""
-    shared = {key: raw[key] for key in ("topic", "encoding") if key in raw}
+    shared: dict[str, Any] = {key: raw[key] for key in ("topic", "encoding") if key in raw}
     found = {key: value for key, value in raw.items() if key not in shared}
     for signal in ("traces", "metrics", "logs", "profiles"):
         given = raw.get(signal)

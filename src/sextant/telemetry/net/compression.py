@@ -75,7 +75,7 @@ def _gunzip(data: bytes, limit: int) -> bytes:
         return _of_grpc(b"gzip")(data, limit)
     except DecompressionError as first:
         try:
-            with igzip.GzipFile(fileobj=BytesIO(data)) as members:
+            with igzip.GzipFile(fileobj=BytesIO(data)) as members:  # type: ignore[no-untyped-call]
                 plain: bytes = members.read(limit + 1)
         except (OSError, EOFError, _ISAL.error):
             raise first from None

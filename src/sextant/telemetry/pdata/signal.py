@@ -1,13 +1,14 @@
 """Signals (traces, metrics, logs and profiles), and the levels to which components decode payloads."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import EnumType, IntEnum, StrEnum
 from typing import Any
 
 
 class _StableSignals(EnumType):
     def __iter__(cls) -> Iterator[Any]:
-        return (member for member in cls.__members__.values() if member != "profiles")
+        members: Mapping[str, Any] = cls.__members__
+        return (member for member in members.values() if member != "profiles")
 
     def __len__(cls) -> int:
         return len(cls.__members__) - 1

@@ -6,7 +6,7 @@ from datetime import datetime
 from itertools import compress
 from typing import Any, Final
 
-from opentelemetry.proto.common.v1.common_pb2 import AnyValue
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.foundation.component import Host
@@ -115,15 +115,10 @@ class LogDedup(Processor):
                 del record.attributes[:]
             else:
                 _parent(record, path).remove(path[-1])
-        values = [
-            _parent(record, path).find(path[-1])
-            if len(path) > 1
-            else AnyValue(kvlist_value={"values": record.attributes})
-            for path in self._included
-        ]
+        whole = AnyValue(kvlist_value=KeyValueList(values=record.attributes))
+        values = [_parent(record, path).find(path[-1]) if len(path) > 1 else whole for path in self._included]
         if any(value is not None for value in values):
             return identity([], *("" if value is None else _canonical(value) for value in values))
-        whole = AnyValue(kvlist_value={"values": record.attributes})
         return identity([], _canonical(whole), _canonical(record.body), record.severity_number, record.severity_text)
 
     async def _export_on(self) -> None:

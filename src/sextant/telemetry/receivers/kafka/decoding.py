@@ -28,7 +28,8 @@ def decoder(signal: Signal, encoding: str) -> Decoder:
         return lambda value, _: received(signal, value)
     if encoding == "otlp_json":
         return lambda value, _: received(signal, from_json(signal, value))
-    body: Callable[[bytes], Any] | None = {"raw": bytes, "json": _json}.get(encoding)
+    bodies: dict[str, Callable[[bytes], Any]] = {"raw": bytes, "json": _json}
+    body = bodies.get(encoding)
     if encoding == "text" or encoding.startswith("text_"):
         body = charset_named(encoding[5:] or "utf-8").decode
     if body is None or signal is not Signal.LOGS:
