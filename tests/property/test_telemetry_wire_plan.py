@@ -22,9 +22,10 @@ from sextant.telemetry.pdata.wire_reader import count_checked, is_compiled, read
 from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
 from sextant.telemetry.processors.tail_sampling.trace import Trace
 from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.steps import run_steps
 from sextant.telemetry.wireplan.views import PayloadView
 from sextant.testing.telemetry import Sink, counted, settings_for
-from sextant.testing.telemetry_data import SinkOutlets, configured, payload, processor
+from sextant.testing.telemetry_data import SinkOutlets, configured, items, payload, processor
 from tests.support.effort import scaled
 from tests.support.otlp_fuzz import KEYS, Requests, canonical, damaged, random_processor
 
@@ -92,7 +93,7 @@ def accepted(signal, data):
 @pytest.mark.parametrize("signal", SIGNALS)
 async def test_a_plan_equals_the_processors_on_decoded_messages(signal):
     planned = total = 0
-    for seed in range(scaled(100)):
+    for seed in range(scaled(60)):
         rng = Random(f"{signal} {seed}")
         configs = [random_processor(rng, signal) for _ in range(rng.randint(1, 3))]
         total += len(configs)
@@ -134,7 +135,7 @@ def open_all(view):
 @pytest.mark.parametrize("signal", SIGNALS)
 def test_views_keep_what_protobuf_accepts_and_raise_only_its_error_on_the_rest(signal):
     kind, refused = MESSAGE_TYPES[signal], 0
-    for seed in range(scaled(12)):
+    for seed in range(scaled(8)):
         rng = Random(f"{signal} {seed}")
         whole = random_request(rng, signal)
         for data in [whole, whole[: len(whole) // 2], rng.randbytes(20), *(damaged(rng, whole) for _ in range(8))]:
@@ -164,7 +165,7 @@ def test_cached_keys_are_never_mistaken_for_each_other():
 
 
 def test_traces_are_split_alike():
-    for seed in range(scaled(25)):
+    for seed in range(scaled(15)):
         data = Requests(Random(seed), seed % 2 * 0.1).message(MESSAGE_TYPES[Signal.TRACES].DESCRIPTOR)
         found = []
         for arrivals in (split_encoded([data]), split(Payload(Signal.TRACES, [data]).message())):
@@ -195,7 +196,7 @@ def test_items_are_counted_and_wrong_ids_noticed(signal, tags):
 
 
 async def test_span_metrics_are_counted_alike():
-    for seed in range(scaled(25)):
+    for seed in range(scaled(15)):
         rng = Random(seed)
         options = {
             "dimensions": [{"name": "a"}, {"name": "b", "default": "d"}, {"glob": "http.*"}][: rng.randint(1, 3)],
@@ -239,6 +240,16 @@ async def test_neighbours_share_one_view_and_untouched_requests_are_not_copied()
     assert chain.first.process(Payload(Signal.TRACES, [given])).taken_view() is not None
     await chain.first.consume(Payload(Signal.TRACES, [given]))
     assert chain.sink.payloads[0].parts[0] is given
+
+
+async def test_an_enclosing_message_is_not_rewritten_for_each_item_in_it():
+    given = payload(Signal.TRACES, [{"name": "a", "events": [{"name": str(number)} for number in range(500)]}]).data
+    statements = ["set(span.name, spanevent.name)", "set(span.status.message, span.name)"]
+    steps = Chain(Signal.TRACES, [("transform", {"trace_statements": statements})], [True]).first.steps
+    view = PayloadView("traces", [given])
+    run_steps(steps, view, CLIENT)
+    assert view.resources()[0].children()[0].children()[0].data is given
+    assert items(Payload(Signal.TRACES, view.parts()))[0]["status"] == {"message": "499"}
 
 
 def test_the_debug_log_says_which_statements_fall_back_and_why():

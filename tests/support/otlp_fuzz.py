@@ -152,6 +152,8 @@ _CONVERTERS = [
     "ToKeyValueString(M)",
     "(P+N)",
     "(P-P)",
+    "(P/N)",
+    "(P*P)",
     "[V,V]",
     '{"a":V,"m":{"b":V}}',
     'ParseJSON(J)["m"]',

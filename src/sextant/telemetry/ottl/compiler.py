@@ -149,9 +149,7 @@ class Compiler:
         get_right = right.get
         if node.left is None:
             return _folded([right], Expression(lambda c: negate(get_right(c)) if sign == "-" else get_right(c)))
-        left = self.value(node.left)
-        get_left = left.get
-        return _folded([left, right], Expression(lambda c: calculate(get_left(c), sign, get_right(c))))
+        return calculation(self.value(node.left), sign, right)
 
     def _items(self, items: Sequence[Expression]) -> Expression:
         getters = [item.get for item in items]
@@ -304,6 +302,12 @@ def _by_parameter(function: Function, node: Call) -> dict[str, tuple[int, Argume
 
 def _plain(name: str) -> str:
     return name.replace("_", "").lower()
+
+
+def calculation(left: Expression, sign: str, right: Expression) -> Expression:
+    """Return the expression of a binary arithmetic operation, which is constant if its operands are."""
+    get_left, get_right = left.get, right.get
+    return _folded([left, right], Expression(lambda c: calculate(get_left(c), sign, get_right(c))))
 
 
 def _folded(parts: Sequence[Expression], whole: Expression) -> Expression:

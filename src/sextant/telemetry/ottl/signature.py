@@ -251,7 +251,7 @@ def _bytes_like(value: Value) -> bytes | None:
         case bool():
             return bytes([value])
         case int():
-            return struct.pack(">q", value)
+            return struct.pack(">Q", value & (1 << 64) - 1)  # times and counts are unsigned
         case float():
             return struct.pack(">d", value)
         case _:

@@ -129,7 +129,7 @@ class Pair:
 
     def encoded_value(self) -> bytes:
         if self.message is None:
-            return self.data[self.at : self.end]
+            return self.data if self.end - self.at == len(self.data) else self.data[self.at : self.end]
         data: bytes = self.message.value.SerializeToString()
         return data
 
@@ -142,7 +142,7 @@ class Pair:
         name = self.key.encode()
         write_header(out, tag, field_size(len(name)) + field_size(self.end - self.at))
         write_bytes(out, _KEY, name)
-        write_bytes(out, _VALUE, self.data[self.at : self.end])
+        write_bytes(out, _VALUE, self.encoded_value())
 
     def _point_to(self, data: bytes, at: i64, end: i64) -> None:
         self.data = data

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar, cast
 
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.ottl import signature, syntax
-from sextant.telemetry.ottl.compiler import Compiler
+from sextant.telemetry.ottl.compiler import Compiler, calculation
 from sextant.telemetry.ottl.context import Context, Expression
 from sextant.telemetry.ottl.functions.replace import replace_parts, replace_whole
 from sextant.telemetry.ottl.functions.standard import STANDARD
@@ -86,6 +86,14 @@ class PlanCompiler(Compiler):
             return _predicate(nodes.Not(operands[0]))
         return _predicate(nodes.Junction(operands, node.operator == "or"))
 
+    def _arithmetic(self, node: syntax.Arithmetic) -> Expression:
+        if node.left is None:
+            return super()._arithmetic(node)
+        left, right = self.value(node.left), self.value(node.right)
+        if left.is_constant and right.is_constant:
+            return calculation(left, node.operator, right)
+        return _expression(nodes.Arithmetic(_node(left), node.operator, _node(right)))
+
     def _items(self, items: Sequence[Expression]) -> Expression:
         made = super()._items(items)
         return made if made.is_constant else _expression(nodes.ListOf([_node(item) for item in items]))
@@ -149,7 +157,7 @@ class PlanCompiler(Compiler):
         if function.call is not None:
             return _expression(_converter(function.name, function.call, arguments))
         if function.name == "IsRootSpan":
-            return _expression(paths.IsRootSpan())
+            return _expression(paths.IsRootSpan(nodes.ITEM, made))
         if function is not STANDARD.get(function.name):
             raise UnplannedError(f"the function {function.name} needs the decoded message")
         is_editor = bool(arguments) and function.parameters[0].type.form is Form.PATH

@@ -10,6 +10,7 @@ from typing import Any, Final, final
 import orjson
 from mypy_extensions import i64
 
+from sextant.telemetry.ottl.arithmetic import calculate
 from sextant.telemetry.ottl.comparison import compare
 from sextant.telemetry.ottl.compiler import boolean
 from sextant.telemetry.wireplan.attributes import Attributes
@@ -26,6 +27,7 @@ INNER: Final = 5
 """A span event or a data point."""
 CACHE: Final = 6
 
+_SAFE: Final = (1 << 62) - 1
 _DEEPEST_JSON: Final = 64
 REMEMBERED_TEXTS: Final = 1024
 LONGEST_REMEMBERED: Final = 256
@@ -40,6 +42,8 @@ class Cursor:
         self.scope_group = start
         self.item = start
         self.inner = start
+        self.role: i64 = ITEM
+        """The role of the message that is being visited. The others enclose it."""
         self.event_index = 0
         self.client = client
         self.item_cache: Attributes | None = None
@@ -318,6 +322,27 @@ class Comparison(Predicate):
         if left == right:
             return self._if_equal
         return self._if_less if left < right else self._if_greater
+
+
+@final
+class Arithmetic(Node):
+    """A binary operation. Those on natural numbers that cannot overflow are done here, others by ``calculate``."""
+
+    def __init__(self, left: Node, sign: str, right: Node) -> None:
+        self._left = left
+        self._sign = sign
+        self._right = right
+
+    def get(self, cursor: Cursor) -> object:
+        left, sign, right = self._left.get(cursor), self._sign, self._right.get(cursor)
+        if type(left) is int and type(right) is int and 0 <= left < _SAFE and 0 < right < _SAFE:
+            if sign == "-":
+                return left - right
+            if sign == "+":
+                return left + right
+            if sign == "/":
+                return left // right
+        return calculate(left, sign, right)
 
 
 @final

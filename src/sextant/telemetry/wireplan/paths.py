@@ -10,7 +10,8 @@ from sextant.telemetry.ottl.paths.indexing import entry_for, get_inner, indexed_
 from sextant.telemetry.ottl.values import Map, set_map, set_value, to_text
 from sextant.telemetry.pdata.wire_writer import write_fixed64, write_int, write_string
 from sextant.telemetry.wireplan.attributes import UNREAD, Attributes, Pair, attributes_of
-from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node, Predicate
+from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node
+from sextant.telemetry.wireplan.views import SPAN_PARENT_ID, View
 
 # the types of scalar fields
 TEXT: Final = 0
@@ -18,6 +19,9 @@ ENUM: Final = 1
 FIXED64: Final = 2
 FIXED32: Final = 3
 BINARY: Final = 4
+
+_LARGE: Final = 1024
+"""An enclosing message of more bytes is decoded once, rather than searched or rewritten for each item in it."""
 
 
 class Decoded(Node):
@@ -27,12 +31,15 @@ class Decoded(Node):
         self.role = role
         self._expression = expression
 
+    def _needs_decoded(self, cursor: Cursor, view: View) -> bool:
+        return view.is_decoded or (self.role != cursor.role and view.end - view.start > _LARGE)
+
     def get(self, cursor: Cursor) -> object:
         return self._expression.get(cursor)
 
     def set(self, cursor: Cursor, value: object) -> None:
         self._expression.set(cursor, value)
-        cursor.view(self.role).store_decoded()
+        cursor.view(self.role).mark_decoded()
 
 
 @final
@@ -53,6 +60,8 @@ class Scalar(Decoded):
 
     def get(self, cursor: Cursor) -> object:
         view, kind, derive = cursor.view(self.role), self._kind, self._derive
+        if self._needs_decoded(cursor, view):
+            return super().get(cursor)
         if self._within:
             view = view.inner(self._within)
         value: object
@@ -69,11 +78,11 @@ class Scalar(Decoded):
         return value if derive is None else derive(value)
 
     def set(self, cursor: Cursor, value: object) -> None:
-        out = BytesWriter()
-        if self._derive is None and not self._within:
+        out, view = BytesWriter(), cursor.view(self.role)
+        if self._derive is None and not self._within and not self._needs_decoded(cursor, view):
             self._write(out, value)
         if len(out):
-            cursor.view(self.role).replace_field(self._tag, out.getvalue())
+            view.replace_field(self._tag, out.getvalue())
         else:
             super().set(cursor, value)
 
@@ -101,11 +110,13 @@ class MetricType(Decoded):
 
 
 @final
-class IsRootSpan(Predicate):
+class IsRootSpan(Decoded):
     """``IsRootSpan``."""
 
-    def test(self, cursor: Cursor) -> bool:
-        return not cursor.item.binary(0x22).strip(b"\x00")
+    def get(self, cursor: Cursor) -> object:
+        if self._needs_decoded(cursor, cursor.item):
+            return super().get(cursor)
+        return not cursor.item.binary(SPAN_PARENT_ID).strip(b"\x00")
 
 
 @final

@@ -90,6 +90,7 @@ class Edit(Step):
         self._shares_cache = shares_cache
 
     def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:
+        cursor.role = self._role
         cache = caches.setdefault(self._role, Attributes([])) if self._shares_cache else None
         for resource in payload.resources():
             cursor.resource_group = resource
@@ -141,7 +142,7 @@ class Drop(Step):
         payload.requests = [request for request in payload.requests if request.children()]
 
     def _keeps_resource(self, payload: PayloadView, cursor: Cursor, resource: View) -> bool:
-        cursor.resource_group = resource
+        cursor.resource_group, cursor.role = resource, RESOURCE
         if self._of_resource is not None and self._of_resource.test(cursor):
             return False
         if self._looks_inside:
@@ -149,7 +150,7 @@ class Drop(Step):
         return bool(resource.children())
 
     def _keeps_scope(self, payload: PayloadView, cursor: Cursor, scope: View) -> bool:
-        cursor.scope_group = scope
+        cursor.scope_group, cursor.role = scope, SCOPE
         if self._of_scope is not None and self._of_scope.test(cursor):
             return False
         if self._looks_at_items:
@@ -157,7 +158,7 @@ class Drop(Step):
         return bool(scope.children())
 
     def _keeps_item(self, payload: PayloadView, cursor: Cursor, item: View) -> bool:
-        cursor.item = item
+        cursor.item, cursor.role = item, ITEM
         if self._of_item is not None and self._of_item.test(cursor):
             return False
         condition = self._of_inner
@@ -165,6 +166,7 @@ class Drop(Step):
         if condition is None or group is None:
             return True
         kept: list[View] = []
+        cursor.role = INNER
         for index, inner in enumerate(group.children()):
             cursor.inner = inner
             cursor.event_index = index

@@ -15,6 +15,7 @@ from sextant.telemetry.pdata.wire_reader import find_message, next_field, read_i
 from sextant.telemetry.pdata.wire_writer import write_bytes
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, find_attribute, read_attributes, value_pair
 
+SPAN_PARENT_ID: Final = 0x22
 SPAN_START_TIME: Final = 0x39
 SPAN_END_TIME: Final = 0x41
 _STATUS: Final = 0x7A
@@ -95,6 +96,7 @@ class View:
         self.start = start
         self.end = end
         self.head_tag: i64 = _NO_TAG
+        self.is_decoded = False
         self._head: View | None = None
         self._attributes: Attributes | None = None
         self._body: Pair | None = None
@@ -177,9 +179,14 @@ class View:
             self._message = self.layout.message_type.FromString(self.data[self.start : self.end])
         return self._message
 
-    def store_decoded(self) -> None:
-        """Keep the changes that were made to the message from ``decoded``."""
+    def mark_decoded(self) -> None:
+        """Note that the message from ``decoded`` has been changed, so that scalar fields must be read from it."""
+        self.is_decoded = True
+        self.field = -1
+
+    def _store_decoded(self) -> None:
         self._replace(self.decoded().SerializeToString())
+        self.is_decoded = False
 
     def _replace(self, data: bytes) -> None:
         self.data = data
@@ -233,7 +240,7 @@ class View:
     def has_data(self) -> bool:
         """Whether a metric has a type, which ``head_tag`` then tells."""
         if self.head_tag == _NO_TAG and self._find_data() > 1:
-            self.store_decoded()  # protobuf knows which of several remains
+            self._store_decoded()  # protobuf knows which of several remains
             self._find_data()
         return self.head_tag != _NO_TAG
 
@@ -290,6 +297,8 @@ class View:
 
     def encoded(self) -> bytes:
         """Return the message with all changes. Changed attributes and children follow the fields that are copied."""
+        if self.is_decoded:
+            self._store_decoded()
         out, layout = BytesWriter(), self.layout
         head, body, attributes = self._head, self._body, self._attributes
         singular: i64 = _NO_TAG

@@ -28,6 +28,7 @@ async def after(config: str, given: dict[str, Any], client: Client = CLIENT) -> 
         ("{key: a, value: 1, action: insert}", {}, {"a": 1}),
         ("{key: a, value: 1, action: INSERT}", {"a": 0}, {"a": 0}),
         ("{key: a, value: x, action: update}", {}, {}),
+        ("{key: a, action: convert, converted_type: string}", {"a": [1, float("inf")]}, {"a": ""}),
         ("{key: a, action: convert, converted_type: int}", {"a": str(1 << 63)}, {"a": str(1 << 63)}),
         ("{key: a, action: convert, converted_type: int}", {"a": 1e300}, {"a": 1e300}),
         ("{key: a, value: [x, 1], action: update}", {"a": 0}, {"a": ["x", 1]}),

@@ -120,3 +120,18 @@ def test_a_dot_in_a_self_metrics_name_is_escaped_for_prometheus():
     instruments = Instruments()
     instruments.meter().counter("otelcol_processor_filter_spans.filtered", "Dropped").add()
     assert "# TYPE otelcol_processor_filter_spans_filtered" in exposition(instruments, PrometheusReader(), {})
+
+
+async def test_events_are_dropped_by_their_index() -> None:
+    found = await left(Signal.TRACES, "trace_conditions: ['spanevent.event_index == 0']", SPANS)
+    assert found[1]["events"] == [{"name": "y"}]
+
+
+async def test_an_unknown_span_kind_is_none_of_the_kinds() -> None:
+    config = "spans: {exclude: {match_type: strict, span_kinds: [SPAN_KIND_SERVER]}}"
+    assert len(await left(Signal.TRACES, config, [{"name": "a", "kind": 9}, {"name": "b", "kind": 2}])) == 1
+
+
+async def test_a_time_beyond_int64_has_bytes() -> None:
+    config = """log_conditions: ['Hex(log.time_unix_nano) == "ffffffffffffffff"']"""
+    assert await left(Signal.LOGS, config, [{"time_unix_nano": (1 << 64) - 1}]) == []

@@ -83,7 +83,7 @@ class Trace:
     def attribute_values(self, key: str) -> list[object]:
         """Return the OTTL values of the attribute ``key`` in the resources and spans that have it."""
         if not self.is_encoded:
-            owners = [*(one.resource for one in self.message.resource_spans), *self.spans()]
+            owners = [one.resource for one in self.message.resource_spans] + list(self.spans())
             found = [Map(owner.attributes).find(key) for owner in owners]
             return [get_value(value) for value in found if value is not None]
         name = key.encode()
