@@ -228,6 +228,40 @@ def test_the_dns_proxy_and_merged_metrics_in_a_pod(shop):
 
 
 @long_test
+def test_a_sidecar_drains_while_its_application_still_runs(shop):
+    container = "{name: app, image: 'sextant.local/hello:1', command: [sleep, '600'], lifecycle: {preStop: {sleep: {seconds: 100}}}}"  # noqa: E501
+    shop.apply(
+        json.dumps(
+            obj(
+                "Pod",
+                f"terminationGracePeriodSeconds: 100, containers: [{container}]",
+                "leaves",
+                labels={"app": "leaves"},
+            )
+        )
+    )
+    shop.ok("wait --for=condition=Ready pod/leaves --timeout=120s", timeout=130)
+    address = f"{shop.path('pod/leaves', '{.status.podIP}')}:8080"
+    script = "import sys, http.client as h; c = h.HTTPConnection(sys.argv[1]); c.request('GET', '/'); print(c.getresponse().headers)"  # noqa: E501
+    with applied(shop, obj("PeerAuthentication", "selector: {matchLabels: {app: leaves}}, mtls: {mode: PERMISSIVE}")):
+        ask = [sys.executable, "-S", "-c", script, address]
+        until(lambda: "istio-envoy" in shop.cluster.run(ask).out, PATIENCE)
+        assert "connection: close" not in shop.cluster.run(ask).out
+        shop.ok("delete pod leaves --wait=false")
+        until(lambda: "connection: close" in shop.cluster.run(ask).out, 60)
+    shop.ok("delete pod leaves --grace-period=1")
+
+
+@long_test
+def test_a_wasm_plugin_that_cannot_be_fetched_denies_and_says_why(shop):
+    plugin = obj("WasmPlugin", "selector: {matchLabels: {app: cart}}, url: 'oci://127.0.0.1:15014/none:1'")
+    with applied(shop, plugin):
+        until(lambda: "403" in call(shop, "cart"), PATIENCE)
+        until(lambda: "egress policy" in shop.path("wasmplugin/it", "{.status.conditions}"), PATIENCE)
+    until(lambda: "cart" in call(shop, "cart"), PATIENCE)
+
+
+@long_test
 def test_tokens(shop):
     issuer, cart = TokenIssuer(), "selector: {matchLabels: {app: cart}}"
     keys = obj(

@@ -8,7 +8,6 @@ from sextant.mesh.ca.identity import Identity
 from sextant.mesh.generate.envoy import address, static_cluster
 from sextant.mesh.inject.bootstrap import bootstrap
 from sextant.mesh.inject.pods import InjectionConfig, inject
-from sextant.mesh.sources.wasm import WasmFetcher
 from sextant.testing.mesh import LocalMesh
 from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
@@ -22,9 +21,6 @@ class InjectedMesh(LocalMesh):
     def __init__(self):
         super().__init__()
         self.annotations, self.containers, self.ports = {}, {}, {}
-
-    def fetch_modules(self):
-        self.control.observers.append(WasmFetcher(self._world, self.control.changed, self._host).review)
 
     async def start_pod(self, kind, pod, account, labels, host="127.0.0.1"):
         """Start a proxy without waiting for it."""

@@ -45,6 +45,7 @@ from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.sources.cluster import follow_settings
 from sextant.mesh.sources.files import apply, configs_of, withdraw
 from sextant.mesh.sources.jwks import JwksResolver
+from sextant.mesh.sources.wasm import WasmFetcher
 from sextant.testing.ports import free_port
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.grpc.server import GrpcServer
@@ -112,6 +113,7 @@ class LocalMesh:
         services = self.control.discovery.services()
         services.stream_stream(STREAM_LOAD_STATS, Traffic(self.control).stream)
         self.control.observers.append(JwksResolver(self._world, self.control.changed, self._host).review)
+        self.control.observers.append(WasmFetcher(self._world, self.control.changed, self._host).review)
         self.control.is_synced = True
         await self._start(self.control)
         self.addresses["xds"] = await self._listen(GrpcServer(services, [TCPListener()]))

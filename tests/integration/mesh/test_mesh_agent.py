@@ -79,10 +79,12 @@ async def test_both_sides_report_a_request_with_istios_labels(mesh):
     }
     assert await one(mesh, "client", response_code="201") == source
     seen = await one(mesh, "web-v2", response_code="201")
-    own = {name: value for name, value in source.items() if name.startswith("destination_") and "service" not in name}
+    own = {
+        name: source[name] for name in source if name.startswith(("source_", "destination_")) and "_service" not in name
+    }
     assert own.items() <= seen.items()
     assert (seen["reporter"], seen["connection_security_policy"]) == ("destination", "mutual_tls")
-    assert (seen["source_workload_namespace"], seen["source_principal"]) == ("default", source["source_principal"])
+    assert "client;" not in str(answer.received)
     for name in ("request_duration_milliseconds", "request_bytes", "response_bytes"):
         assert (await one(mesh, "client", f"istio_{name}_bucket", response_code="201", le="+Inf"))["value"] == 1
     assert (await one(mesh, "client", "istio_request_bytes_sum", response_code="201"))["value"] > 0

@@ -87,7 +87,6 @@ async def site():
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def mesh():
     async with InjectedMesh() as found:
-        found.fetch_modules()
         await found.service("web", sidecar=True)
         yield found
 

@@ -16,6 +16,8 @@ from sextant.foundation.errors import SextantError
 
 FILES: Final = ("ca-key.pem", "ca-cert.pem", "cert-chain.pem", "root-cert.pem", "ca-crl.pem")
 DAY: Final = 86400.0
+PEER_METADATA_OID: Final = x509.ObjectIdentifier("2.25.132593827916310304474438858912126584203")
+"""An object identifier made of a UUID, which needs no registration (ITU-T X.667)."""
 ROOT_SECONDS: Final = 3650 * DAY
 LONGEST_SECONDS: Final = 90 * DAY
 SKEW_SECONDS: Final = 120.0
@@ -102,10 +104,13 @@ class Authority:
         if (end := self._certificate.not_valid_after_utc).timestamp() <= now:
             raise AuthorityError(f"ca-cert.pem has expired at {end:%Y-%m-%dT%H:%M:%SZ}")
 
-    def issue(self, names: Sequence[str], now: float, seconds: float = DAY) -> KeyPair:
-        """Generate a private key and issue a certificate for SPIFFE IDs, host names or IP addresses."""
+    def issue(self, names: Sequence[str], now: float, seconds: float = DAY, *, peer: str = "") -> KeyPair:
+        """Generate a private key and issue a certificate for SPIFFE IDs, host names or IP addresses.
+
+        ``peer`` is the workload's peer metadata. It becomes an ``otherName``, which no policy takes for an identity.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
-        return KeyPair("".join(self._chain(key.public_key(), names, now, seconds)), _private(key))
+        return KeyPair("".join(self._chain(key.public_key(), names, now, seconds, peer)), _private(key))
 
     def sign(self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float) -> list[str]:
         """Sign the CSR ``request`` for the SPIFFE ID ``identity``, valid for ``seconds``.
@@ -131,7 +136,8 @@ class Authority:
             )
         return [*self._chain(key, [identity], now, seconds), self.roots]
 
-    def _chain(self, key: PublicKey, names: Sequence[str], now: float, seconds: float) -> list[str]:
+    def _chain(self, key: PublicKey, names: Sequence[str], now: float, seconds: float, peer: str = "") -> list[str]:
+        alternatives = [*map(_general_name, names), *([_peer_name(peer)] if peer else [])]
         uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
         # Backdated by its lifetime, so that it stays valid when the clock is set back.
         begin = min(max(now - seconds, self._certificate.not_valid_before_utc.timestamp()), now - SKEW_SECONDS)
@@ -140,7 +146,7 @@ class Authority:
             _builder(key, min(begin, end - SKEW_SECONDS), end, is_authority=False)
             .subject_name(x509.Name([]))
             .issuer_name(self._certificate.subject)
-            .add_extension(x509.SubjectAlternativeName(map(_general_name, names)), critical=True)
+            .add_extension(x509.SubjectAlternativeName(alternatives), critical=True)
             .add_extension(uses, critical=False)
         )
         for extension in self._certificate.extensions:
@@ -184,6 +190,14 @@ def _general_name(name: str) -> x509.GeneralName:
         return x509.IPAddress(ip_address(name))
     except ValueError:
         return x509.UniformResourceIdentifier(name) if "://" in name else x509.DNSName(name)
+
+
+def _peer_name(text: str) -> x509.OtherName:
+    """Return peer metadata, which is at most 64 KiB, as a DER UTF8String."""
+    data = text.encode()
+    size = len(data)
+    length = bytes([size]) if size < 0x80 else bytes([0x81, size]) if size < 0x100 else b"\x82" + size.to_bytes(2)
+    return x509.OtherName(PEER_METADATA_OID, b"\x0c" + length + data)
 
 
 def _root(key: ec.EllipticCurvePrivateKey, name: x509.Name, begin: float, now: float) -> bytes:

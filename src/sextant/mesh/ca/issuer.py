@@ -33,26 +33,29 @@ class Issuer:
         self.authenticator = authenticator
         self.lifetime = lifetime
         self._world = world
-        self._issued: dict[str, tuple[float, Authority, dict[str, Resource]]] = {}
+        self._issued: dict[tuple[str, str], tuple[float, Authority, dict[str, Resource]]] = {}
         self._requests: dict[bytes, None] = {}
 
     def secrets(self, workload: Workload, now: float) -> dict[str, Resource]:
         """Return the SDS secrets ``default`` and ``ROOTCA``.
 
-        An anonymous proxy gets an untrusted certificate, so it can start.
+        The certificate names the workload for its peers' metrics. An anonymous proxy gets an untrusted certificate, so
+        it can start.
         """
         name = (
             self._world.settings.spiffe_id(workload.namespace, workload.service_account)
             if workload.is_authenticated
             else ""
         )
-        if name not in self._issued:
+        key = name, workload.peer.text if name else ""
+        if key not in self._issued:
             signer = self.authority if name else Authority.create("anonymous", now)
-            own = certificate_secret(OWN_CERTIFICATE, *signer.issue([name or "anonymous.invalid"], now, self.lifetime))
+            pair = signer.issue([name or "anonymous.invalid"], now, self.lifetime, peer=key[1])
+            own = certificate_secret(OWN_CERTIFICATE, *pair)
             roots = authority_secret(ROOT_CERTIFICATE, self.authority.roots, self.authority.revoked)
             secrets = {OWN_CERTIFICATE: own, ROOT_CERTIFICATE: roots}
-            self._issued[name] = now + self.lifetime / 2, self.authority, secrets
-        return self._issued[name][2]
+            self._issued[key] = now + self.lifetime / 2, self.authority, secrets
+        return self._issued[key][2]
 
     def expire(self, now: float) -> None:
         """Drop cached certificates that are due for rotation, predate a clock set back, or are of a previous CA."""

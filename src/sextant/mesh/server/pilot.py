@@ -46,6 +46,7 @@ from sextant.mesh.server.monitoring import Monitoring
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
 from sextant.mesh.sources.files import DirectorySource
 from sextant.mesh.sources.jwks import JwksResolver
+from sextant.mesh.sources.wasm import WasmFetcher
 from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.accept import TCPListener
@@ -97,6 +98,7 @@ class Pilot:
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
         self.control = PushController(self._world, issuer, self._patches)
         self.control.observers.append(JwksResolver(self._world, self.control.changed, host, self._client).review)
+        self.control.observers.append(WasmFetcher(self._world, self.control.changed, host, self._client).review)
         self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
         if self._config.bridge_address:
             host.spawn(self._read_objects(), name="objects")

@@ -5,6 +5,7 @@ Upstream counterpart: kubelet's ``killContainersWithSyncResult`` and termination
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from functools import partial
 from typing import Any, Literal, Protocol
 
 from sextant.foundation.clock import Clock
@@ -84,7 +85,10 @@ class PodTerminator:
             self.hurried.set()
 
     async def end(self, observed: RuntimePodStatus) -> None:
-        """Stop the pod: app containers concurrently, then sidecars in reverse order, then the sandbox."""
+        """Stop the pod: app containers concurrently, then sidecars in reverse order, then the sandbox.
+
+        As in the kubelet, all preStop hooks start at once, so a sidecar learns of the end while the application runs.
+        """
         self._is_ending = True
         self.hurried.clear()
         clock = self._services.clock
@@ -95,7 +99,14 @@ class PodTerminator:
         def left() -> int:
             return max(0, round(deadline - clock.monotonic()))
 
-        await _together([self._stopper(run, left, observed) for run in running if run.name not in last])
+        await _together(
+            [
+                partial(self._pre_stop_once, run, left(), observed)
+                if run.name in last
+                else self._stopper(run, left, observed)
+                for run in running
+            ]
+        )
         for name in reversed(last):
             await _together([self._stopper(run, left, observed) for run in running if run.name == name])
         for sandbox in observed.sandboxes:
@@ -112,15 +123,18 @@ class PodTerminator:
         The preStop hook counts against the grace period, but the stop signal always gets at least two seconds.
         """
         started = self._services.clock.monotonic()
+        await self._pre_stop_once(run, grace, observed)
+        left = grace - int(self._services.clock.monotonic() - started)
+        # a grace period of zero is a force deletion: even that leaves a second, as upstream does
+        least = MINIMUM_GRACE_SECONDS if grace else 1
+        await self._services.cri.stop_container(run.id, max(left, least))
+
+    async def _pre_stop_once(self, run: Container, grace: int, observed: RuntimePodStatus) -> None:
         spec = next((container for container in every_container(self._pod) if container["name"] == run.name), {})
         hook = (spec.get("lifecycle") or {}).get("preStop")
         if hook and grace > 0 and run.state is State.RUNNING and self._pre_stopped.get(run.name) != run.id:
             self._pre_stopped[run.name] = run.id
             await self._pre_stop(hook, spec, run, observed, grace)
-        left = grace - int(self._services.clock.monotonic() - started)
-        # a grace period of zero is a force deletion: even that leaves a second, as upstream does
-        least = MINIMUM_GRACE_SECONDS if grace else 1
-        await self._services.cri.stop_container(run.id, max(left, least))
 
     async def _pre_stop(
         self, hook: JSONObject, spec: JSONObject, run: Container, observed: RuntimePodStatus, grace: int
