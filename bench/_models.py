@@ -7,6 +7,7 @@ import codecs
 import contextlib
 import io
 import json
+import logging
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -117,6 +118,7 @@ def _quantize(source: Path, target: Path, samples: list[Tensor]) -> None:
         def get_next(self) -> dict[str, Tensor] | None:
             return next(({"image": sample} for sample in self.remaining), None)
 
+    logging.disable(logging.WARNING)  # it advises shape inference, which this graph does not need
     tools.quantize_static(
         source,
         target,
@@ -126,6 +128,7 @@ def _quantize(source: Path, target: Path, samples: list[Tensor]) -> None:
         reduce_range=True,
         activation_type=tools.QuantType.QUInt8,
     )
+    logging.disable(logging.NOTSET)
 
 
 @cache

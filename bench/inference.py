@@ -39,10 +39,10 @@ from sextant.wire.http.messages import TransportError
 CLIENTS, BATCH, ROUNDS = 32, 8, 3
 ROUND_SECONDS = 0.6
 """The CPU time of each side in one round. The sides take turns, so that both meet the same neighbours."""
-FRAMES, FRAME_RATE, CORES = 240, 300, 2
+FRAMES, FRAME_RATE, CORES = 96, 300, 2
 CAMERA, CROPS = (320, 240), 24
-CAMERA_MODELS = ((224, "INT8"), (96, "INT8"), (80, "INT8"), (64, "FP32"), (64, "INT8"))
-STAGED_MODELS = ((80, "INT8"), (64, "INT8"))
+CAMERA_MODELS = ((224, "INT8"), (96, "INT8"), (64, "FP32"), (64, "INT8"))
+STAGED_MODELS = ((96, "INT8"), (64, "INT8"))
 STAGE = Path(__file__).parents[1] / "examples" / "camera-stage"
 
 Inputs = dict[str, Tensor]
@@ -185,7 +185,7 @@ async def compare(name: str, server: Server, infer: Infer, clients: int, bare: B
         peer += bare.seconds([bare.requests[number] for number in numbers])
     inferences, executions = np.subtract(await server.counts(), before)
     outputs = f"outputs within {worst:.0e}" if worst else "outputs identical"
-    how, total = f"{clients} clients, batches of {inferences / executions:.1f}, {outputs}", ROUNDS * len(numbers)
+    how, total = f"{clients} at once, batches of {inferences / executions:.1f}, {outputs}", ROUNDS * len(numbers)
     second = bare.batched_rate() if clients > 1 else None
     return Result(name, total / ours, "req/CPU s", how, total / peer, ours, peer, second)
 
@@ -218,8 +218,8 @@ def texts() -> Iterator[Result]:
     yield from uvloop.run(served("minilm.any-length", model, sentences(), 2 * BATCH, ["http"]))
 
 
-async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject | None) -> float:
-    """Return the server's CPU seconds for a frame that comes over TCP and ends as a line in the results.
+async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject | None) -> list[float]:
+    """Return, by round, the server's CPU seconds for a frame that comes over TCP and ends as a line in the results.
 
     Frames are not paced, so that a busy machine drops none. Batches are the same as at the full frame rate, at which
     eight frames arrive within the batcher's delay.
@@ -232,21 +232,24 @@ async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject
         source |= {"command": ["bash", "-c", f"cat </dev/tcp/127.0.0.1/{camera.getsockname()[1]}"]}
         source |= {"queue": FRAMES, "deadline_ms": 1e6, "silence_seconds": 0}
         async with serving(root, model, batching, [source]) as server:
-            loop, sent, began = asyncio.get_running_loop(), 0, 0.0
+            loop, sent, used = asyncio.get_running_loop(), 0, []
             with (await loop.sock_accept(camera))[0] as connection:
-                for count in (6 * BATCH, FRAMES):
+                for count in (4 * BATCH, *[FRAMES] * ROUNDS):
                     began, sent = cpu_of(server.pid), sent + count
                     await loop.sock_sendall(connection, b"".join(one.tobytes() for one in islice(cycle(frames), count)))
                     while results.read_bytes().count(b"\n") < sent:
                         assert not json.loads((await server.http.request("GET", "/figures")).body)["problems"]
                         await CLOCK.sleep(0.5)
-                return (cpu_of(server.pid) - began) / FRAMES
+                    used.append((cpu_of(server.pid) - began) / count)
+    return used[1:]
 
 
-def camera_result(name: str, seconds: float, how: str) -> Result:
-    verdict = "holds" if FRAME_RATE * seconds <= CORES else "misses"
-    how = f"{seconds * 1e3:.1f} ms of CPU a frame: {verdict} {FRAME_RATE} a second; {how}"
-    return Result(name, CORES / seconds, "frames/s", how, cpu_seconds_ours=seconds * FRAMES)
+def camera_result(name: str, rounds: list[float], how: str) -> Result:
+    """Report the rate of two cores in the median round. A model holds the frame rate only if its worst round does."""
+    verdict = "holds" if FRAME_RATE * max(rounds) <= CORES else "misses"
+    times = ", ".join(f"{seconds * 1e3:.1f}" for seconds in sorted(rounds))
+    how = f"{times} ms of CPU a frame: {verdict} {FRAME_RATE} a second; {how}"
+    return Result(name, CORES / float(np.median(rounds)), "frames/s", how, cpu_seconds_ours=sum(rounds) * FRAMES)
 
 
 def classes(side: int, precision: str) -> Any:
@@ -257,10 +260,10 @@ def classes(side: int, precision: str) -> Any:
 def camera() -> Iterator[Result]:
     reference = classes(224, "FP32")
     for side, precision in CAMERA_MODELS:
-        seconds = uvloop.run(cpu_per_frame(resnet(side, precision), pictures(side, side, BATCH), None))
+        rounds = uvloop.run(cpu_per_frame(resnet(side, precision), pictures(side, side, BATCH), None))
         same = (classes(side, precision) == reference).sum()
         how = f"the top class of 224 px in FP32 on {same} of {CROPS} crops"
-        yield camera_result(f"camera.{side}.{precision}", seconds, how)
+        yield camera_result(f"camera.{side}.{precision}", rounds, how)
 
 
 def staged() -> Iterator[Result]:
@@ -272,8 +275,8 @@ def staged() -> Iterator[Result]:
             arguments = list(map(str, ("m", *CAMERA, side)))
             stage = {"module": str(root / "stage.wasm"), "args": arguments, "instances": CORES * BATCH}
             frames = pictures(*CAMERA, BATCH)
-            seconds = uvloop.run(cpu_per_frame(resnet(side, precision), frames, stage | {"timeout_seconds": 600}))
-            yield camera_result(f"wasm.{side}.{precision}", seconds, "a Go module scales 320 x 240 and picks the class")
+            rounds = uvloop.run(cpu_per_frame(resnet(side, precision), frames, stage | {"timeout_seconds": 600}))
+            yield camera_result(f"wasm.{side}.{precision}", rounds, "a Go module scales 320 x 240 and picks the class")
 
 
 def scenarios() -> list[Scenario]:

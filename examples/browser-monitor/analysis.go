@@ -70,7 +70,7 @@ func (recent analyser) analyse(requests []request) []finding {
 		}
 		route := identifier.ReplaceAllString(place, "/{id}$2")
 		if recent[route] = append(recent[route], one.start); len(recent[route]) == repeatsToWarn {
-			report(severityWarn, "request.repeated", "is one of many requests for %s", route)
+			report(severityWarn, "request.repeated", "is one of many requests like it within %v", repeatsWithin)
 		}
 		bytes += one.encoded
 	}

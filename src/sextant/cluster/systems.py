@@ -3,6 +3,7 @@
 Used by ``up``, ``down``, ``status``, ``doctor``, ``run`` and the docs.
 """
 
+import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,6 +21,8 @@ CONSOLE_PORT = 7470
 CONTROL_PLANE = "control-plane"
 NODE = "node"
 API_BALANCER = "api-balancer"
+ROOTLESS_INFERENCE_ADDRESS = "127.88.0.1"
+"""Where the inference server listens for the pods' connections that a rootless node forwards."""
 _CLUSTER_PREFIX = 15  # of the range in which the pod CIDRs of all nodes lie
 CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
 """The environment variable that tells a supervised process which system's sandbox to enter."""
@@ -193,7 +196,8 @@ def _inference(layout: Layout) -> list[str]:
     volumes = f"--volumes-directory={layout.node / 'volumes'}"
     settings = load_settings(layout) or ClusterSettings()
     prefix = _CLUSTER_PREFIX if settings.advertise_address else settings.pod_cidr.partition("/")[2]
-    pods = [f"--pod-address={settings.gateway}/{prefix}"] if settings.node else []
+    address = f"{ROOTLESS_INFERENCE_ADDRESS}/8" if os.geteuid() else f"{settings.gateway}/{prefix}"
+    pods = [f"--pod-address={address}"] if settings.node else []
     return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033", volumes, *pods]
 
 

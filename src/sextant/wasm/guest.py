@@ -66,8 +66,9 @@ class Module:
             for imported in self.native.imports:
                 function = given.get(imported.module, {}).get(imported.name)
                 if function and isinstance(imported.type, library.FuncType):
+                    typed = library.Val.i32 if imported.type.results == [library.ValType.i32()] else None
                     self.linker.define_func(
-                        imported.module, imported.name, imported.type, partial(_call_host, function)
+                        imported.module, imported.name, imported.type, partial(_call_host, function, typed)
                     )
                 elif imported.module != wasi.MODULE:
                     raise WasmError(
@@ -75,8 +76,10 @@ class Module:
                     )
 
 
-def _call_host(function: Callable[..., int | None], *arguments: int) -> int | None:
-    return function(_running.guest, *(argument & _U32 for argument in arguments))
+def _call_host(function: Callable[..., int | None], typed: Callable[[int], object] | None, *arguments: int) -> object:
+    """Call a host function. ``typed`` wraps its result, since the library is slow to find the type of a plain int."""
+    result = function(_running.guest, *[argument & _U32 for argument in arguments])
+    return result if typed is None or result is None else typed(result)
 
 
 class Guest:

@@ -1,6 +1,9 @@
 """A source's results file is bounded."""
 
+import os
 from contextlib import closing
+
+import pytest
 
 from sextant.addons.inference.sources import ResultsFile
 
@@ -21,3 +24,9 @@ def test_a_file_that_two_sources_share_is_rotated_once(tmp_path):
         second.write(b"5")
         second.write(b"6")
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"out": "6", "out.1": "12345"}
+
+
+def test_a_pipe_without_a_reader_does_not_block(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(OSError, match="No such device"):
+        ResultsFile(tmp_path / "pipe", 4)

@@ -38,7 +38,10 @@ class ResultsFile:
         self._max_bytes = max_bytes if path.is_file() and not path.is_symlink() else 0
 
     def _open(self) -> BinaryIO:
-        return os.fdopen(os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb")
+        # a named pipe without a reader must be an error, or it would stop the whole server
+        descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o600)
+        os.set_blocking(descriptor, True)
+        return os.fdopen(descriptor, "wb")
 
     def write(self, line: bytes) -> None:
         self._file.write(line)

@@ -26,7 +26,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.rootless.support import KEEPER, id_range
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
-from sextant.cluster.systems import chosen, reserved_ports
+from sextant.cluster.systems import ROOTLESS_INFERENCE_ADDRESS, chosen, reserved_ports
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
@@ -145,7 +145,8 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
     running = {system.name for system in chosen(settings)}
     for system, port in _PORTS_FOR_PODS:
         if system in running:
-            yield PortForwarder(settings.gateway, port, LOOPBACK, port, near=before_the_bridge)
+            target = ROOTLESS_INFERENCE_ADDRESS if system == "inference" else LOOPBACK
+            yield PortForwarder(settings.gateway, port, target, port, near=before_the_bridge)
     for system, port in _REGISTRY_PORTS:
         if system in running:
             yield PortForwarder(LOOPBACK, port, LOOPBACK, port, near=inside)

@@ -40,7 +40,7 @@ _SERVICE_NAMES = {
 }
 """By system, the ``Host`` header values of pods' requests to it.
 
-A rootless node forwards those requests to the system's loopback port.
+A rootless node forwards those requests to a loopback port of the system.
 """
 
 CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
