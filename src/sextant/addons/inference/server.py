@@ -130,12 +130,12 @@ class InferenceServer:
         server = await self._serve(host, calls, listeners, Page(self.catalogue, self.sources))
         closing.push_async_callback(server.stop)
         address = f"[{config.address}]" if ":" in config.address else config.address
-        scheme, ports = "https" if tls else "http", [port for _, port in server.addresses]
+        scheme, ports = "https" if tls else "http", [int(bound[1]) for bound in server.addresses]
         self.url = f"{scheme}://{address}:{ports[0]}"
         if not (config.pod_address and config.serve_pods):
             return ""
         interface = IPv4Interface(config.pod_address)
-        if not {"0.0.0.0", "::", str(interface.ip)} & {bound for bound, _ in server.addresses}:  # noqa: S104 - compared only
+        if not {"0.0.0.0", "::", str(interface.ip)} & {bound[0] for bound in server.addresses}:  # noqa: S104 - compared only
             sockets = [closing.enter_context(await bind_for_pods(interface, port)) for port in ports]
             listeners = [TCPListener(str(interface.ip), tls=tls, sock=sock) for sock in sockets]
             for_pods = await self._serve(host, replace(calls, clients_may_load=False), listeners, None)

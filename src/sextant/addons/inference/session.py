@@ -74,11 +74,7 @@ def check_providers(names: Sequence[str]) -> None:
 def providers_of(config: Any, backend: Backend) -> dict[str, dict[str, str]]:
     """Return a model's execution providers with their options, in order of preference."""
     groups, accelerators = config.instance_group, config.optimization.execution_accelerators
-    devices = {
-        device
-        for group in groups
-        for device in group.gpus or {group.KIND_GPU: [0], group.KIND_CPU: ["cpu"]}.get(group.kind, ())
-    }
+    devices = {device for group in groups for device in _devices(group)}
     if len(devices) > 1:
         raise InferenceError(f"{FILE_NAME}: instance_group on several devices is not supported")
     found: dict[str, dict[str, str]] = {}
@@ -86,10 +82,16 @@ def providers_of(config: Any, backend: Backend) -> dict[str, dict[str, str]]:
         found = dict(_accelerator("gpu", one) for one in accelerators.gpu_execution_accelerator)
         if devices or found:
             found.setdefault(CUDA, {})
-            found = {name: {"device_id": str(min(devices, default=0)), **options} for name, options in found.items()}
+            found = {name: {"device_id": min(devices, default="0"), **options} for name, options in found.items()}
     found |= dict(_accelerator("cpu", one) for one in accelerators.cpu_execution_accelerator)
     names = [*(found or (() if devices else backend.providers)), CPU]
     return {name: {**backend.provider_options.get(name, {}), **found.get(name, {})} for name in names}
+
+
+def _devices(group: Any) -> list[str]:
+    """Return an instance group's GPU numbers or ``cpu``; nothing if the server chooses."""
+    defaults = {group.KIND_GPU: ["0"], group.KIND_CPU: ["cpu"]}
+    return list(map(str, group.gpus)) or defaults.get(group.kind, [])
 
 
 def _accelerator(device: str, accelerator: Any) -> tuple[str, dict[str, str]]:
