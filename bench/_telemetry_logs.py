@@ -30,7 +30,7 @@ from sextant.wire.grpc.server import GrpcServer, Services
 from sextant.wire.http.accept import TCPListener
 
 ROUNDS = 2
-RECORDS = 50_000
+RECORDS = 30_000
 PATIENCE = 300
 PEER = find_program("otelcol")
 POD = "shop_cart-7d9c_0f3a9c1e-5b7d-4e2a-9c1f-2b8d7e6a5c4f/cart"

@@ -11,9 +11,6 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
 
-from cryptography import x509
-from cryptography.x509.oid import NameOID
-
 from sextant.foundation.errors import SextantError
 from sextant.foundation.scratch import scratch_directory
 from sextant.wire.identity import TLSIdentity
@@ -185,9 +182,11 @@ def _load_pair(context: ssl.SSLContext, cert: bytes, key: bytes | None) -> None:
 @lru_cache(maxsize=1024)
 def identity_of(der: bytes) -> TLSIdentity:
     """Extract the subject's names from a DER certificate that OpenSSL has verified."""
+    from cryptography import x509  # noqa: PLC0415 - it takes megabytes, and most processes see no client certificate
+
     certificate = x509.load_der_x509_certificate(der)
-    names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    organizations = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    organizations = certificate.subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)
     dns_names: tuple[str, ...] = ()
     uris: tuple[str, ...] = ()
     try:
