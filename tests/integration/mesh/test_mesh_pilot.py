@@ -205,6 +205,12 @@ async def test_the_tools_follow_a_mistake_from_plan_to_status(pilot):
     until(lambda: not pilot.kubectl.path("vs/it", "{.status.conditions[*].message}"))
 
 
+async def test_the_webhook_warns_of_a_field_without_effect(pilot):
+    rule = obj("DestinationRule", "host: idle.test, trafficPolicy: {loadBalancer: {zoneAwareLbSetting: {}}}", "idle")
+    applied = pilot.kubectl("apply --dry-run=server -f -", stdin=json.dumps(rule))
+    assert "Warning: spec.trafficPolicy.loadBalancer.zoneAwareLbSetting is not supported" in applied.err
+
+
 async def test_a_nack_shows_in_proxy_status_and_as_an_event_on_the_pod(pilot):
     pilot.kubectl.ok("run picky --image=none")
     token = pilot.kubectl.ok("create token default --audience=istio-ca").strip()

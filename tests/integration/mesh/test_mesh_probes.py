@@ -14,6 +14,7 @@ from tests.support.meshes import ENVOY, needs_envoy
 
 pytestmark = needs_envoy
 PATH = "/app-health/app/readyz"
+HOOK = "/app-lifecycle/app/prestopz"
 
 
 async def status_of(port, line, rest="\r\n"):
@@ -40,14 +41,16 @@ async def test_only_the_probes_own_request_reaches_the_application_and_a_redirec
     server, port = HttpServer(application, [TCPListener("127.0.0.1", 0)]), free_port()
     async with running({"application": server}):
         probe = {"kind": "httpGet", "path": "/ready?deep=1", "port": server.addresses[0][1]}
-        static = pod_bootstrap({"id": "it", "cluster": "it"}, "127.0.0.1:1", {PATH: probe})["static_resources"]
+        probes = {PATH: probe, HOOK: probe | {"path": "/drain"}}
+        static = pod_bootstrap({"id": "it", "cluster": "it"}, "127.0.0.1:1", probes)["static_resources"]
         listener = static["listeners"][-1]
         listener["address"]["socket_address"] = {"address": "127.0.0.1", "port_value": port}
-        document = json.dumps({"static_resources": {"listeners": [listener], "clusters": static["clusters"][-1:]}})
+        document = json.dumps({"static_resources": {"listeners": [listener], "clusters": static["clusters"][-2:]}})
         flags = ("--disable-hot-restart", "-l", "warning", "--config-yaml")
         envoy = await asyncio.create_subprocess_exec(ENVOY, *flags, document.replace("$(INSTANCE_IP)", "127.0.0.1"))
         try:
             assert await status_of(port, f"GET {PATH}") == 200
+            assert await status_of(port, f"GET {HOOK}") == 200
             assert await status_of(port, f"DELETE {PATH}") == 404
             assert await status_of(port, f"GET {PATH}?order=7") == 404
             assert await status_of(port, f"GET {PATH}", "Content-Length: 3\r\n\r\na=1") == 400
@@ -55,4 +58,4 @@ async def test_only_the_probes_own_request_reaches_the_application_and_a_redirec
         finally:
             envoy.kill()
             await envoy.wait()
-    assert seen == [("GET", "/ready", "deep=1")]
+    assert seen == [("GET", "/ready", "deep=1"), ("GET", "/drain", "")]

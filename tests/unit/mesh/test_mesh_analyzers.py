@@ -162,6 +162,12 @@ def test_sound_configuration_gets_no_message():
     )
 
 
+def test_a_tcp_entry_needs_addresses_unless_the_dns_proxy_gives_it_one():
+    resolved = entry("TCP", "it", "resolution: DNS")
+    assert found(resolved) == ["IST0134 it"]
+    assert not found(resolved, settings("defaultConfig: {proxyMetadata: {ISTIO_META_DNS_CAPTURE: 'true'}}"))
+
+
 def test_an_annotation_suppresses_messages():
     meta = {"galley.istio.io/analyze-suppress": "IST0102,IST0118"}
     assert not found(obj("Service", "ports: [{port: 80}]", annotations=meta))

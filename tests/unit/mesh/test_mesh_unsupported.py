@@ -109,6 +109,7 @@ def with_invalid(document):
         ("outboundTrafficPolicy: {mode: REGISTRY_ONLY}, egress: [{hosts: ['./*']}, {hosts: [bad]}]", ["web"]),
         ("outboundTrafficPolicy: {mode: REGISTRY_ONLY}, egress: [{hosts: [bad]}]", []),
         ("outboundTrafficPolicy: {mode: registry}", ["web"]),
+        ("outboundTrafficPolicy: {mode: ALLOW_ANY}, workloadSelector: {labels: []}", []),
         ("outboundTrafficPolcy: {mode: REGISTRY_ONLY}", []),
     ],
 )

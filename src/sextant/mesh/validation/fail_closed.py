@@ -76,6 +76,9 @@ def _valid_fields(spec: JSONMapping, keys: Iterable[str], is_valid: IsValid) -> 
 def _sidecar(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
     """Return a fail-closed Sidecar: invalid egress listeners import nothing, an invalid policy is REGISTRY_ONLY."""
     kept = _valid_fields(spec, ("workloadSelector", "ingress", "outboundTrafficPolicy"), is_valid)
+    if "workloadSelector" in spec and "workloadSelector" not in kept:
+        # it now reaches the whole namespace, so it must grant nothing
+        return {"outboundTrafficPolicy": {"mode": "REGISTRY_ONLY"}, "egress": [{"hosts": ["~/*"]}]}
     closed: JSONObject = {}
     # an unknown field may be a misspelling of the policy
     if "outboundTrafficPolicy" in spec or not spec.keys() <= _SIDECAR_FIELDS:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from sextant.mesh.inject.dns import DNS_CAPTURE
+from sextant.mesh.model.auto_addresses import auto_address
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.endpoints import endpoints_of
 from sextant.mesh.model.hosts import covers
@@ -33,13 +35,19 @@ def service_entry(world: World, config: Config) -> Iterator[Finding]:
         for other in world.all("Service", f"host:{own.hostname}"):
             if declared_by(world, other)[0].is_visible(config.namespace):
                 yield Finding("IneffectivePolicy", f"{other.origin} has the host {own.hostname} and goes first.")
-        if not own.addresses and any(port.protocol in (Protocol.TCP, Protocol.AUTO) for port in own.ports):
+        is_addressed = own.addresses or (_captures_dns(world) and auto_address(world, own))
+        if not is_addressed and any(port.protocol in (Protocol.TCP, Protocol.AUTO) for port in own.ports):
             yield Finding(
                 "ServiceEntryAddressesRequired", "Without addresses this takes every TCP connection to its ports."
             )
         for entry in world.all("ServiceEntry", f"host:{own.hostname}"):
             for rival in (one for one in declared_by(world, entry) if one.hostname == own.hostname):
                 yield from _protocol_conflicts(own, rival)
+
+
+def _captures_dns(world: World) -> bool:
+    variables = world.settings.default_config.get("proxyMetadata")
+    return isinstance(variables, dict) and str(variables.get(DNS_CAPTURE)).lower() == "true"
 
 
 def _protocol_conflicts(own: Service, rival: Service) -> Iterator[Finding]:
