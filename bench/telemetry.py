@@ -163,7 +163,7 @@ async def load(pipeline: Pipeline, pid: int, port: int, sink: Sink) -> Run:
                 reply = await client.request("POST", f"/v1/{pipeline.signal}", headers=kind, body=body)
                 assert reply.status == 200
 
-    deadline = CLOCK.monotonic() + 60
+    deadline = CLOCK.monotonic() + PATIENCE
     while True:
         with contextlib.suppress(GrpcError, TransportError):
             await send([0])

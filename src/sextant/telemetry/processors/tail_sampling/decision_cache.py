@@ -15,6 +15,12 @@ from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragme
 class PendingTrace:
     """A buffered trace, with the tick of the once-per-second timer at which its sampling decision is due."""
 
+    due: int
+    arrived_at: float
+    fragments: list[Fragment]
+    span_count: int
+    size: int
+
     def __init__(
         self, due: int, arrived_at: float, fragments: list[Fragment] | None = None, span_count: int = 0, size: int = 0
     ) -> None:
@@ -84,6 +90,10 @@ class PendingTraces:
 @mypyc_attr(acyclic=True)
 class CachedDecision:
     """A sampling decision, kept for late spans."""
+
+    is_sampled: bool
+    at: float
+    is_cached: bool
 
     def __init__(self, is_sampled: bool, at: float, is_cached: bool = False) -> None:
         self.is_sampled = is_sampled

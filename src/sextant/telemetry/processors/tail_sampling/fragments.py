@@ -21,6 +21,9 @@ _TRACE_ID: Final = 0x0A
 class Fragment:
     """The encoded spans of one trace from one resource, grouped by scope. Each span has its tag and length."""
 
+    head: bytes
+    scopes: list[tuple[bytes, list[bytes]]]
+
     def __init__(self, head: bytes, scopes: list[tuple[bytes, list[bytes]]] | None = None) -> None:
         self.head = head
         self.scopes = [] if scopes is None else scopes
@@ -51,6 +54,11 @@ def _size(scope: bytes, spans: list[bytes]) -> i64:
 @mypyc_attr(acyclic=True)
 class Arrival:
     """The spans of one trace that arrived in one payload."""
+
+    fragments: list[Fragment]
+    span_count: int
+    size: int
+    has_root: bool
 
     def __init__(
         self, fragments: list[Fragment] | None = None, span_count: int = 0, size: int = 0, has_root: bool = False

@@ -34,6 +34,10 @@ class Trace:
     ``size`` is in bytes. While ``is_encoded``, what most policies ask for is read without decoding the message.
     """
 
+    id: bytes
+    span_count: int
+    size: int
+
     def __init__(
         self,
         id: bytes,  # noqa: A002
