@@ -42,7 +42,7 @@ ROUND_SECONDS = 0.6
 FRAMES, FRAME_RATE, CORES = 96, 300, 2
 CAMERA, CROPS = (320, 240), 24
 CAMERA_MODELS = ((224, "INT8"), (96, "INT8"), (64, "FP32"), (64, "INT8"))
-STAGED_MODELS = ((96, "INT8"), (64, "INT8"), (48, "INT8"))
+STAGED_MODELS = ((96, "INT8"), (64, "INT8"))
 STAGE = Path(__file__).parents[1] / "examples" / "camera-stage"
 
 Inputs = dict[str, Tensor]
