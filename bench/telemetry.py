@@ -47,7 +47,11 @@ _LEAVES = {Signal.TRACES: ("span", "span"), Signal.LOGS: ("log", "log"), Signal.
 
 def config_of(pipeline: Pipeline, ports: dict[str, int]) -> str:
     protocols = {name: {"endpoint": f"127.0.0.1:{ports[name]}"} for name in ("grpc", "http")}
-    exporter = {"endpoint": f"127.0.0.1:{ports['sink']}", "compression": pipeline.compression}
+    exporter = {
+        "endpoint": f"127.0.0.1:{ports['sink']}",
+        "compression": pipeline.compression,
+        "timeout": f"{PATIENCE}s",
+    }
     main = {"receivers": ["otlp"], "processors": [*pipeline.processors, "batch"], "exporters": ["otlp"]}
     pipelines, connectors = {pipeline.signal.value: main}, {}
     if pipeline.span_metrics is not None:
@@ -158,7 +162,7 @@ async def load(pipeline: Pipeline, pid: int, port: int, sink: Sink) -> Run:
         for number in numbers:
             body = bodies[number % BODIES].replace(UNNUMBERED, b"%08x" % number)
             if pipeline.transport == "grpc":
-                await channel.unary(METHODS[pipeline.signal], body, timeout_seconds=60)
+                await channel.unary(METHODS[pipeline.signal], body, timeout_seconds=PATIENCE)
             else:
                 reply = await client.request("POST", f"/v1/{pipeline.signal}", headers=kind, body=body)
                 assert reply.status == 200
