@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from sextant.foundation.config import ConfigError
 from sextant.foundation.programs import run_program
 from sextant.images.building.python import pip_command
-from sextant.images.dependencies.errors import ProxyError
-from sextant.images.dependencies.python import parse_page
-from sextant.images.dependencies.rules import Rules
-from sextant.images.dependencies.sumdb import _tile_number
 from sextant.images.registry.audit import verify_log
+from sextant.images.registry.dependencies.errors import ProxyError
+from sextant.images.registry.dependencies.python import parse_page
+from sextant.images.registry.dependencies.rules import Rules
+from sextant.images.registry.dependencies.sumdb import _tile_number
 from sextant.wire.http.client import HttpClient
 from tests.support.package_indexes import DATABASE, PackageIndex, zipped
 from tests.support.peers import peer

@@ -13,8 +13,8 @@ from sextant.dev.delivery.tools import ToolImages
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
 from sextant.images.building.steps import Progress
-from sextant.images.dependencies import rules
-from sextant.images.dependencies.proxy import PREFIXES
+from sextant.images.registry.dependencies import rules
+from sextant.images.registry.dependencies.proxy import PREFIXES
 from sextant.images.remote.access import Access, user_credentials
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError

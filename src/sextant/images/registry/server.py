@@ -14,15 +14,15 @@ from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Deps, Factory
-from sextant.images.dependencies.cache import DependencyCache
-from sextant.images.dependencies.golang import GoProxy
-from sextant.images.dependencies.proxy import DependencyProxy, Ecosystem
-from sextant.images.dependencies.python import PythonProxy
-from sextant.images.dependencies.rules import GO, PYPI, Rules
-from sextant.images.dependencies.sumdb import ChecksumDatabase
-from sextant.images.dependencies.upstream import Upstream
 from sextant.images.registry.api import DistributionAPI
 from sextant.images.registry.audit import FILE_NAME, AuditLog
+from sextant.images.registry.dependencies.cache import DependencyCache
+from sextant.images.registry.dependencies.golang import GoProxy
+from sextant.images.registry.dependencies.proxy import DependencyProxy, Ecosystem
+from sextant.images.registry.dependencies.python import PythonProxy
+from sextant.images.registry.dependencies.rules import GO, PYPI, Rules
+from sextant.images.registry.dependencies.sumdb import ChecksumDatabase
+from sextant.images.registry.dependencies.upstream import Upstream
 from sextant.images.registry.errors import ProtocolError
 from sextant.images.registry.node import NodeImages
 from sextant.images.registry.storage import Storage

@@ -193,7 +193,7 @@ class Evaluator:
         moments = self._moments(expr.shift)
         first, last = int(moments[0]) - lookback + 1, int(moments[-1]) + lookback
         return evaluate_in_tiles(
-            self._reader.batches(self._reader.select(expr.matchers, first, last), 0, keeps_stale=False, span=expr.span),
+            self._reader.batches(expr.matchers, first, last, 0, keeps_stale=False, span=expr.span),
             Windows(moments, lookback, lookback),
             lambda samples, steps: smoothed_samples(samples, moments[steps], lookback, expr.span, self._notes),
             self._reader.guard,
@@ -213,7 +213,7 @@ class Evaluator:
         if matrix and (frame := gapless.last_values(matrix, moments, lookback)):
             return frame
         return evaluate_in_tiles(
-            self._reader.batches(selected, 0, keeps_stale=True, span=span),
+            self._reader.batches_of(selected, 0, keeps_stale=True, span=span),
             Windows(moments, lookback),
             lambda samples, steps: latest(samples, moments[steps], lookback),
             self._reader.guard,
@@ -222,7 +222,7 @@ class Evaluator:
     def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift, span: Span | None = None) -> Lookup:
         moments, lookback = self._moments(shift), self._options.lookback
         selected = self._reader.select(matchers, int(moments.min()) - lookback + 1, int(moments.max()))
-        batches = self._reader.batches(selected, len(moments), keeps_stale=True, span=span)
+        batches = self._reader.batches_of(selected, len(moments), keeps_stale=True, span=span)
         return joined_lookups([last_samples(samples, moments, lookback) for samples in batches])
 
     def _unary(self, expr: Unary) -> DenseValue:
@@ -481,7 +481,7 @@ class Evaluator:
         first, last, steps = int(moments[0]) - before + 1, int(moments[-1]) + after, len(moments) if is_dense else 0
         if selected is None:
             selected = self._reader.select(expr.selector.matchers, first, last)
-        return self._reader.batches(selected, steps, keeps_stale=False, span=expr.selector.span), windows
+        return self._reader.batches_of(selected, steps, keeps_stale=False, span=expr.selector.span), windows
 
     def subquery(self, expr: Subquery) -> tuple[Vector, Grid]:
         """Evaluate a subquery at timestamps that are multiples of its step. Return the result and those timestamps."""

@@ -131,7 +131,13 @@ class Reader:
             return matrix
         return groups
 
-    def batches(self, groups: Selected, steps: int, *, keeps_stale: bool, span: Span | None) -> Iterator[Samples]:
+    def batches(
+        self, matchers: tuple[Matcher, ...], first: int, last: int, steps: int, *, keeps_stale: bool, span: Span | None
+    ) -> Iterator[Samples]:
+        """Select series and yield their samples in batches: ``select``, then ``batches_of``."""
+        yield from self.batches_of(self.select(matchers, first, last), steps, keeps_stale=keeps_stale, span=span)
+
+    def batches_of(self, groups: Selected, steps: int, *, keeps_stale: bool, span: Span | None) -> Iterator[Samples]:
         """Yield the samples of selected series in batches.
 
         The number of series times ``steps`` is checked against the query's sample limit; a caller that does not

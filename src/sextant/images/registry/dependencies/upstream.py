@@ -6,7 +6,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.config import ConfigError
-from sextant.images.dependencies.errors import MissingError, ProxyError
+from sextant.images.registry.dependencies.errors import MissingError, ProxyError
 from sextant.images.remote.hosts import RegistryHost
 from sextant.images.remote.http import RegistryHttp, RegistryReply
 from sextant.wire.egress import EgressPolicy, entry_for

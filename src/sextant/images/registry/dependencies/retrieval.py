@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.images.dependencies.errors import DeniedError
-from sextant.images.dependencies.rules import Rules
 from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.dependencies.errors import DeniedError
+from sextant.images.registry.dependencies.rules import Rules
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.config import ConfigError
-from sextant.images.dependencies.cache import DependencyCache
-from sextant.images.dependencies.errors import ChecksumError, MissingError
-from sextant.images.dependencies.upstream import Upstream
+from sextant.images.registry.dependencies.cache import DependencyCache
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError
+from sextant.images.registry.dependencies.upstream import Upstream
 
 _KNOWN_KEYS = {"sum.golang.org": "sum.golang.org+033de0ae+Ac4zctda0e5eza+HJyk9SxEdh+s3Ux18htTTAD8OuAn8"}
 _KEY = re.compile(r"([^\s+]+)\+([0-9a-f]{8})\+(A[Q-Za-f][A-Za-z0-9+/]{42})")  # the algorithm 1, and 32 bytes

@@ -10,10 +10,10 @@ from urllib.parse import quote, quote_plus, unquote, urldefrag, urljoin
 import msgspec
 from packaging.utils import canonicalize_name, parse_sdist_filename, parse_wheel_filename
 
-from sextant.images.dependencies.cache import DependencyCache, write_pieces
-from sextant.images.dependencies.errors import ChecksumError, MissingError, ProxyError
-from sextant.images.dependencies.retrieval import Retrieval, Served
-from sextant.images.dependencies.upstream import Upstream
+from sextant.images.registry.dependencies.cache import DependencyCache, write_pieces
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
+from sextant.images.registry.dependencies.retrieval import Retrieval, Served
+from sextant.images.registry.dependencies.upstream import Upstream
 
 _REQUEST = re.compile(r"(?P<project>[A-Za-z0-9][A-Za-z0-9._-]*+)(?:/(?P<file>[^/]*))?")
 _ACCEPT = "application/vnd.pypi.simple.v1+json, text/html;q=0.1"

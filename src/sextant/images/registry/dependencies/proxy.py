@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import unquote
 
-from sextant.images.dependencies.errors import ChecksumError, MissingError, ProxyError
-from sextant.images.dependencies.retrieval import Retrieval, Served
-from sextant.images.dependencies.rules import GO, PYPI, Rules
 from sextant.images.registry.api import file_pieces
 from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
+from sextant.images.registry.dependencies.retrieval import Retrieval, Served
+from sextant.images.registry.dependencies.rules import GO, PYPI, Rules
 from sextant.wire.http.messages import Request, Response
 
 PREFIXES = {GO: "/go/", PYPI: "/pypi/simple/"}

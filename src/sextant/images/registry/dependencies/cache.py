@@ -11,7 +11,7 @@ from pathlib import Path
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
-from sextant.images.dependencies.errors import MissingError, ProxyError
+from sextant.images.registry.dependencies.errors import MissingError, ProxyError
 
 FRESH_SECONDS = 300.0
 _PATIENCE_SECONDS = 5.0

@@ -9,12 +9,12 @@ import zlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from sextant.images.dependencies.cache import DependencyCache, write_pieces
-from sextant.images.dependencies.errors import ChecksumError, MissingError
-from sextant.images.dependencies.retrieval import Retrieval, Served
-from sextant.images.dependencies.rules import matches_prefix
-from sextant.images.dependencies.sumdb import ChecksumDatabase
-from sextant.images.dependencies.upstream import Upstream
+from sextant.images.registry.dependencies.cache import DependencyCache, write_pieces
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError
+from sextant.images.registry.dependencies.retrieval import Retrieval, Served
+from sextant.images.registry.dependencies.rules import matches_prefix
+from sextant.images.registry.dependencies.sumdb import ChecksumDatabase
+from sextant.images.registry.dependencies.upstream import Upstream
 
 MAX_MODULE_BYTES = 500 << 20
 """Go's own limit for a module, packed or not."""
