@@ -5,6 +5,7 @@ import pytest
 from sextant.mesh.debug.explain import RequestToExplain, explain
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import walk
+from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.locality import Locality
 from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload, pod_workload
@@ -74,6 +75,39 @@ def test_a_policy_guards_a_gateways_pods_though_the_gateway_is_gone():
 def test_a_dry_run_enforces_nothing(action):
     policy = obj("AuthorizationPolicy", f"action: {action}, rules: [{{}}]", annotations={"istio.io/dry-run": "True"})
     assert not any("rules" in one for one in values(served(LISTENER, policy), "typed_config"))
+
+
+@pytest.mark.parametrize("is_enabled", [False, True])
+@pytest.mark.parametrize("dry_run", ["false", "true"])
+def test_several_custom_providers_deny_what_they_match_unless_enabled(is_enabled, dry_run):
+    providers = ", ".join(f"{{name: {name}, envoyExtAuthzGrpc: {{service: {HOST}, port: 80}}}}" for name in "ab")
+    custom = "action: CUSTOM, provider: {name: %s}, rules: [{to: [{operation: {ports: ['8080']}}]}]"
+    documents = (
+        settings(f"extensionProviders: [{providers}], enableMultipleCustomAuthzProviders: {is_enabled}"),
+        obj("AuthorizationPolicy", custom % "a", "a"),
+        obj("AuthorizationPolicy", custom % "b", "b", annotations={"istio.io/dry-run": dry_run}),
+    )
+    listeners = served(LISTENER, *documents)
+    asked = {name for name in values(listeners, "name") if name.endswith("ext_authz")}
+    assert len(asked) == (2 if is_enabled else 0)  # the HTTP filter and the network filter
+    assert any("rules" in config for config in values(listeners, "typed_config")) != is_enabled
+    warned = [config.name for config, found in analyze(world_of(WEB, *documents)) if "(a, b)" in found.message]
+    assert warned == ([] if is_enabled else ["a", "b"])
+
+
+def test_a_gateway_class_adds_no_grants_to_those_of_the_gateway():
+    def allowing(kind, name):
+        target = f"{{group: gateway.networking.k8s.io, kind: {kind}, name: {name}}}"
+        return obj("AuthorizationPolicy", f"targetRefs: [{target}], rules: [{{}}]", kind.lower())
+
+    def grants(*documents):
+        gateway = obj(KUBERNETES_GATEWAY, "gatewayClassName: istio, listeners: [{name: a, port: 81, protocol: HTTP}]")
+        listeners = served(LISTENER, SERVER, gateway, *documents, proxy=GATEWAY)
+        return {name for policies in values(listeners, "policies") for name in policies}
+
+    of_class = allowing("GatewayClass", "istio")
+    assert grants(of_class) == {"ns[default]-policy[gatewayclass]-rule[0]"}
+    assert grants(of_class, allowing("Gateway", "it")) == {"ns[default]-policy[gateway]-rule[0]"}
 
 
 def test_a_condition_on_what_a_filter_has_noted():

@@ -122,6 +122,48 @@ def test_an_invalid_sidecar_opens_no_egress(spec, reachable):
     assert [host for host, explanation in told.items() if not explanation.status] == reachable
 
 
+SERVICE_TARGET = "{group: '', kind: Service, name: web}"
+GATEWAY_TARGET = "{group: gateway.networking.k8s.io, kind: Gateway, name: door}"
+
+
+@pytest.mark.parametrize(
+    ("kind", "rest"),
+    [
+        ("AuthorizationPolicy", "action: DENY, rules: [{to: [{operation: {paths: [/admin]}}]}]"),
+        ("AuthorizationPolicy", "rules: [{to: [{operation: {paths: [/open]}}]}]"),
+        ("RequestAuthentication", "jwtRules: [{issuer: a.test, jwksUri: 'https://a.test/keys'}]"),
+        ("WasmPlugin", "url: 'oci://a.test/b'"),
+        ("Telemetry", "accessLogging: [{providers: [{name: envoy}]}]"),
+    ],
+)
+def test_a_stored_policy_for_a_waypoint_reaches_only_its_other_targets(kind, rest):
+    for targets in (f"targetRef: {SERVICE_TARGET}", f"targetRefs: [{SERVICE_TARGET}]"):
+        assert not with_invalid(obj(kind, f"{targets}, {rest}")).all(kind)
+    [kept] = with_invalid(obj(kind, f"targetRefs: [{SERVICE_TARGET}, {GATEWAY_TARGET}], {rest}")).all(kind)
+    assert kept.spec == obj(kind, f"targetRefs: [{GATEWAY_TARGET}], {rest}")["spec"]
+
+
+def test_a_policy_with_another_fault_fails_closed_at_its_other_targets():
+    spec = f"targetRefs: [{SERVICE_TARGET}, {GATEWAY_TARGET}], action: DENY, rules: [{{when: [{{key: a}}]}}]"
+    [kept] = with_invalid(obj("AuthorizationPolicy", spec)).all("AuthorizationPolicy")
+    assert ([target["name"] for target in kept.targets], kept.spec["rules"]) == (["door"], [{}])
+
+
+@pytest.mark.parametrize("targets", ["a", "[a]", "[{kind: [Service]}]", "{kind: Service}"])
+def test_a_policy_with_malformed_targets_fails_closed_in_its_namespace(targets):
+    [kept] = with_invalid(obj("AuthorizationPolicy", f"targetRefs: {targets}")).all("AuthorizationPolicy")
+    assert kept.spec == {"rules": []}
+
+
+def test_a_stored_object_keeps_what_istio_applies_to_sidecars():
+    removal = "{applyTo: CLUSTER, match: {context: %s}, patch: {operation: REMOVE}}"
+    patches = obj("EnvoyFilter", f"configPatches: [{removal % 'WAYPOINT'}, {removal % 'SIDECAR_OUTBOUND'}]")
+    assert TO_WEB not in snapshot_for(with_invalid(patches), Workload(), ())[CLUSTER].resources
+    rules = f"http: [{{directResponse: {{status: 403}}}}], tcp: [{{match: [{{sourceSubnet: a, port: 1}}], {ROUTE}}}]"
+    world = with_invalid(obj("VirtualService", f"hosts: [web], {rules}"))
+    assert explain(world, lambda proxy: snapshot_for(world, proxy, ()), RequestToExplain("web")).status == 403
+
+
 def test_an_invalid_rule_that_asks_for_tls_lets_no_plain_text_out():
     world = with_invalid(obj("DestinationRule", "host: web, trafficPolicy: {tls: {mode: MUTUAL}}"))
     cluster = document_of(snapshot_for(world, Workload(), ())[CLUSTER].resources[TO_WEB])

@@ -26,7 +26,7 @@ from sextant.mesh.generate.schema.security import (
 from sextant.mesh.generate.telemetry import grpc_service, provider_cluster
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import covers
-from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.policies import applying_to, targets_gateway
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import PROXYLESS, Workload
 
@@ -72,7 +72,11 @@ def rbac_filters(world: World, workload: Workload, *, is_http: bool) -> list[Ext
 
 
 def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterator[Extension]:
-    """Yield the ``ext_authz`` filters of CUSTOM policies. Without a usable provider, matching requests are denied."""
+    """Yield the ``ext_authz`` filters of CUSTOM policies.
+
+    Without a usable provider, or with conflicting ones, matching requests are denied.
+    """
+    has_conflict = bool(conflicting_providers(world, workload))
     by_provider: dict[str, dict[str, Policy]] = {}
     for config in _with_action(world, workload, "CUSTOM"):
         if not _is_dry_run(config):
@@ -81,7 +85,7 @@ def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterat
     for name, found in sorted(by_provider.items()):
         rules, prefix = RBACRules(action="DENY", policies=found), f"istio_ext_authz_{name}_"
         authorizer = _authorizer(world.settings.provider(name), is_http=is_http)
-        if authorizer is None or workload.type == PROXYLESS:  # gRPC has no filter that asks
+        if has_conflict or authorizer is None or workload.type == PROXYLESS:  # gRPC has no filter that asks
             yield _rbac({"rules": rules}, is_http=is_http)
             continue
         yield _rbac({"shadow_rules": rules, "shadow_rules_stat_prefix": prefix}, is_http=is_http)
@@ -95,16 +99,29 @@ def custom_filters(world: World, workload: Workload, *, is_http: bool) -> Iterat
         )
 
 
+def conflicting_providers(world: World, workload: Workload) -> list[str]:
+    """Return a workload's CUSTOM providers if it has more than the mesh allows. As in Istio, dry runs count."""
+    names = sorted({config.spec["provider"]["name"] for config in _with_action(world, workload, "CUSTOM")})
+    return names if len(names) > 1 and not world.settings.enable_multiple_custom_authz_providers else []
+
+
 def _is_dry_run(config: Config) -> bool:
     return config.annotations.get("istio.io/dry-run") in ("1", "t", "T", "true", "True", "TRUE")
 
 
 def _with_action(world: World, workload: Workload, action: str) -> list[Config]:
-    return [
+    """Return a workload's policies with an action.
+
+    Istio attaches a GatewayClass's policies only to waypoints. So that they add no grants to those that Istio would
+    enforce, its ALLOW policies count only for a gateway without another.
+    """
+    found = [
         policy
         for policy in applying_to(world, "AuthorizationPolicy", workload)
         if policy.spec.get("action", "ALLOW") == action
     ]
+    own = [policy for policy in found if not policy.targets or targets_gateway(policy, workload)]
+    return own if action == "ALLOW" and not all(map(_is_dry_run, own)) else found
 
 
 def _rbac(fields: HttpRBAC, *, is_http: bool) -> Extension:

@@ -23,14 +23,20 @@ def applying_to(world: World, kind: str, workload: Workload) -> Sequence[Config]
 def _applies(world: World, config: Config, workload: Workload) -> bool:
     if not config.targets:
         return config.selects(workload.labels)
-    name, targets = (
-        workload.labels.get(GATEWAY_NAME, ""),
-        {(target["kind"], target["name"]) for target in config.targets},
-    )
-    if ("Gateway", name) in targets and config.namespace == workload.namespace:
+    if targets_gateway(config, workload):
         return True
-    gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, name)
-    return gateway is not None and ("GatewayClass", gateway.spec["gatewayClassName"]) in targets
+    gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, workload.labels.get(GATEWAY_NAME, ""))
+    return gateway is not None and _has_target(config, "GatewayClass", gateway.spec["gatewayClassName"])
+
+
+def targets_gateway(config: Config, workload: Workload) -> bool:
+    """Whether a policy names the workload's own Gateway, as opposed to its class."""
+    name = workload.labels.get(GATEWAY_NAME, "")
+    return config.namespace == workload.namespace and _has_target(config, "Gateway", name)
+
+
+def _has_target(config: Config, kind: str, name: str) -> bool:
+    return any((target["kind"], target["name"]) == (kind, name) for target in config.targets)
 
 
 @derived

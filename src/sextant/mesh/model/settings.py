@@ -93,6 +93,8 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     default_providers: dict[str, list[str]] = {}
     extension_providers: tuple[dict[str, Any], ...] = ()
     enable_prometheus_merge: bool = True
+    enable_multiple_custom_authz_providers: bool = False
+    """In Istio, this is istiod's variable ``PILOT_ENABLE_MULTIPLE_CUSTOM_AUTHZ_PROVIDERS``."""
 
     @property
     def trust_domains(self) -> tuple[str, ...]:

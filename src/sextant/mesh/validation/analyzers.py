@@ -5,6 +5,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from sextant.mesh.gatewayapi.status import status_of
+from sextant.mesh.generate.authz import conflicting_providers
 from sextant.mesh.generate.stats import peer_label
 from sextant.mesh.model.config import Config, walk
 from sextant.mesh.model.graph import derived
@@ -13,7 +14,7 @@ from sextant.mesh.model.policies import mtls_mode
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.settings import PROVIDER_TYPES
 from sextant.mesh.model.wasm_modules import FETCHER, module_of
-from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.validation import (
     gateway_analyzers,
     patch_analyzers,
@@ -119,6 +120,25 @@ def _providers(world: World, config: Config) -> Iterator[Finding]:
             PROVIDER_TYPES
         ):
             yield missing("extension provider of a supported type", value.get("name", ""))
+            if "lightstep" in world.settings.provider(value.get("name", "")):
+                yield Finding("Deprecated", f"The Lightstep provider {value['name']} is deprecated; use OpenTelemetry.")
+
+
+def _several_providers(world: World, config: Config) -> Iterator[Finding]:
+    if config.spec.get("action") != "CUSTOM":
+        return
+    named = [{GATEWAY_NAME: target["name"]} for target in config.targets if target["kind"] == "Gateway"]
+    workloads = [] if config.targets else [replicas.workload for replicas in selected(world, config)]
+    workloads += (
+        Workload(namespace=config.namespace, label_items=frozenset(labels.items()))
+        for labels in (named if config.targets else [config.selector])
+    )
+    for names in sorted({", ".join(conflicting_providers(world, workload)) for workload in workloads} - {""}):
+        yield Finding(
+            "IneffectivePolicy",
+            f"A workload has several CUSTOM providers ({names}), so the requests that they match are denied. Use one, "
+            "or set enableMultipleCustomAuthzProviders in the mesh configuration.",
+        )
 
 
 _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]]]]] = {
@@ -132,7 +152,7 @@ _ANALYZERS: Final[dict[str, Sequence[Callable[[World, Config], Iterator[Finding]
     "Gateway": (selection, gateway_analyzers.ports, gateway_analyzers.credentials, gateway_analyzers.conflicts),
     "ServiceEntry": (service_analyzers.service_entry,),
     "EnvoyFilter": (selection, targets, patch_analyzers.unused_patches, patch_analyzers.operations),
-    "AuthorizationPolicy": (selection, _providers, targets, _source_namespaces),
+    "AuthorizationPolicy": (selection, _providers, _several_providers, targets, _source_namespaces),
     "RequestAuthentication": (selection, targets),
     "Telemetry": (_peer_attributes, selection, shadowing, _providers, targets),
     "WasmPlugin": (selection, targets, _wasm_module),

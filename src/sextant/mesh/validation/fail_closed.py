@@ -6,6 +6,7 @@ from typing import Any, Final
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.model.config import walk
+from sextant.mesh.validation.unsupported import without_ignored
 
 _SCOPE: Final = ("selector", "targetRef", "targetRefs")
 _KEY_SOURCES: Final = ("jwks", "jwksUri", "jwks_uri")
@@ -21,8 +22,15 @@ def stand_in(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | No
     """Return the fail-closed spec that replaces an invalid security policy's ``spec``, or None if none is needed.
 
     ``is_valid`` tests whether a candidate spec is valid. The result applies to the selected workloads, or to the whole
-    namespace if the selector is invalid.
+    namespace if the selector is invalid. An object that is refused only for parts which Istio ignores stays in force
+    without them.
     """
+    if (heeded := without_ignored(kind, spec)) is None:
+        return None
+    return heeded if heeded != spec and is_valid(heeded) else _closed(kind, heeded, is_valid)
+
+
+def _closed(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
     if kind == "Sidecar":
         return _sidecar(spec, is_valid)
     if kind == "DestinationRule":

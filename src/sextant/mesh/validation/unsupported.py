@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.settings import CIPHER_SUITE
 from sextant.mesh.model.workloads import INSTANCE_METADATA
@@ -41,6 +42,7 @@ WITHOUT_EFFECT: Final = {
 _CLIENT_CHECKS: Final = frozenset({"subjectAltNames", "verifyCertificateHash", "verifyCertificateSpki"})
 _TLS_OPTIONS: Final = ("gateway.istio.io/tls-terminate-mode", "gateway.istio.io/tls-cipher-suites")
 _WAYPOINT_TARGETS: Final = ("Service", "ServiceEntry")
+_TARGETING: Final = ("AuthorizationPolicy", "EnvoyFilter", "RequestAuthentication", "Telemetry", "WasmPlugin")
 
 
 def refusals(config: Config) -> Iterator[str]:
@@ -48,11 +50,41 @@ def refusals(config: Config) -> Iterator[str]:
     for path, name, value in fields_of(config):
         if name in REFUSED.get(config.kind, ()) or (config.kind, name, value) == ("EnvoyFilter", "context", "WAYPOINT"):
             yield f"{path}: not supported"
-        elif name.startswith("targetRef") and config.kind != "BackendTLSPolicy" and value["kind"] in _WAYPOINT_TARGETS:
+        elif name.startswith("targetRef") and config.kind in _TARGETING and value["kind"] in _WAYPOINT_TARGETS:
             yield f"{path}: a {value['kind']} as target needs a waypoint, which is not supported; use a selector"
         elif (config.kind, name) == ("EnvoyFilter", "metadata"):
             keys = sorted(value.keys() & INSTANCE_METADATA)
             yield from (f"{path}[{key}]: not supported, as replicas share their configuration" for key in keys)
+
+
+def without_ignored(kind: str, spec: JSONMapping) -> JSONObject | None:
+    """Return a spec without the refused parts that Istio accepts and its sidecars and gateways ignore.
+
+    Returns None if it targets only waypoints, and so applies to no proxy. ``spec`` may be malformed.
+    """
+    kept = dict(spec)
+    if kind == "VirtualService":
+        for section in spec.keys() & {"tcp", "tls"}:
+            kept[section] = _without_field(spec[section], "sourceSubnet")
+    if kind == "EnvoyFilter" and isinstance(patches := spec.get("configPatches"), list):
+        kept["configPatches"] = [patch for patch in patches if _field(_field(patch, "match"), "context") != "WAYPOINT"]
+    targets = spec.get("targetRefs") or [spec.get("targetRef")]
+    if kind not in _TARGETING or not isinstance(targets, list):
+        return kept
+    others = [target for target in targets if _field(target, "kind") not in _WAYPOINT_TARGETS]
+    if others == targets:
+        return kept
+    return kept | {"targetRefs": others} if others else None
+
+
+def _field(value: object, name: str) -> object:
+    return value.get(name) if isinstance(value, dict) else None
+
+
+def _without_field(value: object, name: str) -> object:
+    if isinstance(value, dict):
+        return {key: _without_field(inner, name) for key, inner in value.items() if key != name}
+    return [_without_field(inner, name) for inner in value] if isinstance(value, list) else value
 
 
 def warnings(config: Config) -> list[str]:
