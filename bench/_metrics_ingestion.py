@@ -106,7 +106,7 @@ async def _scrape(command: Sequence[str], pages: Sequence[bytes], targets: int, 
 
     with scratch() as root:
         async with listening(answer) as address:
-            config = {"scrape_configs": [scrape_job(address, targets, "2s")]}
+            config = {"scrape_configs": [scrape_job(address, targets, "5s")]}  # a timeout would lose a page
             async with serving(command, root / "data", config) as server:
                 first, before = await reach(WARM_UP_SCRAPES + 1), server.cpu
                 samples = (await reach(len(pages)) - first) * pages[0].count(b"\n")
