@@ -9,10 +9,11 @@ from sextant.prometheus.scrape.metrics import labelled
 
 def write_lines(writers: Sequence[QueueManager]) -> list[str]:
     """Return the metrics of all remote-write queues in the text exposition format."""
-    lines: list[str] = []
+    newest = max((writer.latest for writer in writers), default=0) / 1000
+    lines = [*family("prometheus_remote_storage_highest_timestamp_in_seconds", "gauge", _NEWEST, newest)]
     for name, is_counter, text in _FAMILIES:
         values = [
-            labelled(_values(writer)[name], remote_name=writer.settings.name, url=str(writer.settings.url))
+            labelled(_values(writer)[name], remote_name=writer.endpoint.name, url=str(writer.settings.url))
             for writer in writers
         ]
         lines += family(f"prometheus_remote_storage_{name}", "counter" if is_counter else "gauge", text, *values)
@@ -20,6 +21,7 @@ def write_lines(writers: Sequence[QueueManager]) -> list[str]:
     return [*lines, *dict.fromkeys(durations)]  # the writers share the HELP and TYPE lines
 
 
+_NEWEST = "The newest time of samples offered to remote write."
 _FAMILIES = (
     ("samples_total", True, "Samples sent."),
     ("samples_failed_total", True, "Samples that will never arrive."),

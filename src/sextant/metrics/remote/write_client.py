@@ -1,6 +1,7 @@
 """The remote-write client of one endpoint, with retries and backoff."""
 
 import asyncio
+import hashlib
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from sextant.foundation.instruments import Histogram
 from sextant.metrics.config.limitations import signing_problem
 from sextant.metrics.config.sections import WRITE_2, RemoteWrite, SigV4
 from sextant.metrics.remote.write_batches import Part, request_body
+from sextant.prometheus.config.encode import dump
 from sextant.prometheus.httpclient.aws import AwsIdentity, AwsSession
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.httpclient.errors import RequestError, StatusError
@@ -22,6 +24,8 @@ _WRITTEN: Final = tuple(f"x-prometheus-remote-write-{kind}-written" for kind in 
 _DURATION_BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 60, 120, 300)
 LONGEST_WAIT: Final = 600.0
 """The longest ``Retry-After`` delay that is honoured, in seconds."""
+RETRY_LOG_SECONDS: Final = 60.0
+"""The shortest time between two warnings about retries to one endpoint."""
 
 
 @dataclass(slots=True)
@@ -68,10 +72,13 @@ class WriteClient:
             ("remote_name", "url"),
         )
         self.settings = settings
+        self.name = settings.name or hashlib.sha256(dump(settings).encode()).hexdigest()[:6]
+        """The ``remote_name`` label. A hash of the settings, without secrets, tells unnamed queues of one URL apart."""
         self.statistics = WriteStatistics()
         self.is_failing = False
         """Whether the last request failed with a recoverable error."""
         self._clock = clock
+        self._next_warning = clock.monotonic()
         self._client = WebClient(settings.http, clock, USER_AGENT)
         self._is_second = settings.protobuf_message == WRITE_2
         self._headers = [
@@ -145,7 +152,9 @@ class WriteClient:
             if isinstance(error, StatusError) and error.retry_after is not None:
                 wait = max(wait, min(error.retry_after, LONGEST_WAIT))
             statistics.retried += count
-            self._logger.warning("Failed to send batch, retrying", extra=details)
+            if (now := self._clock.monotonic()) >= self._next_warning:
+                self._next_warning = now + RETRY_LOG_SECONDS
+                self._logger.warning("Failed to send batch, retrying", extra=details)
             await self._clock.sleep(wait)
             return None
         statistics.sent += count
@@ -165,7 +174,7 @@ class WriteClient:
                 "POST", url.reveal(), headers=headers, body=body, timeout_seconds=self.settings.remote_timeout
             )
         finally:
-            self.durations.observe(self._clock.monotonic() - began, self.settings.name, str(url))
+            self.durations.observe(self._clock.monotonic() - began, self.name, str(url))
         reply.check(str(url), self._clock.now())
         if self._is_second and all(reply.headers.get(name) in ("", "0") for name in _WRITTEN):
             raise UnconfirmedError(f"{url} confirms no sample of remote write 2.0: it may know 1.0 only")

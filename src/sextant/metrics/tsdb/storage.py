@@ -23,6 +23,7 @@ from sextant.metrics.tsdb.disk.meta import BlockMeta
 from sextant.metrics.tsdb.head.exemplars import Exemplars
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
+from sextant.metrics.tsdb.prometheus.migration import ASIDE, THANOS_SHIPPER, has_prometheus_log, prometheus_blocks
 from sextant.metrics.tsdb.scrape_appender import ScrapeAppender
 from sextant.metrics.tsdb.snapshots import convert_snapshot
 from sextant.metrics.tsdb.stats import StorageStats
@@ -87,7 +88,9 @@ class Storage(Querier):
             try:
                 await asyncio.wait_for(self._replayed.wait(), START_SECONDS)
             except TimeoutError:
-                self._logger.info("not ready yet: %d of %d WAL segments and blocks are read", *self.replay_progress)
+                text = "not ready yet: %d of %d WAL segments and blocks are read%s"
+                failure = self._last_failure and f"; the last failure, which is retried: {self._last_failure}"
+                self._logger.info(text, *self.replay_progress, failure)
         host.report(Status.READY)
 
     async def stop(self) -> None:
@@ -118,11 +121,31 @@ class Storage(Querier):
             exemplars += found.exemplars
             metadata = found.metadata | metadata
         self._remember(exemplars, kept | metadata)
+        is_importing = self._announce_import()
         await self._do(self._take_over)
         while self._is_open and not self._has_taken_over:
             await host.clock.sleep(MAINTENANCE_SECONDS)
             await self._do(self._take_over)
+        if is_importing and self._has_taken_over:
+            self._logger.info("Prometheus' data is converted; %s may be deleted", self.directory / ASIDE)
         self._replayed.set()
+
+    def _announce_import(self) -> bool:
+        """Log what will happen to Prometheus' files in the directory, and return whether there are any."""
+        if not prometheus_blocks(self.directory) and not has_prometheus_log(self.directory):
+            return False
+        self._logger.info(
+            "converting Prometheus' data to a format that Prometheus cannot read; converted files move to %s, "
+            "where they may be deleted at any time to make room",
+            self.directory / ASIDE,
+        )
+        if (self.directory / THANOS_SHIPPER).exists():
+            self._logger.warning(
+                "%s shows that a Thanos sidecar uploads from this directory: it will find no more blocks; "
+                "use remote write, or upload snapshots with format=prometheus",
+                self.directory / THANOS_SHIPPER,
+            )
+        return True
 
     async def _take_over(self) -> None:
         """Import Prometheus' data from the directory, if there is any."""

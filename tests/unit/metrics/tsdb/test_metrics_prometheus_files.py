@@ -338,6 +338,17 @@ async def test_an_import_that_was_killed_is_repeated_without_duplicates(open_sto
         assert seconds_of(storage) == long_log
 
 
+async def test_an_import_is_logged_with_a_warning_about_a_thanos_sidecar(open_storage, tmp_path, caplog):
+    caplog.set_level(logging.INFO)
+    write_wal(tmp_path / "data/wal", series_record({1: layout("a")[0]}), samples_record([1], range(5)))
+    (tmp_path / "data/thanos.shipper.json").write_text('{"version": 1, "uploaded": []}')
+    for _ in range(2):  # the second start has nothing to import
+        async with open_storage():
+            pass
+    for words in ("converting Prometheus' data", "Thanos sidecar", "is converted"):
+        assert caplog.text.count(words) == 1
+
+
 async def test_the_storage_is_not_ready_until_the_import_is_complete(tmp_path, long_log, monkeypatch, caplog):
     monkeypatch.setattr(storage_module, "START_SECONDS", 0.01)
     monkeypatch.setattr(storage_module, "MAINTENANCE_SECONDS", 0.01)
@@ -348,7 +359,7 @@ async def test_the_storage_is_not_ready_until_the_import_is_complete(tmp_path, l
     async with StandaloneHost("metrics", SystemClock()) as host:
         starting = asyncio.create_task(storage.start(host))
         try:
-            await until(lambda: ASIDE in caplog.text and "not ready yet" in caplog.text)
+            await until(lambda: any("not ready yet" in text and ASIDE in text for text in caplog.messages))
             assert not starting.done()
             obstacle.unlink()
             await starting

@@ -96,6 +96,27 @@ async def test_the_mixins_metrics_exist_and_count_failures(serving):
     await asyncio.to_thread(subprocess.run, lint, input=page, text=True, check=True)
 
 
+async def test_unnamed_queues_of_a_failing_receiver_have_their_own_series_and_one_warning_each(serving, caplog):
+    async def refuse(_request):
+        return Response(503)
+
+    receiver = HttpServer(refuse, [TCPListener("127.0.0.1", 0)])
+    async with running({"receiver": receiver}):
+        queue = {"batch_send_deadline": "10ms", "min_backoff": "1ms", "max_backoff": "10ms"}
+        url = f"http://127.0.0.1:{receiver.addresses[0][1]}/write"
+        tenants = [{"url": url, "headers": {"X-Scope-OrgID": tenant}, "queue_config": queue} for tenant in "ab"]
+        config = json.dumps({"remote_write": tenants})
+        async with serving("--storage.remote.flush-deadline=10ms", config=config) as client:
+            writers = client.server.writers.writers
+            for writer in writers:
+                writer.hear_samples([Sample(labels_of({"__name__": "orders"}), client.now, 1.0)])
+            await until(lambda: all(writer.endpoint.statistics.requests > 3 for writer in writers))
+            _, page = await client.get("/metrics")
+            assert await value(client, "remote_storage_highest_timestamp_in_seconds") >= client.now / 1000
+    assert len(set(re.findall(r'remote_name="([0-9a-f]{6})"', page))) == 2
+    assert caplog.text.count("Failed to send batch") == 2
+
+
 async def test_a_start_after_a_crash_is_not_clean(serving, tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "data/lock").write_text("1 metrics storage")

@@ -18,6 +18,8 @@ from sextant.metrics.tsdb.prometheus.walrecords import INDEX_KINDS, WalReplayer
 
 ASIDE: Final = "prometheus.old"
 """The directory that Prometheus' files are moved to after the import. It may be deleted."""
+THANOS_SHIPPER: Final = "thanos.shipper.json"
+"""The file in which a Thanos sidecar records the blocks that it has uploaded from a data directory."""
 
 _LOGS: Final = ("wal", "wbl", "chunks_head", "queries.active")
 _PARTIAL_BLOCK_HINTS: Final = frozenset({"from-out-of-order", "from-stale-series", "from-selected-series"})
