@@ -44,6 +44,21 @@ async def lookup(port, host, kind=A):
     return ipaddress.ip_address(answer[-4 if kind == A else -16 :]) if answer[7] else ""
 
 
+def test_no_entry_takes_the_name_of_a_service():
+    fixed = "addresses: [198.51.100.7]"
+    world = world_of(
+        obj("Service", "clusterIP: 10.96.0.9, ports: [{port: 80}]", "web"),
+        entry("web.default.svc.cluster.local"),
+        entry("*.default.svc.cluster.local", fixed, "other/it"),
+        entry("*.local", fixed),
+        entry("unspecified.test", "addresses: [0.0.0.0]"),
+        entry("db.vms.svc.cluster.local", fixed),
+    )
+    listener = document_of(snapshot_for(world, Workload(captures_dns=True), ())[LISTENER].resources["dns"])
+    table = listener["listener_filters"][0]["typed_config"]["server_config"]["inline_dns_table"]
+    assert [domain["name"] for domain in table["virtual_domains"]] == ["db.vms.svc.cluster.local.sextant.alt"]
+
+
 async def test_envoy_resolves_the_hosts_that_a_sidecar_imports():
     world = world_of(
         entry("db.test"),

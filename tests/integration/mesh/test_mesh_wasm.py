@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from sextant.addons.imagepolicy.definition import POLICIES, manifests
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.images.artifacts import push_artifact
 from sextant.images.content import ContentStore
@@ -190,6 +190,10 @@ async def test_registries_obey_the_egress_policy_digests_and_image_policies(tmp_
         assert "the plugin expects" in await fetched(client, f"{place}/artifact:1", sha256=SHA256)
         assert "no matching policies" in await fetched(client, f"{place}/artifact:1", "strict")
         assert "image policies need oci://" in await fetched(client, "file:///plugin.wasm", "strict")
+        await client.create(
+            NAMESPACES, {"metadata": {"name": "new", "labels": {"policy.sigstore.dev/include": "true"}}}
+        )
+        assert "no matching policies" in await fetched(client, f"{place}/artifact:1", "new")  # not yet in the model
         await client.create(CUSTOMRESOURCEDEFINITIONS, manifests()[-1])
         await eventually(client.create, POLICIES, policy(BY_KEY))
         assert await fetched(client, f"{place}/artifact:1", "strict") == STAMP
@@ -238,6 +242,15 @@ async def test_an_invalid_plugin_is_refused_and_fails_closed_and_a_failed_fetch_
     async with StandaloneHost("mesh") as host:
         WasmFetcher(world, lambda _: None, host).review()
         await becomes(lambda: any("cannot be checked" in finding.message for _, finding in analyze(world)))
+
+
+async def test_the_modules_of_a_namespace_are_limited_together(site, monkeypatch):
+    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_NAMESPACE_BYTES", 2 * len(STAMP) + 4)
+    world = world_of(*(obj("WasmPlugin", f"url: '{site[0]}/stamp'", name) for name in ("a", "b", "c", "other/d")))
+    async with StandaloneHost("mesh") as host:
+        WasmFetcher(world, lambda _: None, host).review()
+        await becomes(lambda: all(module_of(world, one) for one in world.all("WasmPlugin")))
+    assert [one.namespace for one in world.all("WasmPlugin") if module_of(world, one).error] == ["default"]
 
 
 async def test_damaged_and_oversized_archives_are_refused():

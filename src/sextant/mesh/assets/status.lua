@@ -33,7 +33,16 @@ function envoy_on_request(handle)
   if host and port then handle:headers():replace(":authority", host .. ":" .. port) end
 end
 
--- The kubelet would follow a redirect on this port, in vain.
+-- As in Istio, the caller of a probe gets only the status and the first 10 KiB of the body.
 function envoy_on_response(handle)
-  if handle:headers():get(":status"):sub(1, 1) == "3" then handle:headers():replace(":status", "200") end
+  if handle:metadata():get("action") ~= "probe" then return end
+  local headers, names, left = handle:headers(), {}, 10240
+  for name in pairs(headers) do names[#names + 1] = name end
+  for _, name in ipairs(names) do if name ~= ":status" then headers:remove(name) end end
+  -- The kubelet would follow a redirect on this port, in vain.
+  if headers:get(":status"):sub(1, 1) == "3" then headers:replace(":status", "200") left = 0 end
+  for chunk in handle:bodyChunks() do
+    if chunk:length() > left then chunk:setBytes(chunk:getBytes(0, left)) end
+    left = left - chunk:length()
+  end
 end

@@ -12,9 +12,11 @@ from sextant.mesh.generate.envoy import address, listener_filter
 from sextant.mesh.generate.schema.listener import Listener
 from sextant.mesh.model.auto_addresses import auto_address
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.hosts import intersection
 from sextant.mesh.model.push_context import World
+from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.sidecar_scope import visible_services
-from sextant.mesh.model.workloads import LOOPBACK, Workload
+from sextant.mesh.model.workloads import ANY_ADDRESS, LOOPBACK, Workload
 from sextant.mesh.xds.documents import resource
 from sextant.mesh.xds.resources import Resource
 
@@ -24,15 +26,24 @@ MAX_HOST_LENGTH: Final = 127
 _TTL: Final = "30s"
 
 
+def _is_left_to_cluster(world: World, scope: Workload, host: str) -> bool:
+    """Whether a host is a Service's name or a wildcard that may match one. As in Istio, no ServiceEntry takes those."""
+    if host.startswith("*"):
+        return intersection(host, f"*.svc.{world.domain}") is not None
+    return any(service.source.kind != "ServiceEntry" for service in services_named(world, host, scope.namespace))
+
+
 @derived
 def dns_listeners(world: World, scope: Workload) -> Sequence[Resource]:
     if not scope.captures_dns:
         return ()
     table: dict[str, list[str]] = {}
     for service in visible_services(world, scope):
-        if service.source.kind == "ServiceEntry" and service.hostname != "*":
+        if not _is_left_to_cluster(world, scope, service.hostname):
             given = [*service.addresses, auto_address(world, service)]
-            if hosts := [host for host in given if host and "/" not in host and ":" not in host]:
+            if hosts := [
+                host for host in given if host not in ("", ANY_ADDRESS) and "/" not in host and ":" not in host
+            ]:
                 table.setdefault(service.hostname, []).extend(hosts)
     domains = [
         {

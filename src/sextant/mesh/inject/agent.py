@@ -104,8 +104,11 @@ def _route(path: str, cluster: str, target: str) -> JSONObject:
 
 def _action(name: str, match: JSONObject) -> JSONObject:
     """Return a route whose work is done by the script of port 15020."""
-    metadata = {"filter_metadata": {"envoy.filters.http.lua": {"action": name}}}
-    return {"match": match, "metadata": metadata, "direct_response": {"status": 200}}
+    return {"match": match, "metadata": _script_action(name), "direct_response": {"status": 200}}
+
+
+def _script_action(name: str) -> JSONObject:
+    return {"filter_metadata": {"envoy.filters.http.lua": {"action": name}}}
 
 
 def _headers(wanted: Mapping[str, str]) -> list[JSONObject]:
@@ -160,7 +163,8 @@ def _status_listener(agent: Agent, probes: Mapping[str, JSONMapping]) -> JSONObj
         _route(READY_PATH, "envoy-status", READY_PATH),
         _action("merge", {"path": METRICS_PATH}),
         *(
-            _route(path, path, "/" + probe.get("path", "").removeprefix("/")) | {"match": _plain_get(path)}
+            _route(path, path, "/" + probe.get("path", "").removeprefix("/"))
+            | {"match": _plain_get(path), "metadata": _script_action("probe")}
             for path, probe in proxied.items()
         ),
     ]

@@ -142,6 +142,8 @@ class PushController:
         workload, identity = await self.identify(caller)
         if identity and await self.issuer.authenticator.may_read_secrets(identity):
             workload = replace(workload, may_read_secrets=True)
+        if self._has_node_labels != depends_on_nodes(self.world):  # it may change back before the next round
+            self._changed_pods.add(proxy_name(caller.node))
         return self._group(self._current(workload, caller.node))
 
     def _current(self, workload: Workload, node: Node) -> Workload:

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from sextant.client.egress import shared_egress_policy
 from sextant.client.lookup import find
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS, ResourceType
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
@@ -33,6 +33,8 @@ from sextant.mesh.model.wasm_modules import FETCHER, WASM_MODULE, Module, Module
 from sextant.wire.egress import EgressPolicy
 
 MAX_MODULE_BYTES: Final = 32 << 20
+MAX_NAMESPACE_BYTES: Final = 128 << 20
+"""The most that one namespace's modules may take together, as they are held in memory."""
 FETCH_SECONDS: Final = 60.0
 _POLICIES: Final = ResourceType("policy.sigstore.dev", "v1beta1", "clusterimagepolicies", KIND, namespaced=False)
 _STRICT_LABEL: Final = "policy.sigstore.dev/include"
@@ -92,8 +94,7 @@ class WasmFetcher:
 
     async def _fetch(self, plugin: Config, request: ModuleRequest) -> Module:
         scheme, _, location = request.url.partition("://")
-        namespace = self._world.peek("Namespace", "", plugin.namespace)
-        is_strict = namespace is not None and namespace.labels.get(_STRICT_LABEL) == "true"
+        is_strict = await self._is_strict(plugin.namespace)
         if scheme == "oci":
             packed = await self._pull(plugin, request, is_strict=is_strict)
         elif is_strict:
@@ -109,7 +110,21 @@ class WasmFetcher:
         code = await asyncio.to_thread(unpack, packed)
         if scheme != "oci":
             _check_digest(request, sha256(code).hexdigest())
+        if len(code) + self._held_beside(plugin) > MAX_NAMESPACE_BYTES:
+            raise ImageError(f"the modules of its namespace would exceed {MAX_NAMESPACE_BYTES} bytes")
         return Module(base64.b64encode(code).decode())
+
+    def _held_beside(self, plugin: Config) -> int:
+        """Return the size of the modules of the other plugins in a plugin's namespace."""
+        others = (held for held in self._world.all(WASM_MODULE, plugin.namespace) if held.name != plugin.name)
+        return sum(len(held.spec["module"].code) for held in others) * 3 // 4
+
+    async def _is_strict(self, name: str) -> bool:
+        """Whether a namespace demands image policies. The API server is asked too, as the model may not know yet."""
+        known = self._world.peek("Namespace", "", name)
+        stored = await find(self._client, NAMESPACES, name) if self._client else None
+        labels = (known.labels if known else {}, (stored["metadata"].get("labels") if stored else None) or {})
+        return any(found.get(_STRICT_LABEL) == "true" for found in labels)
 
     async def _pull(self, plugin: Config, request: ModuleRequest, *, is_strict: bool) -> bytes:
         """Return the layer with the module: that of a Wasm artifact, or the last of an image."""
