@@ -38,7 +38,7 @@ def check_fields(headers: HeaderPairs) -> None:
         if not is_token(name):
             raise ValueError(f"invalid header name {name!r}")
         if not {"\r", "\n", "\0"}.isdisjoint(value):
-            raise ValueError(f"control character in header {f'{name}: {value}'!r}")
+            raise ValueError(f"control character in header {name!r}")
 
 
 def status_line(status: int) -> bytes:
@@ -88,5 +88,5 @@ def encode_fields(headers: HeaderPairs) -> bytes:
     breaks = len(lines)
     if text.count("\n") != breaks or text.count("\r") != breaks or "\0" in text:
         bad = next(line for line in lines if not {"\r", "\n", "\0"}.isdisjoint(line[:-2]))
-        raise ValueError(f"control character in header {bad[:-2]!r}")
+        raise ValueError(f"control character in header {bad.partition(':')[0]!r}")  # the value may be a credential
     return text.encode("latin-1")
