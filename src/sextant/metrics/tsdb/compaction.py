@@ -132,7 +132,7 @@ class Compactor:
                 await self._write_heads()
             finally:
                 self._hold_back()
-            await asyncio.to_thread(self.importer.run)  # blocks that promtool has backfilled meanwhile
+            await asyncio.to_thread(self.importer.run_backfill, is_forced=is_forced)
             await self._apply_retention(newest)
             while newest != NEVER and await asyncio.to_thread(self.blocks.compact, self._now(), newest):
                 pass

@@ -17,15 +17,19 @@ from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.tsdb import storage as storage_module
 from sextant.metrics.tsdb.core.merge import answer
-from sextant.metrics.tsdb.core.options import HOUR
+from sextant.metrics.tsdb.core.options import HOUR, Options
+from sextant.metrics.tsdb.disk.blocks import Blocks
 from sextant.metrics.tsdb.disk.meta import BlockMeta, encode_meta
 from sextant.metrics.tsdb.disk.ulids import new_ulid
+from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus import importer, walrecords
 from sextant.metrics.tsdb.prometheus.bitstream import BitReader, BitWriter
 from sextant.metrics.tsdb.prometheus.blockfiles import read_block
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
-from sextant.metrics.tsdb.prometheus.migration import ASIDE
+from sextant.metrics.tsdb.prometheus.headchunks import read_head_chunks
+from sextant.metrics.tsdb.prometheus.indexfile import read_index
+from sextant.metrics.tsdb.prometheus.migration import ASIDE, read_heads
 from sextant.metrics.tsdb.prometheus.parallel_bitstreams import padded
 from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
 from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
@@ -366,3 +370,93 @@ async def test_the_storage_is_not_ready_until_the_import_is_complete(tmp_path, l
             assert seconds_of(storage) == long_log
         finally:
             await storage.stop()
+
+
+def write_block(data, series, *, created=START, parents=()):
+    """Write a block in which each of ``series`` has a sample at the seconds 0 and 1."""
+    head = Head()
+    refs, _ = head.index.resolve(series)
+    head.add_loose(refs.repeat(2), np.tile([START, START + 1000], len(refs)), np.ones(2 * len(refs)), {})
+    block = data / new_ulid(created)
+    write_prometheus_block(block, [head], START, START + HOUR)
+    meta = json.loads((block / "meta.json").read_text())
+    meta["compaction"]["parents"] = [{"ulid": parent.name} for parent in parents]
+    (block / "meta.json").write_text(json.dumps(meta))
+    return block
+
+
+async def test_a_stray_file_among_the_chunks_is_ignored(open_storage, tmp_path):
+    (labels,) = layout("a")
+    (write_block(tmp_path / "data", [labels]) / "chunks/.DS_Store").write_bytes(b"Bud1" * 50)
+    async with open_storage() as storage:
+        assert (seconds_of(storage), storage.damages) == ({labels: [0, 1]}, [])
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_a_compacted_block_replaces_its_parent(open_storage, tmp_path, is_readable):
+    kept, deleted = layout("kept", "deleted")
+    parent = write_block(tmp_path / "data", [kept, deleted])
+    child = write_block(tmp_path / "data", [kept], created=START + 1, parents=[parent])
+    if not is_readable:
+        (child / "index").write_bytes(b"")
+    async with open_storage() as storage:
+        assert set(seconds_of(storage)) == ({kept} if is_readable else {kept, deleted})
+    assert (tmp_path / "data" / ASIDE / parent.name).exists()
+
+
+async def test_a_block_without_an_index_is_named(open_storage, tmp_path):
+    block = write_block(tmp_path / "data", layout("a"))
+    (block / "index").unlink()
+    async with open_storage() as storage:
+        assert block.name in str(storage.damages)
+
+
+def test_no_damaged_byte_of_a_block_changes_its_samples_unnoticed(tmp_path):
+    series = layout("a", "b", "c")
+    block = write_block(tmp_path, series)
+    refs = [one.ref for one in read_index(block / "index")]
+    stone = encode_uvarint(refs[0]) + encode_varint(START) + encode_varint(START)
+    (block / "tombstones").write_bytes(b"\x01\x30\xba\x30\x01" + stone + checksum(stone).to_bytes(4, "big"))
+
+    def read():
+        damages = []
+        return seconds_of(Heads(read_heads(block, damages.append))), damages
+
+    expected = {series[0]: [1], series[1]: [0, 1], series[2]: [0, 1]}
+    assert read() == (expected, [])
+    for name, end in (("tombstones", None), ("index", refs[2] * 16)):
+        intact = (block / name).read_bytes()
+        for at in range(len(intact[:end])):
+            for damaged in (intact[:at], intact[:at] + bytes((intact[at] ^ 1,)) + intact[at + 1 :]):
+                (block / name).write_bytes(damaged)
+                found, damages = read()
+                assert found.items() <= expected.items()
+                assert damages or found == expected
+        (block / name).write_bytes(intact)
+    (block / "index").write_bytes(intact[: refs[1] * 16] + b"\x7f" + intact[refs[1] * 16 + 1 :])
+    assert set(read()[0]) == {series[0], series[2]}
+
+
+def test_a_damaged_head_chunk_is_left_out(tmp_path):
+    chunks = [series.to_bytes(8, "big") + bytes(16) + b"\x01\x04data" for series in (1, 2, 3)]
+    first, second, third = (chunk + checksum(chunk).to_bytes(4, "big") for chunk in chunks)
+    header = b"\x01\x30\xbc\x91\x01" + bytes(3)
+    (tmp_path / "000001").write_bytes(header + first + second.replace(b"data", b"date") + third + bytes(64))
+    damages = []
+    assert [series for series, _, _ in read_head_chunks(tmp_path, damages.append)] == [1, 3]
+    assert len(damages) == 1
+
+
+def test_a_block_is_not_imported_while_it_is_being_copied(tmp_path):
+    damages = []
+    blocks = Blocks(tmp_path / "blocks", Options(), damages.append)
+    blocks.open()
+    backfill = importer.Importer(tmp_path, blocks, damages.append, lambda: START).run_backfill
+    chunks = write_block(tmp_path, layout("a")) / "chunks/000001"
+    whole = chunks.read_bytes()
+    for size in (0, 10, len(whole)):
+        chunks.write_bytes(whole[:size])
+        backfill()
+        assert chunks.exists()
+    backfill()
+    assert ([block.meta.stats.samples for block in blocks.all], damages) == ([2], [])

@@ -32,17 +32,17 @@ def is_prometheus_block(directory: Path) -> bool:
 def read_block(directory: Path, report: Report) -> Iterator[Head]:
     """Read a Prometheus block into in-memory heads, each holding the series of a few targets.
 
-    Corrupt chunks are reported and skipped.
+    Corrupt series and chunks are reported and skipped.
 
     Raises:
-        CorruptionError: the index cannot be read.
+        CorruptionError: the index or the tombstones cannot be read.
 
     """
-    files = [map_file(path) for path in sorted((directory / "chunks").iterdir())]
+    files = [map_file(path) for path in sorted((directory / "chunks").iterdir()) if path.name.isdecimal()]
     deleted = read_tombstones(directory / "tombstones")
     index = IndexReader(directory / "index")
     # The series of a target share their timestamps, so they belong into one head.
-    entries = sorted((dict(labels).get("instance", ""), ref, chunks) for ref, labels, chunks in index.scan())
+    entries = sorted((dict(labels).get("instance", ""), ref, chunks) for ref, labels, chunks in index.scan(report))
     part: list[IndexedSeries] = []
     count = 0
     for place, (_, ref, chunks) in enumerate(entries, 1):
@@ -108,13 +108,21 @@ def add_samples(head: Head, samples: Samples) -> None:
 
 
 def read_tombstones(path: Path) -> dict[int, list[tuple[int, int]]]:
-    """Return the deleted time ranges by series reference."""
+    """Return the deleted time ranges by series reference.
+
+    Raises:
+        CorruptionError: the file is corrupt. Skipping it would bring deleted samples back.
+
+    """
     if not path.exists():
         return {}
     data = path.read_bytes()
-    decoder = Decoder(data)
-    if decoder.number(4) != TOMBSTONES_MAGIC or decoder.byte() != 1:
+    header = TOMBSTONES_MAGIC.to_bytes(4, "big") + b"\x01"
+    if not data.startswith(header):
         raise CorruptionError(f"{path} is not a file of tombstones")
+    decoder = Decoder(data, len(header))
+    if not decoder.has_checksum(len(data) - len(header) - 4):
+        raise CorruptionError(f"{path}: its checksum is wrong")
     deleted: dict[int, list[tuple[int, int]]] = {}
     while decoder.at < len(data) - 4:
         deleted.setdefault(decoder.uvarint(), []).append((decoder.varint(), decoder.varint()))

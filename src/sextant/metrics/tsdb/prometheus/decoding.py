@@ -65,6 +65,16 @@ class Decoder:
     def labels(self) -> Labels:
         return tuple([(self.text(), self.text()) for _ in range(self.uvarint())])
 
+    def has_checksum(self, size: int) -> bool:
+        """Whether the next ``size`` bytes are followed by their CRC-32C. The cursor does not move."""
+        end = self.at + size
+        stored = self.data[end : end + 4]
+        return (
+            size >= 0
+            and len(stored) == 4
+            and checksum(bytes(self.data[self.at : end])) == int.from_bytes(stored, "big")
+        )
+
     @property
     def is_at_end(self) -> bool:
         return self.at >= len(self.data)

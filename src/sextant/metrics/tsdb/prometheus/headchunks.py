@@ -24,7 +24,7 @@ def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> I
         if int.from_bytes(data[:4], "big") != MAGIC or data[4] != 1:
             report(Corruption(str(path), 0, len(data), "this is no file of head chunks"))
             continue
-        decoder = Decoder(data, _HEADER_BYTES)
+        decoder, is_intact = Decoder(data, _HEADER_BYTES), True
         while not decoder.is_at_end:
             start = decoder.at
             try:
@@ -36,5 +36,9 @@ def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> I
             if not series:
                 # room that was reserved
                 break
-            yield series, encoding, data[decoder.at : decoder.at + size]
+            if Decoder(data, start).has_checksum(decoder.at + size - start):
+                yield series, encoding, data[decoder.at : decoder.at + size]
+            elif is_intact:
+                is_intact = False
+                report(Corruption(str(path), start, size, "chunks with a wrong checksum are left out"))
             decoder.at += size + 4

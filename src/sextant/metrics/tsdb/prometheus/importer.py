@@ -14,12 +14,14 @@ from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.migration import (
     ASIDE,
     has_prometheus_log,
+    incomplete_blocks,
     log_segments,
     prometheus_blocks,
     put_aside,
     put_log_aside,
     read_heads,
     read_log,
+    replaced_blocks,
 )
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.labels import Labels
@@ -45,6 +47,8 @@ class Importer:
         self._blocks = blocks
         self._report = report
         self._now = now
+        self._sizes: dict[Path, dict[Path, int]] = {}
+        """The sizes of each block's files when ``run_backfill`` last saw it."""
 
     def run(self) -> None:
         """Import whatever Prometheus' files the directory has.
@@ -54,7 +58,22 @@ class Importer:
             StoppedError: the storage stops.
 
         """
-        blocks = prometheus_blocks(self._directory)
+        for block in incomplete_blocks(self._directory):
+            self._report(Corruption(str(block), 0, 0, "the block is left out: it lacks meta.json, index or chunks"))
+        self._import(prometheus_blocks(self._directory))
+
+    def run_backfill(self, *, is_forced: bool = False) -> None:
+        """Import the blocks that were added to a running storage's directory. It raises as ``run`` does.
+
+        Unless ``is_forced``, a block waits until two calls see the same file sizes, as it may still be being copied.
+        """
+        before, self._sizes = self._sizes, {block: _file_sizes(block) for block in prometheus_blocks(self._directory)}
+        self._import([block for block, sizes in self._sizes.items() if is_forced or before.get(block) == sizes])
+
+    def _import(self, blocks: list[Path]) -> None:
+        for block in replaced_blocks(blocks):
+            put_aside(self._directory, block.name)
+            blocks.remove(block)
         self.done, self.total = 0, len(blocks) + len(log_segments(self._directory))
         if self.total:
             make_dir(self._directory / ASIDE)
@@ -106,3 +125,7 @@ class Importer:
         except (OSError, StoppedError):
             self._blocks.remove(imported())
             raise
+
+
+def _file_sizes(block: Path) -> dict[Path, int]:
+    return {path: path.stat().st_size for path in block.rglob("*")}

@@ -1,18 +1,20 @@
 """Reads the index of a Prometheus block: its series and the locations of their chunks."""
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from sextant.metrics.tsdb.core.errors import CorruptionError
+from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.disk.sections import map_file
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.prometheus.model.labels import Labels
 
 MAGIC: Final = 0xBAAAD700
 TOC_BYTES: Final = 52
+_MAX_SERIES_BYTES: Final = 16 << 20
+"""A longer entry is taken for damage without computing its checksum. This is room for a million chunks."""
 
 
 class ChunkMeta(NamedTuple):
@@ -62,20 +64,35 @@ class IndexReader:
         """A series' reference is its offset divided by this number."""
         with self._decoding():
             toc = Decoder(data, len(data) - TOC_BYTES)
+            if not toc.has_checksum(TOC_BYTES - 4):
+                raise CorruptionError(f"{path}: the checksum of its table of contents is wrong")
             symbols_at, self._start, *others = (toc.number(8) for _ in range(6))
             self._end = min(offset for offset in (*others, len(data) - TOC_BYTES) if offset > self._start)
+            table = Decoder(data, symbols_at)
+            if not table.has_checksum(table.number(4)):
+                raise CorruptionError(f"{path}: the checksum of its symbol table is wrong")
             self._symbols = _symbols(data, symbols_at, version)
 
-    def scan(self) -> Iterator[tuple[int, Labels, int]]:
-        """Yield each series' reference, labels and number of chunks, without decoding the chunks' locations."""
-        decoder = Decoder(self._data, self._start)
+    def scan(self, report: Callable[[Corruption], None] | None = None) -> Iterator[tuple[int, Labels, int]]:
+        """Yield each series' reference, labels and number of chunks, without decoding the chunks' locations.
+
+        With ``report``, series with a wrong checksum are reported and skipped.
+        """
+        decoder, is_in_damage = Decoder(self._data, self._start), False
         with self._decoding():
             while (start := decoder.at + -decoder.at % self._alignment) < self._end:
                 decoder.at = start
-                if size := decoder.uvarint():
-                    following = decoder.at + size + 4
+                if not (size := decoder.uvarint()):
+                    continue
+                if size <= _MAX_SERIES_BYTES and decoder.has_checksum(size):
+                    following, is_in_damage = decoder.at + size + 4, False
                     yield start // self._alignment, _labels(decoder, self._symbols), decoder.uvarint()
                     decoder.at = following
+                elif report is None:
+                    raise CorruptionError(f"{self._path}: the checksum of the series at {start} is wrong")
+                elif not is_in_damage:  # the size cannot be trusted, so the next series is searched for
+                    is_in_damage = True
+                    report(Corruption(str(self._path), start, 0, "series with a wrong checksum are left out"))
 
     def series(self, ref: int) -> IndexedSeries:
         decoder = Decoder(self._data, ref * self._alignment)

@@ -1,6 +1,6 @@
 """Migration from a Prometheus data directory: imports its samples and moves its files aside."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -8,11 +8,13 @@ import orjson
 
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
+from sextant.metrics.tsdb.disk.meta import read_meta
 from sextant.metrics.tsdb.disk.ulids import ULID
 from sextant.metrics.tsdb.head.head import NEVER, Head
 from sextant.metrics.tsdb.prometheus.blockfiles import is_prometheus_block, read_block
 from sextant.metrics.tsdb.prometheus.chunks import OUT_OF_ORDER
 from sextant.metrics.tsdb.prometheus.headchunks import read_head_chunks
+from sextant.metrics.tsdb.prometheus.indexfile import IndexReader
 from sextant.metrics.tsdb.prometheus.walfiles import read_segment, segments
 from sextant.metrics.tsdb.prometheus.walrecords import INDEX_KINDS, WalReplayer
 
@@ -32,6 +34,28 @@ def prometheus_blocks(directory: Path) -> list[Path]:
         return []
     found = [path for path in directory.iterdir() if ULID.fullmatch(path.name) and is_prometheus_block(path)]
     return sorted(found, reverse=True)
+
+
+def incomplete_blocks(directory: Path) -> list[Path]:
+    """Return the directories that are named like a Prometheus block, but lack some of its files."""
+    return [path for path in directory.iterdir() if ULID.fullmatch(path.name) and not is_prometheus_block(path)]
+
+
+def replaced_blocks(blocks: Sequence[Path]) -> list[Path]:
+    """Return those of ``blocks`` that were compacted into another readable one, oldest first.
+
+    Prometheus deletes them at its start. They may have samples that were deleted since.
+    """
+    by_name = {block.name: block for block in blocks}
+    replaced: set[Path] = set()
+    for block in blocks:
+        try:
+            if parents := by_name.keys() & read_meta(block).compaction.parents:
+                IndexReader(block / "index")
+                replaced.update(by_name[name] for name in parents if name != block.name)
+        except CorruptionError:
+            continue  # reported when the block itself is read
+    return sorted(replaced)
 
 
 def has_prometheus_log(directory: Path) -> bool:
