@@ -8,6 +8,8 @@ import os
 import re
 import socket
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from types import SimpleNamespace
 from urllib.parse import parse_qs
@@ -22,6 +24,8 @@ from sextant.metrics.config.limitations import config_warnings
 from sextant.metrics.remote.write_client import WriteClient
 from sextant.prometheus.discovery.catalog import BUILTIN
 from sextant.prometheus.discovery.manager import DiscoveryManager
+from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.errors import RequestError
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support import metrics_servers
@@ -146,6 +150,17 @@ async def test_consul_services_come_and_go(mock, discover):
     assert consul.seen[2].raw_query == "node-meta=k%3Av&stale=&tag=a"
     answers["/v1/catalog/services"] = {}
     await becomes(targets, [])
+
+
+async def test_a_consul_service_that_fails_holds_up_no_other(mock, discover):
+    answers = CONSUL | {"/v1/health/service/untagged": "no JSON"}
+    consul = await mock(lambda request: answers[request.path])
+    targets = await discover("consul", server=consul.url, refresh_interval="100ms")
+    assert targets() == [CONSUL_LABELS]
+    answers |= {"/v1/health/service/untagged": [INSTANCE], "/v1/health/service/web": "no JSON"}
+    await becomes(lambda: sorted(target["service"] for target in targets()), ["untagged", "web"])
+    answers["/v1/catalog/services"] = {"web": []}
+    await becomes(targets, [CONSUL_LABELS])
 
 
 @needs_peer("prometheus")
@@ -304,6 +319,43 @@ async def test_remote_write_assumes_a_role(mock, monkeypatch):
     assert parse_qs(sts.seen[0].body.decode())["ExternalId"] == ["id"]
     assert verified_scope(receiver.seen[0], "role-secret") == ("ROLEKEY", "eu-north-1", "aps")
     assert receiver.seen[0].headers.get("x-amz-security-token") == "session"
+
+
+@pytest.mark.parametrize(
+    ("kind", "call"),
+    [
+        ("docker", "discovery.docker.DockerDiscoverer._refresh"),
+        ("ec2", "discovery.ec2.EC2Discoverer._refresh"),
+        ("sigv4", "httpclient.aws.AwsSession.sign"),
+    ],
+)
+async def test_a_library_that_hangs_leaves_the_threads_of_rules_and_the_wal_free(discover, monkeypatch, kind, call):
+    hanging, released = threading.Event(), threading.Event()
+
+    def hang(*_):
+        hanging.set()
+        released.wait()
+        raise RequestError("timed out")
+
+    monkeypatch.setattr(f"sextant.prometheus.{call}", hang)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    url = "http://server.invalid"
+    settings = {"host": url} if kind == "docker" else {"endpoint": url, **KEYS}
+    task = asyncio.create_task(write_once(url, KEYS) if kind == "sigv4" else discover(kind, **settings))
+    try:
+        await becomes(hanging.is_set)
+        await becomes(asyncio.ensure_future(asyncio.to_thread(int)).done)
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+        released.set()
+
+
+async def test_the_error_for_a_token_with_a_line_break_does_not_show_it():
+    writer = {"url": "http://server.invalid", "authorization": {"credentials": "made-up\n"}}
+    (settings,) = parse(json.dumps({"remote_write": [writer]})).remote_write
+    with pytest.raises(RequestError, match=r"^control character in header 'authorization'$"):
+        await WebClient(settings.http, SystemClock(), "test").request("GET", writer["url"], timeout_seconds=60)
 
 
 def test_warnings_name_missing_extras_and_settings_without_effect(monkeypatch):

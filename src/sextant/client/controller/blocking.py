@@ -4,9 +4,10 @@ import asyncio
 import inspect
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 from functools import partial
 from typing import Any
+
+from sextant.foundation.threads import in_daemon_thread
 
 
 async def call(function: Callable[..., Any], *arguments: Any, is_long_running: bool = False) -> Any:
@@ -20,23 +21,8 @@ async def call(function: Callable[..., Any], *arguments: Any, is_long_running: b
     work = partial(
         function, *arguments[:-1], *(_Blocking(last, loop, threading.get_ident()) for last in arguments[-1:])
     )
-    result = await (_in_daemon_thread(work) if is_long_running else asyncio.to_thread(work))
+    result = await (in_daemon_thread(work) if is_long_running else asyncio.to_thread(work))
     return await result if inspect.isawaitable(result) else result  # a decorator's wrapper may hide an async function
-
-
-def _in_daemon_thread(work: Callable[[], Any]) -> asyncio.Future[Any]:
-    """Run ``work`` in a thread that, unlike those of an executor, does not keep the process from exiting."""
-    outcome: Future[Any] = Future()
-    outcome.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            outcome.set_result(work())
-        except BaseException as error:  # noqa: BLE001 - raised in the task that awaits it
-            outcome.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return asyncio.wrap_future(outcome)
 
 
 class _Blocking:

@@ -1,16 +1,17 @@
 """The remote-write client of one endpoint, with retries and backoff."""
 
-import asyncio
 import hashlib
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.instruments import Histogram
+from sextant.foundation.threads import in_daemon_thread
 from sextant.metrics.config.limitations import signing_problem
 from sextant.metrics.config.sections import WRITE_2, RemoteWrite, SigV4
 from sextant.metrics.remote.write_batches import Part, request_body
@@ -168,7 +169,7 @@ class WriteClient:
         headers, began = self._headers, self._clock.monotonic()
         if self._aws is not None and self.settings.sigv4 is not None:
             service = self.settings.sigv4.service_name or "aps"
-            headers = await asyncio.to_thread(self._aws.sign, service, url.reveal(), headers, body)
+            headers = await in_daemon_thread(partial(self._aws.sign, service, url.reveal(), headers, body))
         try:
             reply = await self._client.request(
                 "POST", url.reveal(), headers=headers, body=body, timeout_seconds=self.settings.remote_timeout

@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, ClassVar, Final
 from urllib.parse import quote, urlencode
 
@@ -17,7 +18,6 @@ from sextant.prometheus.config.http_client import BasicAuth, HttpClient
 from sextant.prometheus.config.scalars import NO_SECRET, Duration, Secret
 from sextant.prometheus.discovery.refresh import refresh_loop
 from sextant.prometheus.discovery.target_group import ADDRESS, KIND, Publish, TargetGroup, meta_labels
-from sextant.prometheus.discovery.target_group_json import gone
 from sextant.prometheus.httpclient.client import WebClient, shown_url
 from sextant.prometheus.httpclient.credentials import SecretFile
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
@@ -76,28 +76,32 @@ class ConsulDiscoverer:
     def __init__(self, settings: ConsulDiscovery) -> None:
         self._settings = settings
         self._datacenter = settings.datacenter
-        self._sources: list[str] = []
+        self._sources: set[str] = set()
         self._slots = asyncio.Semaphore(_PARALLEL_REQUESTS)
 
     async def run(self, publish: Publish, clock: Clock) -> None:
         """Refresh the targets until cancelled."""
         self._client = WebClient(self._settings.http, clock, USER_AGENT)
         try:
-            await refresh_loop("consul", self._settings.refresh_interval, self._refresh, publish, clock)
+            refresh = partial(self._refresh, publish)
+            await refresh_loop("consul", self._settings.refresh_interval, refresh, publish, clock)
         finally:
             await self._client.close()
 
-    async def _refresh(self) -> Sequence[TargetGroup]:
+    async def _refresh(self, publish: Publish) -> Sequence[TargetGroup]:
+        """Read all services. If some fail, they keep their targets, and the others are published before it raises."""
         if not self._datacenter:
             self._datacenter = (await self._get("agent/self", []))["Config"]["Datacenter"]
         names = await self._service_names()
-        groups = []
-        for result in await asyncio.gather(*map(self._group, names), return_exceptions=True):
+        results = await asyncio.gather(*map(self._group, names), return_exceptions=True)
+        groups = [result for result in results if isinstance(result, TargetGroup)]
+        groups += map(TargetGroup, sorted(self._sources.difference(names)))
+        self._sources = set(names)
+        for result in results:
             if isinstance(result, BaseException):
+                publish(groups)
                 raise result
-            groups.append(result)
-        former, self._sources = self._sources, names
-        return [*groups, *gone(former, groups)]
+        return groups
 
     async def _service_names(self) -> list[str]:
         settings = self._settings

@@ -1,15 +1,16 @@
 """``docker_sd_configs``: targets from the containers of a Docker Engine, on Docker's SDK (the ``docker`` extra)."""
 
-import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar, Final
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.extras import missing_extra
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory, Stability
+from sextant.foundation.threads import in_daemon_thread
 from sextant.prometheus.config.fields import ALWAYS, SettingsError
 from sextant.prometheus.config.scalars import NO_URL, Duration, Url
 from sextant.prometheus.discovery.refresh import refresh_loop
@@ -60,7 +61,7 @@ class DockerDiscoverer:
         credentials = WebClient(self._settings.http, clock, USER_AGENT)
 
         async def refresh() -> Sequence[TargetGroup]:
-            return await asyncio.to_thread(self._refresh, await credentials.headers())
+            return await in_daemon_thread(partial(self._refresh, await credentials.headers()))
 
         try:
             await refresh_loop("docker", self._settings.refresh_interval, refresh, publish, clock)

@@ -1,6 +1,5 @@
 """``ec2_sd_configs``: targets from the instances of an AWS region, on botocore (the ``aws`` extra)."""
 
-import asyncio
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -11,6 +10,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.extras import missing_extra
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory, Stability
+from sextant.foundation.threads import in_daemon_thread
 from sextant.prometheus.config.fields import ALWAYS, SettingsError
 from sextant.prometheus.config.scalars import NO_SECRET, Duration, Secret
 from sextant.prometheus.discovery.refresh import refresh_loop
@@ -84,7 +84,7 @@ class EC2Discoverer:
     async def run(self, publish: Publish, clock: Clock) -> None:
         """Refresh the targets until cancelled."""
         interval = self._settings.refresh_interval
-        await refresh_loop("ec2", interval, lambda: asyncio.to_thread(self._refresh), publish, clock)
+        await refresh_loop("ec2", interval, lambda: in_daemon_thread(self._refresh), publish, clock)
 
     def _refresh(self) -> Sequence[TargetGroup]:
         filters = [{"Name": item.name, "Values": item.values} for item in self._settings.filters]

@@ -1,6 +1,6 @@
 """AWS credentials, API clients and Signature Version 4, on botocore (the ``aws`` extra).
 
-botocore is imported on first use. Its calls block, so they belong in a thread.
+botocore is imported on first use. Its calls may wait long for the network, so each belongs in a thread of its own.
 """
 
 import os
