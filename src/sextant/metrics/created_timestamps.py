@@ -6,7 +6,7 @@ from typing import Final
 from sextant.metrics.model.keyed import KeyedSamples, append_keyed
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.remote.fanout import Storage
-from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, TargetSink
+from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, TargetSink
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -73,6 +73,9 @@ class _ZeroingTarget:
             for at, start in batch.start_times.items()
         )
         return self._target.write(batch)
+
+    def accepted(self, batch: Batch) -> Batch:
+        return self._target.accepted(batch) if isinstance(self._target, RefusingSink) else batch
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._target.set_metadata(metric, metadata)

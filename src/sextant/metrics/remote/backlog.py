@@ -1,7 +1,7 @@
 """Tracks the samples that a remote-write endpoint has missed and must catch up on."""
 
-from collections.abc import Hashable, Mapping
-from typing import Any, Final
+from collections.abc import Hashable
+from typing import Final
 
 from sextant.prometheus.model.batch import Batch
 
@@ -67,17 +67,4 @@ def _oldest(batch: Batch) -> int:
 def _before(batch: Batch, end: int) -> Batch:
     """Return the part of a batch that is older than ``end``."""
     kept = [place for place in range(len(batch.series)) if batch.times.get(place, batch.time) < end]
-
-    def moved(by_place: Mapping[int, Any]) -> dict[int, Any]:
-        return {new: by_place[old] for new, old in enumerate(kept) if old in by_place}
-
-    return Batch(
-        batch.time,
-        tuple(batch.series[place] for place in kept),
-        batch.values[kept],
-        batch.vanished if batch.time < end else (),
-        histograms=moved(batch.histograms),
-        times=moved(batch.times),
-        start_times=moved(batch.start_times),
-        exemplars=moved(batch.exemplars),
-    )
+    return batch.subset(kept, batch.vanished if batch.time < end else ())

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from sextant.metrics.model.keyed import KeyedSamples, append_keyed
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
-from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, Sink, TargetSink
+from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, Sink, TargetSink
 from sextant.prometheus.model.labels import Labels
 
 
@@ -58,6 +58,7 @@ class FanoutStorage:
 class _HeardTarget:
     def __init__(self, target: TargetSink, labels: Labels, listeners: Sequence[Listener]) -> None:
         self._target = target
+        self._refusing = target if isinstance(target, RefusingSink) else None
         self._labels = labels
         self._listeners = listeners
 
@@ -67,6 +68,9 @@ class _HeardTarget:
 
     def write(self, batch: Batch) -> int:
         new = self._target.write(batch)
+        if self._listeners and self._refusing is not None:
+            # A receiver would refuse the same samples, and with them the whole request.
+            batch = self._refusing.accepted(batch)
         for listener in self._listeners:
             listener.hear_batch(self._labels, batch)
         return new

@@ -21,7 +21,7 @@ from sextant.metrics.remote.compression import pack
 from sextant.metrics.remote.shards import Shards
 from sextant.metrics.remote.write_batches import PartBuilder
 from sextant.metrics.remote.write_client import WriteClient
-from sextant.prometheus.model.batch import Batch, Metadata
+from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.prompb import TYPES, V1
 
@@ -144,9 +144,21 @@ class QueueManager:
             self._makers[source] = PartBuilder(self.settings, self.external_labels, self.metadata, shard_count)
         if not self.endpoint.is_failing:
             self._makers[source].reshard(self._shards.pending(source))
-        self._shards.add(source, list(self._makers[source].parts(batch)), self._clock.monotonic())
-        if not batch.series and batch.vanished:
+        self._shards.add(source, list(self._makers[source].parts(self._young(batch))), self._clock.monotonic())
+        if not batch.series:
             del self._makers[source]  # the target is gone
+
+    def _young(self, batch: Batch) -> Batch:
+        """Drop the samples whose explicit timestamps exceed ``sample_age_limit``. A scrape's age is checked later."""
+        if not (self._queue.sample_age_limit and batch.times):
+            return batch
+        explicit = ExplicitTimes.of(batch.times)
+        old = explicit.places[explicit.times < self._now() - self._queue.sample_age_limit * 1000]
+        if not len(old):
+            return batch
+        self.endpoint.statistics.dropped += len(old)
+        self.endpoint.statistics.too_old += len(old)
+        return batch.subset(np.delete(np.arange(len(batch.series)), old).tolist(), batch.vanished)
 
     def _begin_sender(self) -> None:
         self._senders += 1

@@ -40,6 +40,8 @@ class ScrapeAppender:
         self._columns: NDArray[np.intp] | None = None
         """The column of each of those in the column block, or None if all series are there, in column order."""
         self._last_time = NEVER
+        self._refused: set[int] = set()
+        """The indexes of the last batch's samples that were refused. Its stale markers count after its series."""
         self._expected: tuple[Head, dict[int, int]] | None = None
         """References of pre-registered series, by the ``id`` of their labels."""
 
@@ -52,6 +54,7 @@ class ScrapeAppender:
 
     def write(self, batch: Batch) -> int:
         new = 0
+        self._refused.clear()
         if self._writer.head is not self._head and self._last_time > self._writer.newest:
             self._last_time = NEVER  # the clock was set back
         if batch.series is not self._series or self._writer.head is not self._head:
@@ -69,6 +72,13 @@ class ScrapeAppender:
         for place, exemplars in batch.exemplars.items():
             self._writer.add_exemplars(batch.series[place], exemplars)
         return new
+
+    def accepted(self, batch: Batch) -> Batch:
+        if not (refused := self._refused):
+            return batch
+        kept = [place for place in range(len(batch.series)) if place not in refused]
+        vanished = [labels for place, labels in enumerate(batch.vanished, len(batch.series)) if place not in refused]
+        return batch.subset(kept, vanished)
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._writer.set_metadata(metric, metadata)
@@ -107,6 +117,7 @@ class ScrapeAppender:
             values = np.concatenate((values, np.full(len(vanished), STALE)))
         for at, refusal in self._writer.add_samples(refs, times, values, _among(batch.histograms, places)).items():
             self._writer.refused_in_scrapes[refusal] += at < len(places)
+            self._refused.add(int(places[at]) if at < len(places) else len(batch.series) + at - len(places))
 
     def _panel_without(self, stamped: NDArray[np.int64]) -> ColumnBlock:
         """Return the target's sample matrix, with a column for each series but those at the indexes ``stamped``."""

@@ -3,13 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Protocol, runtime_checkable
+from typing import Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
+
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +86,24 @@ class Batch:
     start_times: Mapping[int, int] = field(default_factory=dict)
     exemplars: Mapping[int, Sequence[Exemplar]] = field(default_factory=dict)
 
+    def subset(self, kept: Sequence[int], vanished: Sequence[Labels]) -> "Batch":
+        """Return a batch of the series at the ascending indexes ``kept``, with stale markers for ``vanished``."""
+
+        def moved(by_place: Mapping[int, _T]) -> dict[int, _T]:
+            return {new: by_place[old] for new, old in enumerate(kept) if old in by_place} if by_place else {}
+
+        places = np.array(kept, np.int64)
+        return Batch(
+            self.time,
+            tuple(self.series[place] for place in kept),
+            self.values[places],
+            vanished,
+            histograms=moved(self.histograms),
+            times=ExplicitTimes.of(self.times).among(places),
+            start_times=moved(self.start_times),
+            exemplars=moved(self.exemplars),
+        )
+
 
 class TargetSink(Protocol):
     """The appender for one target. It receives batches in time order, on the event loop's thread."""
@@ -118,6 +138,15 @@ class PreregisteringSink(Protocol):
             OSError: the sink would reject them.
 
         """
+        ...
+
+
+@runtime_checkable
+class RefusingSink(Protocol):
+    """A per-target appender that may store only a part of a batch, such as the samples that are in order."""
+
+    def accepted(self, batch: Batch) -> Batch:
+        """Return ``batch``, which was the last to be written, without the samples that were refused."""
         ...
 
 

@@ -13,6 +13,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.metrics.config.document import parse
+from sextant.metrics.created_timestamps import ZeroingStorage
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
 from sextant.metrics.model.storage import Sample
@@ -22,6 +23,7 @@ from sextant.metrics.remote.shards import Shards
 from sextant.metrics.remote.write_batches import Part, UntemplatedSeries
 from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.metrics.remote.write_storage import WriteStorage
+from sextant.metrics.tsdb import Storage
 from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
@@ -179,6 +181,31 @@ async def test_samples_that_grow_too_old_between_retries_are_dropped() -> None:
         receiver.refusals = [Response(503)] * 100_000
         storage.append([Sample(series("x"), round(SystemClock().now() * 1000), 1.0)])
         await until(lambda: writers.writers[0].endpoint.statistics.dropped == 1)
+
+
+async def test_the_age_limit_goes_by_explicit_timestamps() -> None:
+    async with writing(QUICK.replace("}", ", sample_age_limit: 1h}")) as (storage, receiver, writers, _):
+        now = round(SystemClock().now() * 1000)
+        times = {0: now - 7_200_000, 2: now - 1}
+        storage.target(()).write(Batch(now, (series("old"), series("x"), series("y")), np.arange(3.0), times=times))
+        await until(lambda: receiver.storage.samples)
+        assert [(sample.time, sample.value) for sample in receiver.storage.samples] == [(now, 1.0), (now - 1, 2.0)]
+        assert writers.writers[0].endpoint.statistics.too_old == 1
+
+
+@pytest.mark.parametrize("has_zeros", [False, True])
+async def test_scraped_samples_that_the_storage_refuses_are_not_sent(tmp_path, has_zeros: bool) -> None:
+    local = Storage(tmp_path)
+    async with running({"storage": local}), writing(QUICK) as (heard, receiver, writers, _):
+        storage = FanoutStorage(ZeroingStorage(local) if has_zeros else local)
+        storage.listeners = heard.listeners
+        layout, target = tuple(map(series, "abcd")), storage.target(())
+        target.write(Batch(NOW, layout, np.ones(4), times={1: NOW, 2: NOW, 3: NOW}))
+        target.write(Batch(NOW + 9, layout, np.full(4, 2.0), times={1: NOW - 1, 2: NOW, 3: NOW + 1}))
+        target.write(Batch(NOW + 5, (), np.zeros(0), layout[:2]))
+        await writers.stop()
+    sent = sorted((dict(sample.labels)["__name__"], sample.time - NOW) for sample in receiver.storage.samples)
+    assert sent == [("a", 0), ("a", 9), ("b", 0), ("b", 5), ("c", 0), ("d", 0), ("d", 1)]
 
 
 async def test_the_date_of_a_retry_after_header_is_waited_for(monkeypatch) -> None:
