@@ -31,7 +31,8 @@ also implement ``consume``::
 ``consume`` returns once the payload is accepted: sent, or safely queued. It raises ``RefusedError`` (retryable),
 ``ThrottledError`` (retryable after a delay) or ``PermanentError``, and errors of the next component propagate. To drop
 a payload, return without passing it on. The clock, logger, meter and extensions come from ``settings``. Start
-background work with ``host.spawn``.
+background work with ``host.spawn``. In a processor that is based on ``isolation.StatelessProcessor``, an unexpected
+exception costs only the item that caused it.
 """
 
 import logging

@@ -17,7 +17,7 @@ Creating a payload, as a receiver does::
     await self.next.consume(Payload.of(Signal.LOGS, logs_pb2.LogsData(...)))
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -67,7 +67,18 @@ class Payload:
     are kept, so that one bad request can be separated from the others.
     """
 
-    __slots__ = ("_counts", "_is_lent", "_is_shared", "_message", "_parts", "_resources", "_view", "client", "signal")
+    __slots__ = (
+        "_counts",
+        "_is_lent",
+        "_is_shared",
+        "_message",
+        "_parts",
+        "_remake",
+        "_resources",
+        "_view",
+        "client",
+        "signal",
+    )
 
     def __init__(
         self,
@@ -92,6 +103,7 @@ class Payload:
         self._message: Any = None if has_resources else message
         self._resources: Any = message if has_resources else None
         self._view: Any = None
+        self._remake: Callable[[], Any] | None = None
         self._is_shared = False
         self._is_lent = is_lent
 
@@ -106,8 +118,9 @@ class Payload:
     @property
     def parts(self) -> tuple[bytes, ...]:
         """The encoded OTLP requests that the payload consists of. Concatenated, they form one OTLP message."""
-        if self._parts is None and self._view is not None:
-            self._parts, self._view = tuple(self._view.parts()), None
+        if self._parts is None and self._remake is not None:
+            self._parts = tuple((self._view or self._remake()).parts())
+            self._view = self._remake = None
         if self._parts is None:
             message = self._message if self._message is not None else self._resources
             if message is None:
@@ -185,10 +198,13 @@ class Payload:
         """
         return Payload(self.signal, None, self.client, message=message, is_lent=True)
 
-    def with_view(self, view: Any, counts: Sequence[int]) -> "Payload":
-        """Return a payload for a ``wireplan`` view with these item ``counts``. It is encoded unless it is taken."""
+    def with_view(self, view: Any, counts: Sequence[int], remake: Callable[[], Any]) -> "Payload":
+        """Return a payload for a ``wireplan`` view with these item ``counts``. It is encoded unless it is taken.
+
+        ``remake`` makes the view again, in case the payload is needed after that.
+        """
         made = Payload(self.signal, None, self.client, counts=counts, is_lent=True)
-        made._view = view
+        made._view, made._remake = view, remake
         return made
 
     def taken_view(self) -> Any:
@@ -205,6 +221,11 @@ class Payload:
     def shared(self) -> "Payload":
         """Mark this payload as shared and return it. Its decoded messages are then never handed out for mutation."""
         self._is_shared = True
+        return self
+
+    def retained(self) -> "Payload":
+        """Return this payload, whose ``parts`` from now on stay available even after its message is taken over."""
+        self._is_lent = False
         return self
 
     def _taken(self, message: Any) -> Any:

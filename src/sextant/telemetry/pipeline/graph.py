@@ -14,6 +14,7 @@ from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig, ConfiguredComponent
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.host import ComponentHost
 from sextant.telemetry.pipeline.links import Link, Router
@@ -114,6 +115,8 @@ class Pipelines:
             member.component = configured.factory.create(configured.config, given)
         except Exception as error:
             raise StartError(f'failed to create "{node.id}" {node.kind}: {one_sentence(error)}') from error
+        if isinstance(member.component, StatelessProcessor):
+            member.component.fault_logger = settings.logger
         return member
 
     async def exchange(self, state: State) -> list[Exception]:

@@ -4,7 +4,8 @@ import logging
 from collections.abc import Sequence
 from typing import Final, Self
 
-from sextant.telemetry.component import Consumer, Level, Payload, PermanentError, Processor
+from sextant.telemetry.component import Consumer, Level, Payload, PermanentError
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.pdata.wire_reader import is_compiled
@@ -23,7 +24,7 @@ def log_form(logger: logging.Logger, reasons: Sequence[str]) -> None:
         logger.debug("Working on encoded messages")
 
 
-class PlannedProcessor(Processor):
+class PlannedProcessor(StatelessProcessor):
     """A processor that runs its ``steps`` on encoded payloads or, while those are None, works on decoded messages.
 
     Neighbours with steps hand their view of a payload on, so that together they read it once and write it once.
@@ -55,11 +56,6 @@ class PlannedProcessor(Processor):
         log_form(logger, reasons)
         return self
 
-    async def consume(self, payload: Payload) -> None:
-        result = self.process(payload)
-        if result is not None:
-            await self.next.consume(result)
-
     def process(self, payload: Payload) -> Payload | None:
         """Return the processed payload, or None if nothing is left of it."""
         SENDER.set(payload.client)
@@ -71,12 +67,17 @@ class PlannedProcessor(Processor):
     def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
         if not steps:
             return payload
-        view = payload.taken_view() or PayloadView(payload.signal.value, payload.parts)
-        run_steps(steps, view, payload.client)
+        view = _edited(steps, payload)
         if self.drops and not view.requests:
             return None
         counts = view.counts() if self.drops else payload.counts
         neighbour = getattr(self.next, "target", self.next)
         if isinstance(neighbour, PlannedProcessor) and neighbour.steps:
-            return payload.with_view(view, counts)
+            return payload.with_view(view, counts, lambda: _edited(steps, payload))
         return Payload(payload.signal, view.parts(), payload.client, counts=counts)
+
+
+def _edited(steps: list[Step], payload: Payload) -> PayloadView:
+    view: PayloadView = payload.taken_view() or PayloadView(payload.signal.value, payload.parts)
+    run_steps(steps, view, payload.client)
+    return view

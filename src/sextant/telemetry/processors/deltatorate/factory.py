@@ -5,7 +5,8 @@ from copy import copy
 import msgspec
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AGGREGATION_TEMPORALITY_DELTA
 
-from sextant.telemetry.component import Config, Consumer, Payload, Processor, Settings, Signal, Stability, processor
+from sextant.telemetry.component import Config, Consumer, Payload, Settings, Signal, Stability, processor
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.processors.grouping import metrics_of
 
 
@@ -19,7 +20,7 @@ class DeltaToRateConfig(Config, frozen=True):
             raise ValueError("metric names are missing")
 
 
-class RateConverter(Processor):
+class RateConverter(StatelessProcessor):
     """Converts the named delta sums to gauges. A point without an interval gets the rate 0."""
 
     def __init__(self, _: Signal, config: DeltaToRateConfig, settings: Settings, next_: Consumer) -> None:
@@ -27,7 +28,7 @@ class RateConverter(Processor):
         self._names = frozenset(config.metrics)
         self._logger = settings.logger
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         for _, metric in metrics_of(message):
             if metric.name not in self._names:
@@ -42,7 +43,7 @@ class RateConverter(Processor):
             metric.unit = metric.unit and f"{metric.unit}/s"
             metric.gauge.SetInParent()
             metric.gauge.data_points.extend(points)
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
 
 FACTORY = processor("delta_to_rate", DeltaToRateConfig, RateConverter, {Signal.METRICS: Stability.ALPHA})

@@ -4,7 +4,8 @@ from typing import Any, Final
 
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map, Value, get_value
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.pdata.identity import identity
@@ -15,7 +16,7 @@ from sextant.telemetry.processors.grouping import MetricGroups
 _NAMES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "log"}
 
 
-class Grouper(Processor):
+class Grouper(StatelessProcessor):
     """The ``groupbyattrs`` processor. An item's attribute overrides the resource's."""
 
     def __init__(self, config: GroupByAttrsConfig, settings: Settings, next_: Consumer) -> None:
@@ -23,15 +24,14 @@ class Grouper(Processor):
         self._keys = list(dict.fromkeys(config.keys))
         self._meter = settings.meter
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         signal = payload.signal
         given = payload.editable()
         message = self._metrics(given) if signal is Signal.METRICS else self._items(signal, given)
         groups = len(getattr(message, RESOURCES[signal]))
         name = f"otelcol_processor_groupbyattrs_{_NAMES[signal]}_groups"
         self._meter.histogram(name, f"Distribution of groups extracted for {_NAMES[signal]}s").record(groups)
-        if groups:
-            await self.next.consume(payload.replaced(message))
+        return payload.replaced(message) if groups else None
 
     def _items(self, signal: Signal, given: Any) -> Any:
         message = MESSAGE_TYPES[signal]()

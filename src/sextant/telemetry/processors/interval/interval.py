@@ -6,6 +6,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
+from sextant.telemetry.isolation import or_faulty
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.grouping import MetricGroups
@@ -69,7 +70,8 @@ class Interval(Processor):
         key, target = self._groups.metric(scope, metric)
         data = getattr(metric, kind)
         is_delta = getattr(data, "aggregation_temporality", _CUMULATIVE) != _CUMULATIVE
-        for point in data.data_points:
+
+        def takes(point: Any) -> bool:
             stream = key + identity(point.attributes)
             held = self._points.get(stream)
             if held is None:
@@ -79,4 +81,7 @@ class Interval(Processor):
                 add_point(kind, held, point)
             elif point.time_unix_nano > held.time_unix_nano:
                 held.CopyFrom(point)
+            return True
+
+        remove_if(data.data_points, or_faulty(takes, self._settings.logger))
         return True

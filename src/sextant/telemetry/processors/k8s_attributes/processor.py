@@ -5,7 +5,8 @@ from typing import Any
 
 from sextant.foundation.component import Host
 from sextant.telemetry.cluster import InformerFactory, RestClient
-from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Level, Payload, Settings, Signal
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConfig
 from sextant.telemetry.processors.k8s_attributes.containers import add_container, add_missing
@@ -15,7 +16,7 @@ from sextant.telemetry.processors.k8s_attributes.pods import Identifier, PodCach
 _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
 
-class K8sAttributes(Processor):
+class K8sAttributes(StatelessProcessor):
     """The ``k8s_attributes`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
@@ -44,11 +45,11 @@ class K8sAttributes(Processor):
         if self._client is not None:
             await self._client.close()
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         message = payload.editable_resources()
         for holder in message.resources:
             self._complete(Map(holder.resource.attributes), payload.client.host)
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
     def _complete(self, attributes: Map, address: str) -> None:
         identifier = self._identifier(attributes, address)

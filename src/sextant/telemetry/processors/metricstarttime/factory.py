@@ -19,6 +19,7 @@ from sextant.telemetry.component import (
     Stability,
     processor,
 )
+from sextant.telemetry.isolation import or_faulty
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.cumulativetodelta import deltas
@@ -82,6 +83,7 @@ class StartTimeAdjuster(Processor):
         super().__init__(next_)
         self._config = config
         self._clock = settings.clock
+        self._logger = settings.logger
         self._started_at = settings.clock.now()
         self._start_metric = Regex(config.start_time_metric_regex or "^process_start_time_seconds$")
         self._series: dict[bytes, _Series] = {}
@@ -125,7 +127,7 @@ class StartTimeAdjuster(Processor):
                 self._series[series_key] = _Series(point.start_time_unix_nano, first, first if subtracts else None)
             return subtracts
 
-        remove_if(data.data_points, is_dropped)
+        remove_if(data.data_points, or_faulty(is_dropped, self._logger))
 
     @staticmethod
     def _continue(series: _Series, kind: str, point: Any) -> None:

@@ -6,7 +6,8 @@ from copy import copy
 from typing import Any
 
 from sextant.foundation.regex import Regex
-from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal, Stability, processor
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal, Stability, processor
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.items import Attributes
@@ -110,22 +111,21 @@ def _shape(metric: Any) -> Hashable:
     return kind, metric.unit, *settings, frozenset(pair.key for point in points_of(metric) for pair in point.attributes)
 
 
-class MetricsTransformer(Processor):
+class MetricsTransformer(StatelessProcessor):
     """Applies the transforms to each scope of a payload. Nothing is aggregated across scopes or payloads."""
 
     def __init__(self, _: Signal, config: MetricsTransformConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
         self._rules = [_Rule(transform, settings.logger) for transform in config.transforms]
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         for holder in list(message.resource_metrics):
             for scoped in holder.scope_metrics:
                 for rule in self._rules:
                     rule.apply(message, holder, scoped)
         remove_empty(message)
-        if message.resource_metrics:
-            await self.next.consume(payload.replaced(message))
+        return payload.replaced(message) if message.resource_metrics else None
 
 
 FACTORY = processor("metrics_transform", MetricsTransformConfig, MetricsTransformer, {Signal.METRICS: Stability.BETA})

@@ -3,7 +3,8 @@
 import struct
 from typing import Any, Final
 
-from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
+from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.signature import parse_float
 from sextant.telemetry.ottl.values import Map, Value, to_text
@@ -24,7 +25,7 @@ from sextant.telemetry.processors.probabilistic_sampler.thresholds import (
 _COUNTERS: Final = {Signal.TRACES: "spans_processed", Signal.LOGS: "logs_sampled"}
 
 
-class Sampler(Processor):
+class Sampler(StatelessProcessor):
     """Drops unsampled items, and records the sampling threshold in the others."""
 
     def __init__(self, signal: Signal, config: SamplerConfig, settings: Settings, next_: Consumer) -> None:
@@ -43,11 +44,10 @@ class Sampler(Processor):
         else:
             self._threshold = threshold_for(self._ratio, config.sampling_precision)
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         remove_if(getattr(message, RESOURCES[self._signal]), self._empties_resource)
-        if getattr(message, RESOURCES[self._signal]):
-            await self.next.consume(payload.replaced(message))
+        return payload.replaced(message) if getattr(message, RESOURCES[self._signal]) else None
 
     def _empties_resource(self, resource: Any) -> bool:
         remove_if(getattr(resource, SCOPES[self._signal]), self._empties_scope)

@@ -2,7 +2,8 @@
 
 from typing import Any, Final
 
-from sextant.telemetry.component import Consumer, Payload, Processor, Signal
+from sextant.telemetry.component import Consumer, Payload, Signal
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map, Slice, get_value, set_value, to_text
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
@@ -12,7 +13,7 @@ from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, 
 _DEEPEST: Final = 64
 
 
-class Redaction(Processor):
+class Redaction(StatelessProcessor):
     """The ``redaction`` processor. It covers resource, scope and item attributes, span names and log bodies."""
 
     def __init__(self, signal: Signal, config: RedactionConfig, next_: Consumer) -> None:
@@ -26,7 +27,7 @@ class Redaction(Processor):
         self._masker = Masker(config, signal)
         self._summary = Summary(config.summary)
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         signal = payload.signal
         for holder in getattr(message, RESOURCES[signal]):
@@ -35,7 +36,7 @@ class Redaction(Processor):
                 self._attributes(scope.scope.attributes)
                 for item in getattr(scope, ITEMS[signal]):
                     self._item(signal, item)
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
     def _item(self, signal: Signal, item: Any) -> None:
         if signal is Signal.METRICS:

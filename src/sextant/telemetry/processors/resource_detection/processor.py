@@ -4,7 +4,8 @@ from typing import Final
 
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError
-from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings
+from sextant.telemetry.component import Consumer, Level, Payload, Settings
+from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map, Value
 from sextant.telemetry.processors.resource_detection.config import ResourceDetectionConfig
 from sextant.telemetry.processors.resource_detection.detection import Detection
@@ -12,7 +13,7 @@ from sextant.telemetry.processors.resource_detection.detection import Detection
 SCHEMA_URL: Final = "https://opentelemetry.io/schemas/1.43.0"
 
 
-class ResourceDetection(Processor):
+class ResourceDetection(StatelessProcessor):
     """The ``resource_detection`` processor. It decodes only resources."""
 
     needs = Level.RESOURCE
@@ -35,10 +36,9 @@ class ResourceDetection(Processor):
         if self._config.refresh_interval:
             host.spawn(self._refresh(), name="resource detection")
 
-    async def consume(self, payload: Payload) -> None:
+    def process(self, payload: Payload) -> Payload | None:
         if not self._found:
-            await self.next.consume(payload)
-            return
+            return payload
         message = payload.editable_resources()
         for holder in message.resources:
             attributes = Map(holder.resource.attributes)
@@ -47,7 +47,7 @@ class ResourceDetection(Processor):
                     attributes.put(key, value)
             if any(name != "env" for name in self._config.detectors):
                 holder.schema_url = holder.schema_url or SCHEMA_URL
-        await self.next.consume(payload.replaced(message))
+        return payload.replaced(message)
 
     async def _refresh(self) -> None:
         while True:

@@ -1,0 +1,99 @@
+"""An unexpected exception in a processor costs the item that caused it, and no other."""
+
+import pytest
+
+from sextant.telemetry.component import PermanentError, RefusedError, Signal
+from sextant.telemetry.isolation import StatelessProcessor
+from sextant.telemetry.processors.sums import add_point
+from sextant.telemetry.wireplan.nodes import ITEM, Closure
+from sextant.telemetry.wireplan.steps import Edit
+from sextant.testing.telemetry import Sink, spans
+from sextant.testing.telemetry_data import payload, processor
+from tests.support.telemetry import all_items
+
+
+class Marking(StatelessProcessor):
+    """Appends a mark to each span's name, and fails on names that begin with ``bad`` or ``refused``."""
+
+    def process(self, payload):
+        message = payload.editable()
+        for span in message.resource_spans[0].scope_spans[0].spans:
+            if span.name.startswith(("bad", "refused")):
+                raise KeyError(span.name) if span.name.startswith("bad") else PermanentError(span.name)
+            span.name += "!"
+        return payload.replaced(message)
+
+
+def names(sink):
+    return [item["name"] for item in all_items(sink)]
+
+
+def dropped(caplog):
+    return [record.dropped_items for record in caplog.records if record.exc_info]
+
+
+async def test_the_other_items_are_processed_once_and_stay_in_order(caplog):
+    sink, sent = Sink(), spans("a", "bad", "b", "c", "bad", "bad", "d", service="shop")
+    await Marking(sink).consume(sent.replaced(sent.editable()))
+    assert names(sink) == ["a!", "b!", "c!", "d!"]
+    assert len(sink.payloads) == 1
+    assert dropped(caplog) == [3]
+
+
+@pytest.mark.parametrize(
+    ("sent", "error"), [(["bad"], KeyError), (["bad", "bad"], KeyError), (["bad", "a", "refused"], PermanentError)]
+)
+async def test_the_sender_hears_of_a_refusal_and_of_a_total_loss(sent, error):
+    sink = Sink()
+    with pytest.raises(error):
+        await Marking(sink).consume(spans(*sent))
+    assert not sink.payloads
+
+
+async def test_the_search_is_bounded_when_each_piece_repeats_a_large_resource():
+    with pytest.raises(KeyError):
+        await Marking(Sink()).consume(spans("a", *["bad"] * 200, service="x" * 100_000))
+
+
+@pytest.mark.parametrize("error", [KeyError("downstream"), RefusedError("full")])
+async def test_an_error_further_down_repeats_nothing(error):
+    class Failing(Sink):
+        async def consume(self, payload):
+            await super().consume(payload)
+            raise error
+
+    sink = Failing()
+    with pytest.raises(type(error)):
+        await Marking(sink).consume(spans("a", "b"))
+    assert names(sink) == ["a!", "b!"]
+
+
+async def test_a_fault_in_the_middle_of_a_wire_plan(caplog):
+    def fail(cursor):
+        if cursor.item.text(0x2A).startswith("bad"):
+            raise KeyError("a fault")
+
+    chain = [sink := Sink()]
+    for mark in "4321":
+        config = f"""trace_statements: ['set(span.name, Concat([span.name, "{mark}"], ""))']"""
+        chain.append(processor("transform", config, Signal.TRACES, chain[-1]))
+        chain[-1].steps = chain[-1].plan()
+    chain[2].steps.append(Edit(ITEM, None, [Closure(fail)]))
+    await chain[-1].consume(spans("a", "bad", "b"))
+    assert names(sink) == ["a1234", "b1234"]
+    assert dropped(caplog) == [1]
+
+
+async def test_a_stateful_processor_counts_the_other_points_once(caplog, monkeypatch):
+    def adding(kind, total, point):
+        if point.as_int == 13:
+            raise KeyError("a fault")
+        add_point(kind, total, point)
+
+    monkeypatch.setattr("sextant.telemetry.processors.deltatocumulative.factory.add_point", adding)
+    points = [{"as_int": value, "time_unix_nano": time} for time, value in enumerate([1, 13, 2], 1)]
+    metric = {"name": "m", "sum": {"aggregation_temporality": 1, "data_points": points}}
+    sink = Sink()
+    await processor("delta_to_cumulative", "", Signal.METRICS, sink).consume(payload(Signal.METRICS, [metric]))
+    assert [point["as_int"] for point in all_items(sink)[0]["sum"]["data_points"]] == [1, 3]
+    assert dropped(caplog) == [1]
