@@ -4,6 +4,7 @@ import asyncio
 import json
 import sys
 from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Payload, PermanentError, RefusedError, Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.pdata.payload import Client
+from sextant.telemetry.receivers.kafka.receiver import SignalConsumer
 from sextant.testing.telemetry import Sink, settings_for, spans
 from sextant.testing.telemetry_data import configured, exporter, items, payload, receiver, resources
 from tests.support.collectors import eventually
@@ -136,6 +138,29 @@ async def test_marking_decides_what_is_skipped(broker, caplog):
         run("skips", RefusedError("full"), {"after": True, "on_error": True}, lambda sink: sink.payloads),
         run("stops", PermanentError("no"), {"after": True}, lambda _: "stops/0 is stopped" in caplog.text),
     ) == [["bad", "z"], ["bad"]]
+
+
+async def test_a_rebalance_that_returns_a_paused_partition_loses_no_record():
+    sink = Picky(a=RefusedError("full"))
+    _, config = configured(
+        "telemetry.receiver", "kafka", "{logs: {encoding: text}, error_backoff: {initial_interval: 30s}}"
+    )
+    consumer = SignalConsumer(Signal.LOGS, config, settings_for("kafka"), sink)
+    records = [
+        Mock(**{f"{name}.return_value": value for name, value in fields.items()})
+        for fields in (
+            {"topic": "t", "partition": 0, "offset": at, "value": body, "headers": None}
+            for at, body in enumerate([b"a", b"b"])
+        )
+    ]
+    member, thread = Mock(assigned=set()), Mock(run=AsyncMock(side_effect=lambda call, *given: call(*given)))
+    member.fetch.return_value = records
+    await consumer._round(thread, member)
+    assert sink.attempts == ["a"]
+    sink.errors.clear()
+    member.fetch.side_effect = lambda *_: member.assigned.add(("t", 0)) or records
+    await consumer._round(thread, member)
+    assert bodies(sink) == ["a", "b"]
 
 
 async def test_topics_keys_headers_and_raw_bodies(broker):

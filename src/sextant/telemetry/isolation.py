@@ -8,7 +8,8 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
-from sextant.telemetry.component import Payload, Processor, Signal
+from sextant.foundation.errors import flatten, one_sentence
+from sextant.telemetry.component import Consumer, Payload, Processor, Signal
 from sextant.telemetry.errors import is_unexpected
 from sextant.telemetry.pdata.batches import merged, split_items
 
@@ -89,3 +90,12 @@ def or_faulty(is_removed: Callable[[Any], bool], logger: logging.Logger) -> Call
             return True
 
     return guarded
+
+
+async def send_detached(next_: Consumer, payload: Payload, logger: logging.Logger, failure: str) -> None:
+    """Pass on a payload for which no sender waits. Whatever the pipeline raises is logged as ``failure``."""
+    try:
+        await next_.consume(payload)
+    except Exception as error:
+        fault = next(filter(is_unexpected, flatten(error)), None)
+        logger.error("%s: %s", failure, one_sentence(error), exc_info=fault)  # noqa: TRY400 - a traceback only for a fault

@@ -2,13 +2,16 @@
 
 import pytest
 
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import PermanentError, RefusedError, Signal
 from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.processors.sums import add_point
+from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
 from sextant.telemetry.wireplan.nodes import ITEM, Closure
 from sextant.telemetry.wireplan.steps import Edit
-from sextant.testing.telemetry import Sink, spans
-from sextant.testing.telemetry_data import payload, processor
+from sextant.testing.telemetry import Sink, settings_for, spans
+from sextant.testing.telemetry_data import SinkOutlets, connector, payload, processor
 from tests.support.telemetry import all_items
 
 
@@ -97,3 +100,39 @@ async def test_a_stateful_processor_counts_the_other_points_once(caplog, monkeyp
     await processor("delta_to_cumulative", "", Signal.METRICS, sink).consume(payload(Signal.METRICS, [metric]))
     assert [point["as_int"] for point in all_items(sink)[0]["sum"]["data_points"]] == [1, 3]
     assert dropped(caplog) == [1]
+
+
+@pytest.mark.parametrize("error", [KeyError("a fault"), OSError("disk full")])
+@pytest.mark.parametrize("type_", ["tail_sampling", "span_metrics"])
+async def test_what_sends_in_the_background_survives_any_error(type_, error, caplog):
+    sink, clock = SinkOutlets(), VirtualClock()
+    sink.error, settings = error, settings_for(type_, clock=clock)
+    if type_ == "tail_sampling":
+        config = "{decision_wait: 1s, policies: [{name: all, type: always_sample}]}"
+        stage = processor(type_, config, Signal.TRACES, sink, settings=settings)
+    else:
+        stage = connector(type_, "metrics_flush_interval: 1s", Signal.TRACES, Signal.METRICS, sink, settings)
+    async with StandaloneHost("test", clock) as host:
+        await stage.start(host)
+        for _ in range(2):
+            await stage.consume(spans("a", **{"service.name": "shop"}))
+            for _ in range(4):
+                await clock.advance(1)
+            sink.error = None
+    assert sink.payloads
+    assert error.args[0] in caplog.text
+
+
+async def test_a_faulty_sampling_policy_leaves_the_decision_to_the_others(caplog, monkeypatch):
+    def decide(_trace):
+        raise KeyError("a fault")
+
+    read = PolicyReader.read
+    faulty = NamedPolicy("faulty", decide, is_drop=False, is_final=True)
+    monkeypatch.setattr(PolicyReader, "read", lambda *given: [faulty, *read(*given)])
+    sink = Sink()
+    stage = processor("tail_sampling", "policies: [{name: all, type: always_sample}]", Signal.TRACES, sink)
+    await stage.consume(spans("a"))
+    await stage.stop()
+    assert names(sink) == ["a"]
+    assert "a fault" in caplog.text

@@ -1,5 +1,6 @@
 """Files that grow, move, shrink and are packed."""
 
+import asyncio
 import fcntl
 import gzip
 import random
@@ -203,6 +204,35 @@ async def test_records_that_are_refused_are_sent_again_if_wanted(tmp_path: Path)
             await retrying.clock.advance(1)
         assert [item["body"] for item in retrying.taken()] == ["1"]
         await retrying.files.stop()
+
+
+@pytest.mark.parametrize(
+    ("config", "text", "expected"),
+    [
+        ("max_log_size: 10\nmax_log_size_behavior: truncate", "x" * 20, ["x" * 10]),
+        ("header: {pattern: '^#', metadata_operators: [{type: noop}]}", "# title\n1\n", ["1"]),
+    ],
+    ids=["truncated", "header"],
+)
+async def test_what_is_refused_at_shutdown_is_read_again_in_the_same_way(tmp_path, config, text, expected) -> None:
+    append(tmp_path / "a.log", text)
+    storage = FolderStorage(tmp_path / "storage")
+    config += "\nstart_at: beginning\nstorage: keep\nretry_on_failure: {enabled: true}"
+    first, second = (Bench(tmp_path, config, keep=storage) for _ in range(2))
+    stopping = []
+
+    async def refuse(_payload) -> None:
+        stopping.append(asyncio.create_task(first.files.stop()))
+        await asyncio.wait(stopping, timeout=0)
+        raise RefusedError("full")
+
+    first.sink.consume = refuse
+    async with StandaloneHost("test", first.clock) as host:
+        await first.files.start(host)
+        await first.files.poll()
+        await stopping[0]
+        await second.files.start(host)
+        assert await second.look() == expected
 
 
 def split(data: bytes, encoding: str = "utf-8", **multiline: Any) -> tuple[list[Any], bytes]:

@@ -76,6 +76,10 @@ def test_limits(monkeypatch):
         read_event(msgpack.packb(["a", gzip.compress(bytes(MAX_EVENT_BYTES + 1), 1), {"compressed": "gzip"}]))
     with pytest.raises(ValueError, match="maps and lists"):
         read_event(b"\x92\xa1a\xdd" + struct.pack(">I", 1001) + b"\x90" * 1001)
+    with pytest.raises(ValueError, match="repeated for each entry"):
+        read_event(msgpack.packb(["t" * (1 << 20), [[1, {}]] * 65]))
+    with pytest.raises(ValueError, match="zstd' is not supported"):
+        read_event(msgpack.packb(["a", b"", {"compressed": "zstd"}]))
     deep = read_event(b"\x93\xa1a\x01\x81\xa1k" + b"\x91" * 900 + b"\x01")
     assert log_records(deep.entries).ByteSize()
 

@@ -1,10 +1,12 @@
 """OTLP/JSON in lines: the receiver otlp_json_file and the connector otlp_json."""
 
+import json
+
 from sextant.telemetry.component import Signal
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.testing.collector import collector
 from sextant.testing.telemetry import Sink, spans
-from sextant.testing.telemetry_data import payload
+from sextant.testing.telemetry_data import SinkOutlets, connector, payload
 from tests.support.collectors import eventually
 from tests.support.telemetry import all_items, receiving
 
@@ -46,3 +48,10 @@ async def test_the_connector_unpacks_the_bodies_of_records(tmp_path):
     async with collector(config) as running:
         await eventually(lambda: len(all_items(running.sinks["sink"])) == 4)
     assert sorted(item["name"] for item in all_items(running.sinks["sink"])) == ["a", "b", "c", "m"]
+
+
+async def test_the_connector_reads_a_body_that_was_parsed_into_a_map():
+    sink = SinkOutlets()
+    logs = payload(Signal.LOGS, [{"body": json.loads(LINES[0])}])
+    await connector("otlp_json", "", Signal.LOGS, Signal.TRACES, sink).consume(logs)
+    assert [span["name"] for span in all_items(sink)] == ["a", "b"]

@@ -2,6 +2,7 @@
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Level, NoConfig, Payload, Settings, Signal, Stability, connector
+from sextant.telemetry.ottl.values import get_value, to_text
 from sextant.telemetry.pdata.batches import merged
 from sextant.telemetry.pdata.json_lines import payload_of, records_of, signal_of
 from sextant.telemetry.pdata.validation import MalformedError
@@ -27,7 +28,7 @@ class OTLPJSON:
     async def consume(self, payload: Payload) -> None:
         requests, problems = [], []
         for record in records_of(payload):
-            text = record.body.string_value
+            text = to_text(get_value(record.body))
             try:
                 if signal_of(text) is self._target:
                     requests.append(payload_of(self._target, text))

@@ -9,12 +9,12 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, M
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
 from sextant.telemetry.connectors.service_graph.config import ServiceGraphConfig
 from sextant.telemetry.connectors.service_graph.edges import Edge, EdgeKey, EdgeStore, FullError
+from sextant.telemetry.isolation import send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
@@ -181,10 +181,9 @@ class ServiceGraph(Connector):
     async def _flush(self) -> None:
         if not self._calls:
             return
-        try:
-            await self.next.consume(Payload.of(Signal.METRICS, self._message()))
-        except (SextantError, ExceptionGroup) as error:
-            self._settings.logger.error("failed to flush metrics: %s", error)  # noqa: TRY400 - it says what happened
+        await send_detached(
+            self.next, Payload.of(Signal.METRICS, self._message()), self._settings.logger, "failed to flush metrics"
+        )
 
     def _message(self) -> MetricsData:
         message = MetricsData()

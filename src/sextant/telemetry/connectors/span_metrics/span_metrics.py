@@ -12,7 +12,6 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, M
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Level, Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
@@ -24,6 +23,7 @@ from sextant.telemetry.connectors.span_metrics.signatures import (
     Signature,
     duration_of,
 )
+from sextant.telemetry.isolation import send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.pdata.wire_reader import is_compiled
@@ -249,10 +249,9 @@ class SpanMetrics(Connector):
         self._reset()
         if not message.resource_metrics:
             return
-        try:
-            await self.next.consume(Payload.of(Signal.METRICS, message))
-        except (SextantError, ExceptionGroup) as error:
-            self._settings.logger.error("Failed ConsumeMetrics: %s", error)  # noqa: TRY400 - it says what happened
+        await send_detached(
+            self.next, Payload.of(Signal.METRICS, message), self._settings.logger, "Failed ConsumeMetrics"
+        )
 
     def _message(self) -> MetricsData:
         now = int(self._settings.clock.now() * 1e9)

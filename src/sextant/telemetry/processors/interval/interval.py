@@ -6,7 +6,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
-from sextant.telemetry.isolation import or_faulty
+from sextant.telemetry.isolation import or_faulty, send_detached
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.grouping import MetricGroups
@@ -48,10 +48,9 @@ class Interval(Processor):
         message, self._groups, self._points = self._groups.message, MetricGroups(), {}
         if not message.resource_metrics:
             return
-        try:
-            await self.next.consume(Payload.of(Signal.METRICS, message))
-        except Exception as error:  # noqa: BLE001 - nobody waits for an answer
-            self._settings.logger.error("Metrics export failed: %s", error)  # noqa: TRY400 - it says what happened
+        await send_detached(
+            self.next, Payload.of(Signal.METRICS, message), self._settings.logger, "Metrics export failed"
+        )
 
     def _takes_resource(self, holder: Any) -> bool:
         remove_if(holder.scope_metrics, lambda scope: self._takes_scope(holder, scope))

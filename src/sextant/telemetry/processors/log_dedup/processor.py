@@ -10,8 +10,8 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
+from sextant.telemetry.isolation import send_detached
 from sextant.telemetry.ottl.conditions import read_conditions
 from sextant.telemetry.ottl.functions.zones import zone_named
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
@@ -135,10 +135,12 @@ class LogDedup(Processor):
                     continue
                 for count in one.counts.values():
                     self._finish(count)
-                try:
-                    await self.next.consume(Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))))
-                except Exception as error:  # noqa: BLE001 - nobody waits for an answer
-                    self._settings.logger.error("Failed to consume logs: %s", one_sentence(error))  # noqa: TRY400
+                await send_detached(
+                    self.next,
+                    Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))),
+                    self._settings.logger,
+                    "Failed to consume logs",
+                )
 
     def _finish(self, count: _Count) -> None:
         record, zone = count.record, zone_named(self._config.timezone)

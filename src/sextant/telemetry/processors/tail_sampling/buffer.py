@@ -122,5 +122,9 @@ class TraceBuffer:
             self._logger.debug("Sampling policy error: %s: %s", policy.name, error)
             self._measurements.failed()
             return None
+        except Exception:
+            self._logger.exception("Sampling policy %s failed unexpectedly on a trace", policy.name)
+            self._measurements.failed()
+            return None
         self._measurements.asked(policy.name, decision, self._now() - started)
         return decision

@@ -4,8 +4,8 @@ import asyncio
 from typing import Final
 
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings
+from sextant.telemetry.isolation import send_detached
 from sextant.telemetry.pdata.wire_reader import is_compiled
 from sextant.telemetry.processors.tail_sampling.buffer import TraceBuffer
 from sextant.telemetry.processors.tail_sampling.config import TailSamplingConfig
@@ -60,7 +60,4 @@ class TailSampler(Processor):
 
     async def _release(self, sampled: Payload) -> None:
         """Forward sampled spans. Errors are only logged, as the senders were already acknowledged."""
-        try:
-            await self.next.consume(sampled)
-        except (SextantError, ExceptionGroup) as error:
-            self._settings.logger.warning("Error sending spans to destination: %s", error)
+        await send_detached(self.next, sampled, self._settings.logger, "Error sending spans to destination")

@@ -212,12 +212,14 @@ class FileLog:
             )
             if not records:
                 return
+            was_in_header = checkpoint.is_in_header
             skipped = sum(1 for _ in takewhile(partial(self._is_header, checkpoint), records))
             entries = self._entries.of_records(
                 records[skipped:], checkpoint.records + skipped, attributes | checkpoint.attributes, self._now()
             )
             if not await self._sender.send(self._pipeline.run(entries, self._now())):
-                return  # the checkpoint stays, for the next run
+                checkpoint.is_cut, checkpoint.is_in_header = False, was_in_header
+                return  # the next run reads these records again
             checkpoint.offset = records[-1].next
             checkpoint.records += len(records)
             self._is_dirty = True

@@ -11,6 +11,7 @@ from sextant.telemetry.net.compression import decompress
 from sextant.telemetry.receivers.stanza.entry import Entry
 
 MAX_EVENT_BYTES: Final = 20 << 20
+MAX_TAG_BYTES: Final = 64 << 20
 MAX_CONTAINERS: Final = 1_000_000
 _EVENT_TIME: Final = struct.Struct(">II")
 _MAX_DEPTH: Final = 100
@@ -92,9 +93,7 @@ def read_event(data: bytes) -> Event:
             options = _options(rest)
         case [bytes(tag), bytes(packed), *rest]:
             options = _options(rest)
-            if options.get(b"compressed") == b"gzip":
-                packed = decompress("gzip", packed, MAX_EVENT_BYTES)
-            framing = Framing()
+            packed, framing = _decompressed(packed, options.get(b"compressed")), Framing()
             pairs = [decoder.decode(pair) for pair in framing.feed(packed)]
             if not framing.is_between_values:
                 raise ValueError("the last of the packed entries is cut off")
@@ -102,6 +101,8 @@ def read_event(data: bytes) -> Event:
             options, pairs = _options(rest), [[time, record]]
         case _:
             raise ValueError("an event must be a list of a tag and its entries")
+    if len(tag) * len(pairs) > MAX_TAG_BYTES:
+        raise ValueError(f"the tag of an event, repeated for each entry, takes more than {MAX_TAG_BYTES} bytes")
     chunk, name = options.get(b"chunk"), tag.decode(errors="replace")
     return Event(
         [_entry(name, pair) for pair in pairs], chunk.decode(errors="replace") if isinstance(chunk, bytes) else ""
@@ -110,6 +111,15 @@ def read_event(data: bytes) -> Event:
 
 def acknowledgement(event: Event) -> bytes:
     return bytes(msgpack.packb({"ack": event.chunk}))
+
+
+def _decompressed(packed: bytes, compression: object) -> bytes:
+    match compression:
+        case None | b"text":
+            return packed
+        case b"gzip":
+            return decompress("gzip", packed, MAX_EVENT_BYTES)
+    raise ValueError(f"the compression {compression!r:.40} is not supported: use gzip")
 
 
 def _options(rest: list[Any]) -> dict[bytes, Any]:

@@ -78,14 +78,17 @@ class SignalConsumer:
             del self._paused_until[partition]
         records = await thread.run(member.fetch, self._offsets, due)
         self._offsets = {}
+        # A partition that was assigned anew starts at its last commit, and nothing would bring a skipped record back.
+        rewound = self._paused_until.keys() - member.assigned
         for record in records:
             partition = record.topic(), record.partition()
-            if partition in self._paused_until:
+            if partition in rewound:
                 continue
             error = await self._deliver(record)
             pause = None if error is None else self._pause(partition, record.offset(), error)
             self._offsets[partition] = record.offset() + (pause is None)
             if pause is not None:
+                rewound.add(partition)
                 self._paused_until[partition] = self._settings.clock.monotonic() + pause
                 await thread.run(member.rewind, partition, record.offset())
 
