@@ -28,6 +28,7 @@ _APPLICATION = re.compile(
     r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:\w+\.)?(Flask|FastAPI|Starlette|Litestar|Quart)\(", re.MULTILINE
 )
 _FLASK_FACTORY = re.compile(r"^def (create_app|make_app)\(.*Flask\(", re.MULTILINE | re.DOTALL)
+_FACTORY_CALL = re.compile(r"^(\w+)\s*=\s*(?:create_app|make_app)\(", re.MULTILINE)
 _INCLUDE = re.compile(r"^\s*(?:-[rc]|--requirement|--constraint)[\s=]*(\S+)", re.MULTILINE)
 _LOCAL_PATH = re.compile(r"^\s*(?:-e\s*|--editable[\s=]*|\S+\s*@\s*)?((?:\.|/|file:)[^\s\[;]*)", re.MULTILINE)
 _PYPI = "https://pypi.org/simple"
@@ -105,9 +106,16 @@ class PythonProject:
         application = _APPLICATION.search(text)
         if application and application[2] != "Flask":
             return ["python3", "-m", "uvicorn", f"{module}:{application[1]}", *address]
-        if application := application or _FLASK_FACTORY.search(text):
+        if application := application or _FLASK_FACTORY.search(text) or self._flask_instance(text):
             return ["python3", "-m", "flask", "--app", f"{module}:{application[1]}", "run", *address]
         return ["python3", "-m", module] if "." in module else ["python3", str(file)]
+
+    def _flask_instance(self, text: str) -> re.Match[str] | None:
+        """Find the application that an imported factory makes, in a Flask project's file that does not run itself."""
+        uses_flask = re.search(
+            r"\bflask\b", self._text("requirements.txt") + self._text("pyproject.toml"), re.IGNORECASE
+        )
+        return _FACTORY_CALL.search(text) if uses_flask and "__main__" not in text else None
 
     def requirement_files(self) -> dict[str, str]:
         """Return the contents of the files that determine the installed dependencies, by file name.

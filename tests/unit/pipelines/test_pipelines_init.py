@@ -12,6 +12,7 @@ from sextant.dev.delivery.dependencies import install_dependencies, requirements
 from sextant.dev.delivery.initialization import Options, initialize
 from sextant.dev.delivery.repository import fetch_url
 from sextant.dev.errors import DevError
+from sextant.dev.python_project import PythonProject
 from sextant.foundation import yamlio
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.git_servers import git
@@ -66,6 +67,16 @@ async def test_a_python_check_that_fails_today_only_reports(tmp_path):
     (tmp_path / "app.py").unlink()
     with pytest.raises(DevError, match="or give --command"):
         await tasks_of(tmp_path)
+
+
+async def test_files_that_git_would_ignore_reach_the_commit(tmp_path):
+    await tasks_of(project(tmp_path, GO | {".gitignore": ".*\napp"}))
+    assert "?? .tekton/app/image.yaml" in git(tmp_path, "status", "--porcelain", "--untracked-files=all")
+
+
+def test_an_application_from_an_imported_flask_factory_is_served(tmp_path):
+    project(tmp_path, {"requirements.txt": "Flask==3", "app.py": "from api import create_app\n\napp = create_app()\n"})
+    assert PythonProject(tmp_path).command()[2:6] == ["flask", "--app", "app:app", "run"]
 
 
 @pytest.mark.parametrize("remote", ["git@h:a/b.git", "ssh://git@h:22/a/b.git", "https://user:token@h/a/b.git"])

@@ -7,7 +7,7 @@ from pathlib import Path
 from sextant.client.rest import RestClient
 from sextant.dev.delivery.installation import Installation
 from sextant.dev.delivery.manifests import Flow
-from sextant.dev.delivery.repository import find_repository
+from sextant.dev.delivery.repository import find_repository, unignore
 from sextant.dev.delivery.stages import GO, Choices, language_of, stages_of
 from sextant.dev.delivery.tools import ToolImages
 from sextant.dev.errors import DevError
@@ -59,6 +59,8 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text, "utf-8")
         say(f"wrote {file}" if is_written else f"kept {file}; --force writes it anew")
+    if await unignore(options.directory, flow.files()):
+        say(f"added .tekton to {options.directory / '.gitignore'} as an exception: runs need its files in the commit")
     for note in flow.stages.notes:
         say(f"note: {note}")
     if installation is None:

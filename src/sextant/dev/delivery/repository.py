@@ -1,6 +1,7 @@
 """Where a project lies: its Git repository's URL, its branch, and its directory within the repository."""
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,6 +41,15 @@ async def find_repository(directory: Path, url: str, branch: str) -> Repository:
     except GitError as problem:
         raise DevError(f"{problem}: say with --url where the cluster can fetch the repository") from problem
     return Repository(url, branch, prefix.rstrip("/") or ".")
+
+
+async def unignore(directory: Path, files: Iterable[str]) -> bool:
+    """Add an exception for ``.tekton`` to the project's ``.gitignore`` if git ignores any of ``files``; tell if so."""
+    if not (await run_program(find_program("git"), "-C", str(directory), "check-ignore", "--", *files)).out:
+        return False
+    with (directory / ".gitignore").open("a") as rules:
+        rules.write("\n!/.tekton\n!/.tekton/**\n")
+    return True
 
 
 def fetch_url(remote: str) -> str:
