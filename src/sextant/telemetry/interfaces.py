@@ -85,6 +85,15 @@ class PipelineWatcher(Protocol):
 
 
 @runtime_checkable
+class Reloadable(Protocol):
+    """A pipeline component that depends on more than its configuration, such as a file of code."""
+
+    def is_outdated(self) -> bool:
+        """Whether a reload must create the component anew, although its configuration is unchanged."""
+        ...
+
+
+@runtime_checkable
 class Leadership(Protocol):
     """Leader election, for work that only one of several collectors should do."""
 

@@ -1,7 +1,7 @@
-"""Component state that survives a configuration reload: listening sockets and queues."""
+"""Component state that survives a configuration reload: listening sockets, queues and read positions."""
 
 from collections.abc import Callable, Hashable
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
 
@@ -37,3 +37,38 @@ class ReloadState:
             return False
         del self._things[key]
         return True
+
+
+class Handover(Generic[T]):
+    """Passes a read position from a receiver to the one that replaces it, so that only one of them reads at a time.
+
+    ``inherit`` is called with the predecessor's position when that receiver leaves.
+    """
+
+    def __init__(self, kept: ReloadState, key: Hashable, inherit: Callable[[T], None]) -> None:
+        self._kept = kept
+        self._key = ("handover", key)
+        self._inherit = inherit
+        self._line: list[Handover[T]] = []
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a predecessor is still reading."""
+        return bool(self._line) and self._line[0] is not self
+
+    def join(self) -> None:
+        """Line up behind the receivers with the same key. Call it when nothing in the start can fail any more."""
+        self._line = self._kept.take(self._key, list)
+        self._line.append(self)
+
+    def leave(self, position: T) -> bool:
+        """Leave the line, and return whether a successor has inherited ``position``."""
+        if not self._line:
+            return False
+        has_successor = not self.is_waiting and len(self._line) > 1
+        line, self._line = self._line, []
+        line.remove(self)
+        self._kept.give_back(self._key)
+        if has_successor:
+            line[0]._inherit(position)  # noqa: SLF001 - the same class
+        return has_successor

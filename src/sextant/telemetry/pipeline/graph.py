@@ -14,6 +14,7 @@ from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig, ConfiguredComponent
+from sextant.telemetry.interfaces import Reloadable
 from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.host import ComponentHost
@@ -197,4 +198,5 @@ def _is_same(
         and member.signals == signals
         and (member.router is None or set(member.router.pipelines) == set(outlets))
         and not (uses & changed_extensions)
+        and not (isinstance(member.component, Reloadable) and member.component.is_outdated())
     )

@@ -89,6 +89,8 @@ class PythonProcessor(Processor):
     def __init__(self, signal: Signal, config: PythonConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
         self._function = load_function(config)
+        self._module = sys.modules[config.function.partition(":")[0]]
+        self._source = _sources[config.function.partition(":")[0]]
         check_parameter(self._function, signal)
         self._arguments = config.arguments
         self._mode = config.error_mode
@@ -96,6 +98,10 @@ class PythonProcessor(Processor):
         self._logger = settings.logger
         self._is_async = any(map(inspect.iscoroutinefunction, (self._function, type(self._function).__call__)))
         self._one_at_a_time = asyncio.Lock()
+
+    def is_outdated(self) -> bool:
+        """Whether the file of the function's module has changed since it was imported."""
+        return _source_of(self._module) != self._source
 
     async def consume(self, payload: Payload) -> None:
         message = payload.editable()

@@ -2,13 +2,14 @@
 
 import asyncio
 import grp
+import math
 import os
 import pwd
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sextant.foundation.bbolt import Database
 from sextant.foundation.component import Host
@@ -20,17 +21,29 @@ from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint, Checkpo
 from sextant.telemetry.receivers.file_log.collector_checkpoints import collector_checkpoints
 from sextant.telemetry.receivers.file_log.config import FileLogConfig
 from sextant.telemetry.receivers.file_log.entries import EntryMaker
-from sextant.telemetry.receivers.file_log.matcher import FileMatcher
+from sextant.telemetry.receivers.file_log.matcher import Criteria, FileMatcher
 from sextant.telemetry.receivers.file_log.reader import LogFile, Record
 from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
+from sextant.telemetry.reload_state import Handover
 from sextant.telemetry.takeover import resume, take_over
 
 _FILE: Final = "known_files.json"
+_SAVE_SECONDS: Final = 1.0
+"""How often checkpoints are saved during a long poll."""
 _STORED_TYPES: Final = ("filelog", "file_log")
 """The spellings in the name of the Collector's file. Version 0.166 uses the first, whichever is configured."""
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver"
+
+
+class _Position(NamedTuple):
+    """What a receiver hands to its successor in a reload."""
+
+    checkpoints: Checkpoints
+    open_files: dict[Checkpoint, LogFile]
+    poll: int
+    criteria: Criteria
 
 
 class FileLog:
@@ -54,7 +67,10 @@ class FileLog:
         self._from_beginning = config.start_at == "beginning"
         self._is_ending = False
         self._is_dirty = False
+        self._is_unwritable = False
+        self._saved_at = self._clock.monotonic()
         self._turn = asyncio.Lock()
+        self._handover = Handover(settings.kept, settings.id, self._inherit)
 
     async def start(self, host: Host) -> None:
         if self._config.storage:
@@ -65,11 +81,25 @@ class FileLog:
                     original = storage.collector_file("receiver", f"{type_}/{self._settings.id.name}")
                     await asyncio.to_thread(self._take_over, original, self._store)
             marks = await asyncio.to_thread(load, self._store)
-            for checkpoint in marks:
-                self._checkpoints.add(checkpoint)
+            self._restore(marks)
             # what came while nobody looked is new as well
             self._from_beginning = self._from_beginning or bool(marks)
+        self._handover.join()
         host.spawn(self._poll_on(), name="log files")
+
+    def _restore(self, marks: Iterable[Checkpoint]) -> None:
+        """Replace the checkpoints with earlier ones, whose ``fingerprint_size`` may have been greater."""
+        self._checkpoints = Checkpoints()
+        for checkpoint in marks:
+            checkpoint.fingerprint = checkpoint.fingerprint[: self._config.fingerprint_size]
+            self._checkpoints.add(checkpoint)
+
+    def _inherit(self, position: _Position) -> None:
+        self._restore(position.checkpoints)
+        self._open, self._poll = position.open_files, position.poll
+        if position.poll and position.criteria == self._config.criteria:
+            self._from_beginning = True  # a file that the predecessor has not seen is new
+        self._is_dirty = True
 
     def _take_over(self, original: Path, store: Path) -> None:
         """Merge the Collector's checkpoints, if there are any, into the file ``store``."""
@@ -85,12 +115,15 @@ class FileLog:
 
     async def stop(self) -> None:
         self._is_ending = self._sender.is_ending = True
-        async with self._turn:
-            await self._sender.send(self._pipeline.flush(self._now(), is_end=True))
-            for file in self._open.values():
-                file.close()
-            self._open.clear()
-            await self._save()
+        try:
+            async with self._turn:
+                await self._sender.send(self._pipeline.flush(self._now(), is_end=True))
+                await self._save()
+        finally:
+            files, self._open = self._open, {}
+            if not self._handover.leave(_Position(self._checkpoints, files, self._poll, self._config.criteria)):
+                for file in files.values():
+                    file.close()
 
     async def _poll_on(self) -> None:
         while True:
@@ -100,7 +133,7 @@ class FileLog:
     async def poll(self) -> None:
         """Poll once, reading all new records."""
         async with self._turn:
-            if not self._is_ending:
+            if not self._is_ending and not self._handover.is_waiting:
                 await self._look()
 
     async def _look(self) -> None:
@@ -122,9 +155,20 @@ class FileLog:
         return int(self._clock.now() * 1e9)
 
     async def _save(self) -> None:
-        if self._store is not None and self._is_dirty:
-            self._is_dirty = False
+        """Save the checkpoints if they have changed. After a failure, such as a full disk, each poll tries again."""
+        if self._store is None or not self._is_dirty:
+            return
+        try:
             await asyncio.to_thread(save, self._store, list(self._checkpoints))
+        except OSError as error:
+            if not self._is_unwritable:
+                self._settings.logger.warning(
+                    "%s cannot be written, so a restart would repeat records: %s", self._store, error.strerror
+                )
+            self._is_unwritable = True
+        else:
+            self._is_dirty = self._is_unwritable = False
+        self._saved_at = self._clock.monotonic()
 
     async def _read_batch(self, paths: list[str], *, is_all: bool) -> None:
         found = await asyncio.to_thread(self._opened, paths)
@@ -137,7 +181,9 @@ class FileLog:
                 await self._read(checkpoint, file, is_last=is_all and self._config.force_flush_period > 0)
             file.close()
         for checkpoint, file in list(found.items()):
-            await self._read(checkpoint, file, is_last=self._config.delete_after_read)
+            # What is appended meanwhile waits for the next poll, or one busy file would starve the others.
+            end = math.inf if file.is_packed or self._config.delete_after_read else file.size
+            await self._read(checkpoint, file, is_last=self._config.delete_after_read, end=end)
             if self._config.acquire_fs_lock:
                 file.unlock()
             if file.problem:
@@ -204,9 +250,12 @@ class FileLog:
 
     # records
 
-    async def _read(self, checkpoint: Checkpoint, file: LogFile, *, is_last: bool) -> None:
+    async def _read(self, checkpoint: Checkpoint, file: LogFile, *, is_last: bool, end: float = math.inf) -> None:
+        """Emit a file's records from its checkpoint on, until there are no more or the offset ``end`` is reached."""
+        if checkpoint.offset >= end:
+            return
         attributes = await asyncio.to_thread(self._about, file)
-        while not self._is_ending:
+        while not self._is_ending and checkpoint.offset < end:
             records = await asyncio.to_thread(
                 file.records, checkpoint, self._splitter, self._clock.monotonic(), is_last=is_last
             )
@@ -223,6 +272,8 @@ class FileLog:
             checkpoint.offset = records[-1].next
             checkpoint.records += len(records)
             self._is_dirty = True
+            if self._clock.monotonic() - self._saved_at >= _SAVE_SECONDS:
+                await self._save()
 
     def _is_header(self, checkpoint: Checkpoint, record: Record) -> bool:
         """Whether a record is part of the header. If so, its attributes are saved for later records."""

@@ -20,6 +20,7 @@ from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
+from sextant.telemetry.reload_state import Handover
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/journaldreceiver"
 _READ_BYTES: Final = 1 << 18
@@ -41,6 +42,7 @@ class Journald:
         self._turn = asyncio.Lock()
         self._store: Path | None = None
         self._cursor = self._saved = ""
+        self._handover = Handover(settings.kept, settings.id, self._follow_from)
 
     async def start(self, host: Host) -> None:
         del host
@@ -52,14 +54,23 @@ class Journald:
             self._store = storage.directory("receiver", str(self._settings.id)) / "cursor"
             with suppress(FileNotFoundError):
                 self._cursor = self._saved = await asyncio.to_thread(self._store.read_text)
+        self._handover.join()
+        if not self._handover.is_waiting:
+            self._follow_from(self._cursor)
+
+    def _follow_from(self, cursor: str) -> None:
+        self._cursor = cursor
         self._tasks.spawn(self._follow(), name=f"{self._settings.id} journalctl")
         self._tasks.spawn(self._flush_on(), name=f"{self._settings.id} held back")
 
     async def stop(self) -> None:
         self._sender.is_ending = True
-        async with self._turn:
-            await self._tasks.cancel()
-        await self._flush(is_end=True)
+        try:
+            async with self._turn:
+                await self._tasks.cancel()
+            await self._flush(is_end=True)
+        finally:
+            self._handover.leave(self._cursor)
 
     async def _follow(self) -> None:
         while True:

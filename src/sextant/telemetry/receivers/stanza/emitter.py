@@ -1,5 +1,7 @@
 """The log emitter, which sends entries into the collector's pipeline."""
 
+from typing import Final
+
 from sextant.foundation.backoff import Backoff
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_retryable
@@ -7,6 +9,8 @@ from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.records import encode_logs
+
+_SHUTDOWN_CHECK_SECONDS: Final = 0.25
 
 
 class LogEmitter:
@@ -43,7 +47,14 @@ class LogEmitter:
                         "ConsumeLogs() failed, %d records were not taken: %s", len(entries), error
                     )
                     return not (self.is_ending and retry.enabled) or not is_retryable(error)
-                await clock.sleep(pause)
+                await self._pause(pause)
             else:
                 self._counters.accepted.add(len(entries))
                 return True
+
+    async def _pause(self, seconds: float) -> None:
+        """Wait before a retry, but do not hold up a shutdown."""
+        clock = self._settings.clock
+        end = clock.monotonic() + seconds
+        while not self.is_ending and (left := end - clock.monotonic()) > 0:
+            await clock.sleep(min(left, _SHUTDOWN_CHECK_SECONDS))
