@@ -148,8 +148,9 @@ def _translate(files: list[str]) -> list[Any]:
     said = io.StringIO()
     try:
         with redirect_stdout(said):
+            level = os.environ.get("SEXTANT_NATIVE_OPTIMIZATION", "2")
             return mypycify(
-                files, opt_level="2", debug_level="0", multi_file=True, target_dir=str(WORK / "c"), group_name=LIBRARY
+                files, opt_level=level, debug_level="0", multi_file=True, target_dir=str(WORK / "c"), group_name=LIBRARY
             )
     except SystemExit:
         sys.exit(said.getvalue())

@@ -16,11 +16,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import uvloop
+from google.protobuf.struct_pb2 import Struct, Value
 
 from bench._mesh_objects import Pod
+from sextant.mesh.generate.readiness import READINESS_LAYER
 from sextant.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
 from sextant.mesh.xds.messages import SCHEMA
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SECRET
+from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, RUNTIME, SECRET
 from sextant.wire.grpc.framing import frame
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.tls_transport import SocketTLSTransport, handshake
@@ -42,6 +44,10 @@ HEAD = [
 RESPONSE = Schema(
     "Entry: 1 version string, 3 name string\nDelta: 2 resources *Entry, 4 type_url string, 5 nonce string"
 )
+INJECTED = Struct(
+    fields=dict.fromkeys(("INJECTED", "STANDARD_METRICS"), Value(string_value="true"))
+).SerializeToString()
+"""The node metadata of an injected sidecar."""
 Versions = tuple[tuple[str, str], ...]
 
 
@@ -90,6 +96,7 @@ RESPONSES: dict[bytes, Response] = {}
 FIXED = {
     SECRET: encoded(resource_names_subscribe=[OWN_CERTIFICATE, ROOT_CERTIFICATE]),
     LISTENER: b"",
+    RUNTIME: encoded(resource_names_subscribe=[READINESS_LAYER]),
     ROUTES: encoded(resource_names_subscribe=["80"]),
 }
 
@@ -137,7 +144,7 @@ class Proxy(asyncio.Protocol):
         self._complete = complete = asyncio.get_running_loop().create_future()
         self._transport = SocketTLSTransport(secured, self, 1)
         self._transport.write(PREFACE)
-        self._subscribe(CLUSTER, encoded(node={"id": self._pod.node_id}))
+        self._subscribe(CLUSTER, encoded(node={"id": self._pod.node_id, "metadata": INJECTED}))
         self.states[SECRET] = NOTHING
         self.told = lambda _: complete.set_result(None) if not complete.done() and self._advance() else None
         self._advance()
