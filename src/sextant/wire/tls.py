@@ -36,6 +36,8 @@ class ServerTLS:
     requires_client_cert: bool = field(default=False, kw_only=True)
     only_tls13: bool = field(default=False, kw_only=True)
     only_tls12: bool = field(default=False, kw_only=True)
+    issues_tickets: bool = field(default=True, kw_only=True)
+    """Whether TLS 1.3 clients get session tickets. They cost CPU time, and are useless to clients that stay."""
 
     def context(self, *, http2: bool = False) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -43,6 +45,8 @@ class ServerTLS:
         if self.only_tls12:
             context.maximum_version = ssl.TLSVersion.TLSv1_2
         context.options |= ssl.OP_NO_RENEGOTIATION  # HTTP/2 forbids it, and it costs the server more than the client
+        if not self.issues_tickets:
+            context.num_tickets = 0
         context.set_alpn_protocols(H2_ALPN if http2 else ALPN)
         context.load_cert_chain(self.cert_file, self.key_file)
         if self.client_ca_file is not None:

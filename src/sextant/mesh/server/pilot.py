@@ -152,7 +152,8 @@ class Pilot:
         names = sorted({service, f"{service}.{config.domain}", "localhost", LOOPBACK, *filter(None, outer)})
         write_atomic(pair, "".join(authority.issue(names, self._host.clock.now(), ROOT_SECONDS)))
         write_atomic(roots, authority.roots)
-        return ServerTLS(str(config.tls_cert_file or pair), str(config.tls_key_file or pair), str(roots))
+        files = (config.tls_cert_file or pair, config.tls_key_file or pair, roots)
+        return ServerTLS(*map(str, files), issues_tickets=False)
 
     async def _load(self, fresh: Authority) -> Authority:
         authority = await load_authority(fresh, self._config.directory, self._client, self._config.namespace)

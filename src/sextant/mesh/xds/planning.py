@@ -97,16 +97,22 @@ class Plan:
     @property
     def framed(self) -> bytes:
         """The encoded response, with gRPC message framing."""
-        framed = self._framed or _framed_delta(self)
-        if len(framed) <= CACHED_BYTES:
-            self._framed = framed
-        return framed
+        if not self._framed and self._size > CACHED_BYTES:
+            return _recently_framed(self)
+        self._framed = self._framed or _framed_delta(self)
+        return self._framed
+
+    @cached_property
+    def _size(self) -> int:
+        return sum(len(resource.body) for resource in self.resources)
 
 
-@lru_cache(maxsize=64)
 def _framed_delta(plan: Plan) -> bytes:
     entries = [resource.delta_field for resource in plan.resources]
     return frame_delta_response(plan.type_url, plan.nonce, entries, plan.removed)
+
+
+_recently_framed = lru_cache(maxsize=64)(_framed_delta)
 
 
 class StatePlan(Plan):
