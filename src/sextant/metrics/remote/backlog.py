@@ -16,7 +16,7 @@ LAG_MILLISECONDS: Final = 3_600_000
 class Backlog:
     """The catch-up state of an endpoint. Samples from ``since`` on are reread from storage; older ones are buffered.
 
-    When the buffer exceeds its limit, ``since`` moves back instead, and some samples are sent twice.
+    When the older ones exceed the buffer's limit, ``since`` moves back instead, and some samples are sent twice.
     """
 
     def __init__(self, since: int, limit: int) -> None:
@@ -39,9 +39,13 @@ class Backlog:
             batch = _before(batch, self._since)
         self._held.append((source, batch))
         self._size += len(batch.series) + len(batch.vanished)
-        if self._size > self._limit:
+        if self._size > self._limit and self.is_read:
+            self.is_read = False
+            for held_source, held in self.take_held():
+                self.add(held_source, held)  # keeps only what the next time range will not have
+        elif self._size > self._limit:
             oldest = min(max(_oldest(held), held.time - LAG_MILLISECONDS) for _, held in self.take_held())
-            self._since, self.is_read = min(self._since, oldest), False
+            self._since = min(self._since, oldest)
 
     def take_held(self) -> list[tuple[Hashable, Batch]]:
         """Remove and return the buffered batches.

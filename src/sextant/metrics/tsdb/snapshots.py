@@ -10,6 +10,8 @@ from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
 from sextant.metrics.tsdb.readonly import ReadOnlyStorage
 
+UNFINISHED: Final = ".tmp"
+"""The suffix of a snapshot that is being converted."""
 BLOCK_MILLISECONDS: Final = 2 * 3_600_000
 """The range of Prometheus' uncompacted blocks, which is what Thanos' sidecar uploads."""
 
@@ -36,6 +38,12 @@ def convert_snapshot(source: Path, target: Path, now: int) -> None:
         fsync_dir(target.parent)
     finally:
         shutil.rmtree(source)
+
+
+def remove_unfinished(snapshots: Path) -> None:
+    """Delete what a killed conversion left in the directory ``snapshots``. Its links keep blocks on the disk."""
+    for path in snapshots.glob(f"*Z-*{UNFINISHED}"):
+        shutil.rmtree(path)
 
 
 def _refuse(damage: Corruption) -> None:

@@ -25,7 +25,7 @@ from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
 from sextant.metrics.tsdb.prometheus.migration import ASIDE, THANOS_SHIPPER, has_prometheus_log, prometheus_blocks
 from sextant.metrics.tsdb.scrape_appender import ScrapeAppender
-from sextant.metrics.tsdb.snapshots import convert_snapshot
+from sextant.metrics.tsdb.snapshots import UNFINISHED, convert_snapshot, remove_unfinished
 from sextant.metrics.tsdb.stats import StorageStats
 from sextant.metrics.tsdb.writer import Writer
 from sextant.prometheus.model.batch import Exemplar, Metadata, TargetSink
@@ -76,6 +76,7 @@ class Storage(Querier):
             self._clean_start = int(not lock.exists() or not lock.stat().st_size)  # releasing the lock empties it
             self._lock.acquire("metrics storage")
         try:
+            await asyncio.to_thread(remove_unfinished, self.directory / "snapshots")
             left = await self._compactor.open(host.clock)
         except BaseException:
             self._lock.release()
@@ -326,7 +327,7 @@ class Storage(Querier):
             await self.write_blocks()
         now = datetime.now(UTC)
         target = self.directory / "snapshots" / f"{now:%Y%m%dT%H%M%SZ}-{token_hex(8)}"
-        linked = target.with_suffix(".tmp") if as_prometheus else target
+        linked = target.with_suffix(UNFINISHED) if as_prometheus else target
         await self._compactor.snapshot(linked)
         if as_prometheus:
             await asyncio.to_thread(convert_snapshot, linked, target, int(now.timestamp() * 1000))

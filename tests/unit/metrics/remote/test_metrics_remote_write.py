@@ -18,6 +18,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote import queue_manager
+from sextant.metrics.remote.backlog import Backlog
 from sextant.metrics.remote.fanout import FanoutStorage
 from sextant.metrics.remote.shards import Shards
 from sextant.metrics.remote.write_batches import Part, UntemplatedSeries
@@ -404,3 +405,14 @@ async def test_no_senders_are_added_while_the_endpoint_fails() -> None:
         assert writer.senders == 2
         receiver.refusals = []
         await until(lambda: len(receiver.storage.samples) == 41)
+
+
+def test_falling_behind_again_sends_no_sample_twice() -> None:
+    backlog, layout = Backlog(NOW, limit=3), (series("lagging"), series("x"))
+    assert backlog.take_slice(NOW) == (NOW, NOW)
+    for delay in (10, 20):
+        backlog.add("target", Batch(NOW + delay, layout, np.ones(2), times={0: NOW + delay - 15}))
+
+    assert not backlog.is_read
+    assert [(batch.series, dict(batch.times)) for _, batch in backlog.take_held()] == [(layout[:1], {0: NOW - 5})]
+    assert backlog.take_slice(NOW + 20) == (NOW + 1, NOW + 20)

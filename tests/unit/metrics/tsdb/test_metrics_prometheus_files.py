@@ -460,3 +460,12 @@ def test_a_block_is_not_imported_while_it_is_being_copied(tmp_path):
         assert chunks.exists()
     backfill()
     assert ([block.meta.stats.samples for block in blocks.all], damages) == ([2], [])
+
+
+async def test_a_snapshot_whose_conversion_was_killed_is_removed_at_the_next_start(open_storage, tmp_path, monkeypatch):
+    monkeypatch.setattr(storage_module, "convert_snapshot", lambda *_: None)
+    async with open_storage() as storage:
+        await storage.snapshot(as_prometheus=True)
+        finished = await storage.snapshot()
+    async with open_storage():
+        assert [path.name for path in (tmp_path / "data/snapshots").iterdir()] == [finished]
