@@ -45,6 +45,7 @@ BUILTIN_FACTORIES: dict[tuple[str, str], str] = {
     ("telemetry.receiver", "receiver_creator"): "sextant.telemetry.receivers.receiver_creator.factory:FACTORY",
     ("telemetry.receiver", "prometheus_simple"): "sextant.telemetry.receivers.prometheus_simple.factory:FACTORY",
     ("telemetry.receiver", "k8s_events"): "sextant.telemetry.receivers.k8s_events.factory:FACTORY",
+    ("telemetry.receiver", "carbon"): "sextant.telemetry.receivers.carbon.factory:FACTORY",
     ("telemetry.receiver", "statsd"): "sextant.telemetry.receivers.statsd.factory:FACTORY",
     ("telemetry.receiver", "syslog"): "sextant.telemetry.receivers.syslog.factory:FACTORY",
     ("telemetry.receiver", "jaeger"): "sextant.telemetry.receivers.jaeger.factory:FACTORY",

@@ -67,6 +67,16 @@ class Storage(Protocol):
 
 
 @runtime_checkable
+class BoundedStorage(Protocol):
+    """A storage extension that limits what a component may keep."""
+
+    @property
+    def max_size(self) -> int:
+        """The most bytes in one persistent queue; 0 for no limit."""
+        ...
+
+
+@runtime_checkable
 class CollectorStorage(Protocol):
     """A storage extension whose directory the OpenTelemetry Collector may have used before."""
 

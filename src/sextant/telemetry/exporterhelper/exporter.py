@@ -14,7 +14,7 @@ from sextant.telemetry.exporterhelper.persistent_queue import PersistentQueueSto
 from sextant.telemetry.exporterhelper.queue import Queue
 from sextant.telemetry.exporterhelper.queue_sender import Counters, QueueSender
 from sextant.telemetry.exporterhelper.retry_sender import RetrySender
-from sextant.telemetry.interfaces import CollectorStorage, Storage
+from sextant.telemetry.interfaces import BoundedStorage, CollectorStorage, Storage
 from sextant.telemetry.reload_state import ReloadState
 
 
@@ -108,7 +108,14 @@ class SharedQueue:
             make = lambda: Queue(  # noqa: E731 - one of two
                 config.queue_size,
                 PersistentQueueStore(
-                    directory, signal, config, host.clock, host.logger, is_durable=storage.is_durable, original=original
+                    directory,
+                    signal,
+                    config,
+                    host.clock,
+                    host.logger,
+                    is_durable=storage.is_durable,
+                    original=original,
+                    max_size=storage.max_size if isinstance(storage, BoundedStorage) else 0,
                 ),
             )
         self.queue = self._kept.take(self._key, make)

@@ -59,6 +59,7 @@ class PersistentQueueStore:
     preserved as ``*.damaged`` and their readable records are used, so corruption never prevents startup.
 
     ``original`` is where the Collector keeps the same queue. If that file exists, its requests are taken over.
+    With ``max_size``, a write that would make the segments together larger is refused.
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class PersistentQueueStore:
         *,
         is_durable: bool = True,
         original: Path | None = None,
+        max_size: int = 0,
     ) -> None:
         self._directory = directory
         self._signal = signal
@@ -84,6 +86,8 @@ class PersistentQueueStore:
         self._pending: list[tuple[Entry, bytes, asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
         self._is_failing = False
+        self._max_size = max_size
+        self._stored = 0
         self._cached = 0
         self._number = 0
         self._file_number = 0
@@ -161,6 +165,7 @@ class PersistentQueueStore:
                 group, self._pending = self._pending, []
                 data = b"".join(record for _, record, _ in group)
                 try:
+                    self._check_size(len(data))
                     segment = self._active if self._has_room() else None
                     if segment is None:
                         segment = self._begin(*await asyncio.to_thread(self._create))
@@ -177,6 +182,7 @@ class PersistentQueueStore:
 
     def _write_now(self, entry: Entry, record: bytes) -> None:
         try:
+            self._check_size(len(record))
             segment = self._active if self._has_room() else None
             if segment is None:
                 segment = self._begin(*self._create())
@@ -184,6 +190,14 @@ class PersistentQueueStore:
         except OSError as error:
             raise self._refusal(error) from error
         self._place(segment, entry, len(record))
+
+    def _check_size(self, length: int) -> None:
+        """Raise ``OSError`` if ``length`` more bytes would exceed ``max_size`` even without a drained segment."""
+        if self._max_size and self._stored + length > self._max_size:
+            if self._active is not None and not self._active.open:
+                self._remove(self._active)
+            if self._stored + length > self._max_size:
+                raise OSError(errno.EFBIG, f"it would exceed the storage's max_size of {self._max_size} bytes")
 
     def _refusal(self, error: OSError) -> RefusedError:
         """Convert a disk write error to a retryable ``RefusedError``, and try to free space if the disk is full.
@@ -217,6 +231,7 @@ class PersistentQueueStore:
         self._places[entry.number] = (segment, segment.size, length)
         segment.open.add(entry.number)
         segment.size += length
+        self._stored += length
         if self._cached + length > CACHED_BYTES:
             entry.payload = None
         else:
@@ -267,6 +282,7 @@ class PersistentQueueStore:
 
     def _remove(self, segment: Segment) -> None:
         os.close(segment.descriptor)
+        self._stored -= segment.size - HEAD_BYTES
         # in this order: notes without their segment would be taken for those of a later one
         segment.path.with_suffix(".done").unlink(missing_ok=True)
         segment.path.unlink(missing_ok=True)
@@ -325,6 +341,7 @@ class PersistentQueueStore:
         if damages:
             self._set_aside(path, f"{sum(damage.length for damage in damages)} bytes of it are damaged")
         segment = Segment(path, os.open(path, os.O_RDWR | os.O_CLOEXEC), len(data))
+        self._stored += segment.size - HEAD_BYTES
         entries = []
         for item in found:
             if isinstance(item, Damage):

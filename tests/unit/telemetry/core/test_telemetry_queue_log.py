@@ -177,3 +177,21 @@ async def test_a_queue_that_filled_the_disk_frees_it_once_it_is_sent(tmp_path: P
     assert waiting(queue) == ["b" * 1000]
     assert caplog.text.count("No space left on device") == 1
     await queue.close()
+
+
+@pytest.mark.parametrize("is_durable", [True, False])
+async def test_max_size_refuses_until_the_files_are_sent(tmp_path: Path, is_durable: bool) -> None:
+    def bounded() -> Queue:
+        common = (Signal.TRACES, QueueConfig(), SystemClock(), logging.getLogger("sextant.telemetry.queue"))
+        return Queue(10**9, PersistentQueueStore(tmp_path, *common, is_durable=is_durable, max_size=5000))
+
+    queue, large = bounded(), "x" * 1000
+    await put(queue, large, large)
+    await queue.close()
+    queue = bounded()
+    for _ in range(2):
+        with pytest.raises(RefusedError, match="max_size of 5000 bytes"):
+            await put(queue, large)
+        queue.finish(queue.take((), 2))
+        await put(queue, large, large)
+    await queue.close()

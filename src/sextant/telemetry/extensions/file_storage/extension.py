@@ -29,6 +29,11 @@ class FileStorageConfig(Config, frozen=True):
     create_directory: bool = True
     directory_permissions: str = "0750"
     recreate: bool = False
+    max_size: int = 0
+
+    def __post_init__(self) -> None:
+        if self.max_size < 0:
+            raise ValueError("max_size cannot be less than 0")
 
 
 class FileStorageError(SextantError):
@@ -46,6 +51,10 @@ class FileStorage:
     @property
     def is_durable(self) -> bool:
         return self._config.fsync
+
+    @property
+    def max_size(self) -> int:
+        return self._config.max_size
 
     async def start(self, host: Host) -> None:
         del host

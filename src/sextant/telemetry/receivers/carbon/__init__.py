@@ -1,0 +1,1 @@
+"""The ``carbon`` receiver, for Graphite's plaintext protocol."""
