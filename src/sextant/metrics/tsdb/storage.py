@@ -128,7 +128,11 @@ class Storage(Querier):
             await host.clock.sleep(MAINTENANCE_SECONDS)
             await self._do(self._take_over)
         if is_importing and self._has_taken_over:
-            self._logger.info("Prometheus' data is converted; %s may be deleted", self.directory / ASIDE)
+            aside = self.directory / ASIDE
+            if self.damages:
+                self._logger.warning("Prometheus' data is converted, apart from the damage above; keep %s", aside)
+            else:
+                self._logger.info("Prometheus' data is converted; %s may be deleted", aside)
         self._replayed.set()
 
     def _announce_import(self) -> bool:
@@ -137,7 +141,7 @@ class Storage(Querier):
             return False
         self._logger.info(
             "converting Prometheus' data to a format that Prometheus cannot read; converted files move to %s, "
-            "where they may be deleted at any time to make room",
+            "where they may be deleted at any time to make room, unless they are reported as damaged",
             self.directory / ASIDE,
         )
         if (self.directory / THANOS_SHIPPER).exists():

@@ -225,7 +225,7 @@ async def test_a_log_is_taken_over(open_storage, tmp_path):
     assert not (tmp_path / "data" / "wal").exists()
 
 
-async def test_a_block_that_cannot_be_read_is_named_and_kept(open_storage, tmp_path):
+async def test_a_block_that_cannot_be_read_is_named_and_kept(open_storage, tmp_path, caplog):
     block = tmp_path / "data" / new_ulid(START)
     (block / "chunks").mkdir(parents=True)
     (block / "index").write_bytes(b"no index at all" * 9)
@@ -233,6 +233,7 @@ async def test_a_block_that_cannot_be_read_is_named_and_kept(open_storage, tmp_p
     async with open_storage() as storage:
         assert samples(storage) == {}
         assert "is not an index of Prometheus" in str(storage.damages)
+    assert f"keep {tmp_path / 'data' / ASIDE}" in caplog.text
     assert (tmp_path / "data" / ASIDE / block.name / "index").exists()
 
 
