@@ -44,6 +44,15 @@ async def lookup(port, host, kind=A):
     return ipaddress.ip_address(answer[-4 if kind == A else -16 :]) if answer[7] else ""
 
 
+def test_a_patch_of_every_listener_spares_the_dns_proxy():
+    keepalive = "socket_options: [{level: 6, name: 4, int_value: 60, state: STATE_PREBIND}]"  # only TCP has it
+    patch = obj(
+        "EnvoyFilter", f"configPatches: [{{applyTo: LISTENER, patch: {{operation: MERGE, value: {{{keepalive}}}}}}}]"
+    )
+    listeners = snapshot_for(world_of(entry("db.test"), patch), Workload(captures_dns=True), ())[LISTENER].resources
+    assert [name for name, found in listeners.items() if "socket_options" not in document_of(found)] == ["dns"]
+
+
 def test_no_entry_takes_the_name_of_a_service():
     fixed = "addresses: [198.51.100.7]"
     world = world_of(

@@ -177,3 +177,8 @@ def test_information_is_in_the_status_but_is_no_failed_condition():
     world = world_of(WEB, *CASES["IST0131 it"])
     status = wanted_status(world, world.all("VirtualService")[0], {}, "", "now")
     assert (status.get("conditions", []), status["validationMessages"][0]["level"]) == ([], "INFO")
+
+
+def test_a_lightstep_provider_is_deprecated_and_unsupported():
+    providers = settings("extensionProviders: [{name: old, lightstep: {service: a.test, port: 1}}]")
+    assert found(providers, obj("Telemetry", "tracing: [{providers: [{name: old}]}]")) == ["IST0002 it", "IST0101 it"]

@@ -110,6 +110,16 @@ def test_a_gateway_class_adds_no_grants_to_those_of_the_gateway():
     assert grants(of_class, allowing("Gateway", "it")) == {"ns[default]-policy[gateway]-rule[0]"}
 
 
+def test_a_merge_into_every_filter_does_not_replace_a_wasm_plugin():
+    router = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"
+    merge = patch("HTTP_FILTER", "", "MERGE", f"typed_config: {{'@type': {router}, suppress_envoy_headers: true}}")
+    for filters in values(served(LISTENER, obj("WasmPlugin", "url: a.test/b"), merge), "http_filters"):
+        assert [
+            ("config_discovery" in one, "typed_config" in one) for one in filters if "wasmplugin" in one["name"]
+        ] == [(True, False)]
+        assert filters[-1]["typed_config"]["suppress_envoy_headers"]
+
+
 def test_a_condition_on_what_a_filter_has_noted():
     policy = obj("AuthorizationPolicy", "rules: [{when: [{key: 'experimental.envoy.filters.a[b]', values: ['[c]']}]}]")
     item = {"list_match": {"one_of": {"string_match": {"exact": "c"}}}}
@@ -365,7 +375,8 @@ def inbound_http_filters(*documents):
 def test_a_filter_is_merged_into_after_all_insertions():
     anchor = "listener: {filterChain: {filter: {subFilter: {name: a}}}}"
     older = patch("HTTP_FILTER", anchor, "MERGE", "name: b")
-    newer = patch("HTTP_FILTER", "", "INSERT_FIRST", "name: a") | {"metadata": {"name": "newer"}}
+    lua = "name: a, typed_config: {'@type': type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua}"
+    newer = patch("HTTP_FILTER", "", "INSERT_FIRST", lua) | {"metadata": {"name": "newer"}}
     assert inbound_http_filters(older, newer) == ["b", "fault", "cors", "router"]
 
 

@@ -15,7 +15,7 @@ from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.xds.discovery_server import CLIENTS_A_TURN, Client, Discovery
 from sextant.mesh.xds.messages import SCHEMA
 from sextant.mesh.xds.planning import NO_NAMES, NOTHING, Interest, Planner
-from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, snapshot_of
+from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Resource, snapshot_of
 from sextant.wire.http.messages import Peer
 from tests.support.meshes import obj, world_of
 from tests.support.waits import until
@@ -87,6 +87,26 @@ async def test_a_nack_concerns_only_the_proxy_that_sent_it(is_delta):
         assert (picky.client.rejected, discovery.rejecting) == ({}, {})
 
 
+@pytest.mark.parametrize("is_delta", [True, False])
+async def test_a_listener_that_lacked_a_cluster_is_sent_again_once_that_exists(is_delta):
+    discovery = Discovery(refused=lambda refusal: None)
+    discovery.set([listener("a", "1")])
+    async with running({"discovery": discovery}):
+        proxy = await Proxy(discovery, is_delta=is_delta).subscribe(LISTENER)
+        proxy.answer()
+        discovery.set([listener("a", "2")])
+        await until(lambda: proxy.last == ["a 2"])
+        proxy.answer("route: unknown cluster 'judge'")
+        proxy.answer()
+        count = len(proxy.responses)
+        discovery.set([listener("a", "2"), Resource(CLUSTER, "other", b"")])
+        await until(lambda: discovery.is_settled)
+        assert (len(proxy.responses), len(proxy.client.rejected)) == (count, 1)
+        discovery.set([listener("a", "2"), Resource(CLUSTER, "judge", b"")])
+        await until(lambda: len(proxy.responses) > count)
+        assert (proxy.last, discovery.rejecting) == (["a 2"], {})
+
+
 async def test_proxies_in_equal_states_share_them_however_they_got_there():
     discovery, names = Discovery(), [f"service-{number}" for number in range(50)]
     discovery.set([*map(endpoints, names), endpoints("unwanted")])
@@ -147,3 +167,18 @@ async def test_a_pod_or_its_node_moves_its_own_proxy_and_workloads_share_their_c
             await until(lambda client=client: client.group != c.group)
         assert looked_at == [a.node, b.node]
         assert control.discovery.groups[a.group].served[CLUSTER] is control.discovery.groups[c.group].served[CLUSTER]
+
+
+async def test_a_proxy_that_connects_while_nodes_briefly_do_not_matter_gets_its_node():
+    local = obj("Service", "internalTrafficPolicy: Local, ports: [{name: http, port: 80}]", "api")
+    world = world_of(local, obj("Pod", "nodeName: one", "app"))
+    control = PushController(world, Issuer(world, Authority.create("tests", SystemClock().now()), Authenticator()))
+    control.is_synced = True
+    async with running({"control": control}):
+        control.changed()
+        await until(lambda: control.is_settled)
+        world.remove(("Service", "default", "api"))
+        client = (await Proxy(control.discovery).subscribe(CLUSTER)).client
+        apply(world, configs_of([local]))
+        control.changed()
+        await until(lambda: control.workloads[client.group].labels.get("kubernetes.io/hostname") == "one")

@@ -16,10 +16,6 @@ _AUTHENTICATION: Final = (_EXCHANGE, "envoy.filters.http.ext_authz", "envoy.filt
 _MARK: Final = "is_anchor"
 
 
-def is_anchor(item: JSONMapping) -> bool:
-    return _MARK in item
-
-
 def add_anchors(listener: JSONObject, *, is_inbound: bool) -> None:
     """Insert the anchors into a generated listener's chains, in the order of Istio's listener builder."""
     for chain in _chains(listener):
@@ -39,7 +35,7 @@ def remove_anchors(listener: JSONObject) -> None:
     for chain in _chains(listener):
         lists = (chain["filters"], *(one.get("typed_config", {}).get("http_filters", []) for one in chain["filters"]))
         for filters in lists:
-            filters[:] = [one for one in filters if not is_anchor(one)]
+            filters[:] = [one for one in filters if _MARK not in one]
 
 
 def class_position(filters: Sequence[JSONMapping], filter_class: str) -> int:

@@ -70,7 +70,7 @@ def _generated(world: World, workload: Workload, type_url: str) -> Sequence[Reso
         generate = gateway_resources if workload.type == ROUTER else proxyless_resources
         return [resource for resource in generate(world, workload) if resource.type_url == type_url]
     if type_url == LISTENER:
-        return [*inbound_listeners(world, workload), *outbound_listeners(world, scope), *dns_listeners(world, scope)]
+        return [*inbound_listeners(world, workload), *outbound_listeners(world, scope)]
     return outbound_routes(world, scope) if type_url == ROUTES else ()
 
 
@@ -105,6 +105,9 @@ def _collection(world: World, workload: Workload, type_url: str, patches: tuple[
         if (hook := _HOOKS.get(type_url)) and getattr(type(patch), hook) is not getattr(Patch, hook):
             found = [_patched(world, workload, patch, resource) for resource in found]
         found = [*(resource for resource in _added(world, workload, patch) if resource.type_url == type_url), *found]
+    if type_url == LISTENER and workload.type == SIDECAR:
+        # not patched: Istio has no such listener, and what suits those for TCP would make Envoy reject it
+        found = [*found, *dns_listeners(world, scope_of(world, workload))]
     withheld = pending_extensions(world, workload) if type_url == EXTENSION else frozenset()
     return shared_collection(Collection({resource.name: resource for resource in reversed(found)}, withheld))
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.regex import Regex
-from sextant.mesh.generate.anchors import add_anchors, class_position, is_anchor, remove_anchors
+from sextant.mesh.generate.anchors import add_anchors, class_position, remove_anchors
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.policies import applying_to
@@ -311,8 +311,12 @@ def _apply(patch: JSONMapping, items: list[JSONObject], is_meant: Callable[[JSON
 
 
 def _takes_merge(item: JSONMapping, type_url: str) -> bool:
-    """Whether a filter can be merged with a value of this type. One of another type would be replaced, not changed."""
-    return not is_anchor(item) and type_url in ("", item.get("typed_config", {}).get("@type", type_url))
+    """Whether a filter can be merged with a value of this type.
+
+    One of another type would be replaced, not changed, and so would one without a configuration of its own: an anchor
+    or a WasmPlugin.
+    """
+    return "typed_config" in item and type_url in ("", item["typed_config"].get("@type", type_url))
 
 
 def _merge(target: JSONObject, patch: JSONMapping, *, extends: bool) -> None:

@@ -440,6 +440,8 @@ class Client:
             return
         snapshot = self._discovery.groups[self.group].served
         if self.quarantine is not None:
+            for resource in self.quarantine.release(snapshot):
+                self.exchange.resend(resource)
             self.quarantine.want(snapshot)
             snapshot = self.quarantine.served
             if self.quarantine.reasons:

@@ -5,7 +5,6 @@ offending resources, which are not sent again. New clusters get their endpoints 
 them, and clusters are removed only after those routes. A reconnecting client gets only what changed.
 """
 
-import re
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -23,6 +22,7 @@ from sextant.mesh.xds.planning import (
     with_served,
     without,
 )
+from sextant.mesh.xds.quarantine import names_in
 from sextant.mesh.xds.resources import (
     CLUSTER,
     EMPTY,
@@ -141,6 +141,11 @@ class Exchange:
             raise SubscriptionError(f"a stream may subscribe to {MAX_TYPES} types and {MAX_NAMES} names of each")
         return self._respond(now)
 
+    def resend(self, resource: Resource) -> None:
+        """Include a resource in its type's next response, even if the client was sent this version before."""
+        if (found := self.subscriptions.get(resource.type_url)) is not None:
+            found.again, found.synced = found.again | {resource.name}, None
+
     def heartbeats(self) -> list[bytes]:
         """Return heartbeat responses that renew the TTL of the client's resources."""
         responses = []
@@ -187,7 +192,7 @@ class Exchange:
         may have dropped them too. A state-of-the-world response cannot be split.
         """
         sent = plan.resources
-        words = {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
+        words = names_in(reason)
         named = sent if len(sent) == 1 else [resource for resource in sent if resource.name in words]
         if sent and plan.removed:
             subscription.again |= frozenset(plan.removed)

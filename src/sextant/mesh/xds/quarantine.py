@@ -1,14 +1,20 @@
 """Quarantine of NACKed xDS resources: the client that rejected them keeps their previous versions."""
 
+import re
 from collections import deque
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
-from sextant.mesh.xds.resources import EMPTY, Collection, Resource, Snapshot, snapshot_of
+from sextant.mesh.xds.resources import CLUSTER, EMPTY, Collection, Resource, Snapshot, snapshot_of
 
 HISTORY: Final = 4
 """How many earlier snapshots of a type are searched for the last version before a NACKed one."""
+
+
+def names_in(reason: str) -> set[str]:
+    """Return the words of a NACK's error message, among which are the names of the resources that it concerns."""
+    return {word.rstrip(":") for word in re.split(r"[\s,'\"]+", reason)}
 
 
 class Quarantine:
@@ -26,6 +32,15 @@ class Quarantine:
         self._history = {
             type_url: deque([collection], maxlen=HISTORY) for type_url, collection in snapshot_of(accepted).items()
         }
+
+    def release(self, snapshot: Snapshot) -> list[Resource]:
+        """Release and return the resources whose error names a cluster that the next ``snapshot`` adds."""
+        before, after = (one.get(CLUSTER, EMPTY) for one in (self._wanted, snapshot))
+        added = after.resources.keys() - before.resources.keys() if after is not before else ()
+        released = [bad for bad, reason in self.reasons.items() if added and not names_in(reason).isdisjoint(added)]
+        for bad in released:
+            del self._substitutes[bad], self.reasons[bad]
+        return released
 
     def want(self, snapshot: Snapshot) -> None:
         for type_url, collection in self.served.items():
