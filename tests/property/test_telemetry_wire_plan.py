@@ -114,6 +114,21 @@ async def test_a_plan_equals_the_processors_on_decoded_messages(signal):
     assert planned > total / 2
 
 
+@pytest.mark.parametrize("is_planned", [False, True])
+@pytest.mark.parametrize(
+    ("target", "source", "expected"),
+    [
+        ('log.attributes["m"]', "log.attributes", {"m": {"m": {"m": {"a": 1}, "b": 2}, "b": 2}}),
+        ("log.attributes", 'log.attributes["m"]', {"m": {"a": 1}, "b": 2}),
+    ],
+)
+async def test_maps_that_enclose_each_other_are_merged_as_copies(target, source, expected, is_planned):
+    config = {"log_statements": [f'merge_maps({target}, {source}, "upsert")']}
+    chain = Chain(Signal.LOGS, [("transform", config)], [is_planned])
+    await chain.first.consume(payload(Signal.LOGS, [{"attributes": {"m": {"m": {"a": 1}, "b": 2}}}]))
+    assert items(chain.sink.payloads[0])[0]["attributes"] == expected
+
+
 def open_all(view):
     """Read every part of a view and of those below it, and make each of them be written anew."""
     for tag in range(1, 16):

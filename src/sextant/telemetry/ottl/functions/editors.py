@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from opentelemetry.proto.common.v1.common_pb2 import KeyValueList
+
 from sextant.telemetry.ottl.context import Context, Expression, Getter, Setter
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.signature import (
@@ -145,7 +147,8 @@ def build_merge_maps(_: Environment, target: Expression, source: Expression, str
     def run(context: Context) -> None:
         how, into = strategy.get(context), target.get(context)
         known = {pair.key: pair.value for pair in reversed(into.pairs)}
-        for pair in list(source.get(context)):
+        # The source may enclose the target, and protobuf crashes when it copies a message into itself.
+        for pair in KeyValueList(values=source.get(context).pairs).values:
             if pair.key not in known and how != "update":
                 known[pair.key] = into.pairs.add(key=pair.key, value=pair.value).value
             elif pair.key in known and how != "insert":
