@@ -114,6 +114,21 @@ def meshed(parts):
     return parts
 
 
+def rejecting():
+    """A pod that waits for its sidecar, which has rejected a listener."""
+    sidecar = {"name": "istio-proxy", "restartPolicy": "Always", "startupProbe": {"httpGet": {"port": 15021}}}
+    parts = app(state="waits", pod={"initContainers": [sidecar]})
+    parts[1]["status"]["initContainerStatuses"] = [{"name": "istio-proxy", "started": False, "state": RUNNING}]
+    about = {"kind": "Pod", "namespace": "shop", "name": "web-0"}
+    return [*parts, obj("Event", "nack", involvedObject=about, reason="ProxyConfigRejected", message="bad script")]
+
+
+def refused_filter(name, selected="web", created=CREATED):
+    spec = {"workloadSelector": {"labels": {"app": selected}}}
+    status = {"conditions": [{"type": "Programmed", "status": "False"}]}
+    return obj("EnvoyFilter", name, metadata={"creationTimestamp": created}, spec=spec, status=status)
+
+
 def security(kind, **spec):
     return obj(kind, "guard", "security.istio.io/v1", spec=spec)
 
@@ -259,6 +274,12 @@ BROKEN = {
     "ingress | lacks tls.crt": [api(), TLS, obj("Secret", "cert", data={"cert.pem": "", "key.pem": ""})],
     "route-conflict | shop.test/": [api(), app(), service(), ingress(), named(ingress("api"), "second")],
     "route-conflict | rule 1 matches every request": [api(), virtual_service({}, TESTER)],
+    "proxy-config | Envoy has rejected | bad script": [rejecting(), refused_filter("elsewhere", "api")],
+    "proxy-config | EnvoyFilter lua | bad script | at fault too: limit": [
+        rejecting(),
+        refused_filter("lua", created=EDITED),
+        refused_filter("limit"),
+    ],
     "mesh-policy | does not allow | sa/default": [meshed(api()), allow("other"), meshed(app(env=env(**URL)))],
     "mesh-policy | has no sidecar": [
         meshed(api()),
