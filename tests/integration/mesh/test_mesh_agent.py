@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import ssl
 from contextlib import suppress
 
 import pytest
@@ -141,6 +142,28 @@ async def test_tcp_connections_are_counted_and_logged_once(mesh, tmp_path):
     assert {name: (await one(mesh, "client", f"istio_tcp_{name}_total"))["value"] for name in totals} == totals
     await mesh.apply()  # closing the log flushes it
     await becomes(lambda: log.read_text().count("db.test"), 1)
+
+
+async def test_a_server_counts_a_connection_only_once_it_knows_the_client(mesh):
+    port, hello = free_port(), ssl.MemoryBIO()
+    await mesh.service("db", port=port, protocol="tcp", sidecar=True)
+    bound = f"workloadSelector: {{labels: {{app: client}}}}, egress: [{{port: {{number: {port}, protocol: TCP, name: db}}, hosts: ['*/*']}}]"  # noqa: E501
+    await mesh.apply(obj("Sidecar", bound), obj("PeerAuthentication", "mtls: {mode: STRICT}"))
+    with suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname="db").do_handshake()
+    reader, unfinished = await asyncio.open_connection(*mesh.addresses["db-v1"])
+    unfinished.write(hello.read())
+    assert await reader.read(1)
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    # The client has sent nothing yet, as when the server speaks first.
+    await one(mesh, "db-v1", "istio_tcp_connections_opened_total", source_workload="client")
+    writer.write(b"GET / HTTP/1.1\r\nHost: db\r\nConnection: close\r\n\r\n")
+    assert (await reader.read()).startswith(b"HTTP/1.1 200")
+    opened = await mesh.series("db-v1", "istio_tcp_connections_opened_total")
+    assert [(labels["connection_security_policy"], labels["value"]) for labels in opened] == [("mutual_tls", 1)]
+    writer.close()
+    unfinished.close()
+    await mesh.apply()
 
 
 async def test_spans_reach_the_bundled_collector_under_each_workloads_name(mesh):

@@ -110,7 +110,13 @@ def http_manager(
     )
 
 
-def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str = CLIENT) -> FilterChain:
+def tcp_chain(
+    world: World, proxy: Workload, forwarding: Forwarding, mode: str = CLIENT, *, awaits_handshake: bool = False
+) -> FilterChain:
+    """Build a filter chain that ends in a TCP proxy.
+
+    With ``awaits_handshake`` it connects upstream only after the client's TLS handshake, so the peer is known by then.
+    """
     first = forwarding.targets[0][0]
     weighted: list[TcpClusterWeight] = [{"name": name, "weight": weight} for name, weight in forwarding.targets]
     fields: TcpProxy = {"cluster": first} if len(weighted) == 1 else {"weighted_clusters": {"clusters": weighted}}
@@ -132,6 +138,8 @@ def tcp_chain(world: World, proxy: Workload, forwarding: Forwarding, mode: str =
         "idle_timeout": duration(pool.get("idleTimeout")),
         "max_downstream_connection_duration": duration(pool.get("maxConnectionDuration")),
     }
+    if awaits_handshake:
+        fields |= {"upstream_connect_mode": "ON_DOWNSTREAM_TLS_HANDSHAKE", "max_early_data_bytes": 0}
     logs = access_logs(world, proxy, mode, is_http=False)
     if proxy.reports_metrics:
         fields["access_log_options"] = {"flush_access_log_on_connected": True}

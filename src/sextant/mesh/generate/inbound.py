@@ -193,8 +193,11 @@ def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterC
     }
     routes: RouteConfiguration = {"name": inlet.cluster, "virtual_hosts": [host], "validate_clusters": False}
     http = [http_manager(world, workload, prefix, routes, SERVER, is_grpc_web=inlet.is_grpc_web)]
-    tcp = tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER)["filters"]
-    usual = tcp if protocol.may_be_tcp else http
+    tcp, tcp_in_tls = (
+        tcp_chain(world, workload, Forwarding(((inlet.cluster, 1),)), SERVER, awaits_handshake=awaits)["filters"]
+        for awaits in (False, True)
+    )
+    usual, in_tls = (tcp, tcp_in_tls) if protocol.may_be_tcp else (http, http)
 
     def chain(
         transport: str, alpn: Sequence[str], filters: Sequence[Extension], socket: Extension | None = None
@@ -208,7 +211,7 @@ def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterC
         return {"name": name, "filter_chain_match": match, "filters": filters, "transport_socket": socket}
 
     if mode == "DISABLE" and "tls" in inlet.spec:
-        yield chain("tls", (), usual, tls.terminating(world, workload, inlet.spec["tls"], is_http=usual is http))
+        yield chain("tls", (), in_tls, tls.terminating(world, workload, inlet.spec["tls"], is_http=usual is http))
         return
     if mode != "DISABLE":
         mutual = tls.downstream(
@@ -218,7 +221,7 @@ def _chains(world: World, workload: Workload, inlet: _Inlet) -> Iterator[FilterC
         if protocol is Protocol.AUTO:
             yield chain("tls", tls.MESH_HTTP, http, mutual)
         ours = tls.MESH_TCP if protocol is Protocol.AUTO else (*tls.MESH_TCP, *tls.MESH_HTTP)
-        yield chain("tls", () if mode == "STRICT" else ours, usual, mutual)
+        yield chain("tls", () if mode == "STRICT" else ours, in_tls, mutual)
     if mode != "STRICT":
         if protocol is Protocol.AUTO:
             yield chain("raw_buffer", PLAIN_HTTP, http)

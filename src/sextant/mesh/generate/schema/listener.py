@@ -195,6 +195,8 @@ class TcpProxy(TypedDict, total=False):
     hash_policy: Sequence[TcpHashPolicy]
     tunneling_config: TunnelingConfig
     max_downstream_connection_duration: str | None
+    upstream_connect_mode: str
+    max_early_data_bytes: int
 
 
 class UdpRoute(TypedDict, total=False):
