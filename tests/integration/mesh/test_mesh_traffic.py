@@ -251,8 +251,9 @@ def lua(code):
 async def test_what_envoy_refuses_is_blamed_on_its_object_and_the_last_good_version_serves(mesh):
     await mesh.apply(lua("function envoy_on_request(h) h:headers():add('lua', 'yes') end"))
     assert (await mesh.get("http://web/")).received["lua"] == "yes"
+    harmless = "configPatches: [{applyTo: CLUSTER, patch: {operation: MERGE, value: {connect_timeout: 7s}}}]"
     with pytest.raises(MeshError, match="script load error"):
-        await mesh.apply(lua("this is no Lua"))
+        await mesh.apply(lua("this is no Lua"), obj("EnvoyFilter", harmless, "bystander"))
     assert dict(mesh.control.refusals()).keys() == {"EnvoyFilter default/it"}
     assert (await mesh.get("http://web/")).received["lua"] == "yes"
 

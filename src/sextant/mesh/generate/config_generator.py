@@ -1,6 +1,6 @@
 """A workload's xDS snapshot: the generated resources, after EnvoyFilters and Python patches."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from sextant.mesh.generate import envoyfilters
@@ -86,16 +86,43 @@ def filtered(world: World, workload: Workload, type_url: str) -> tuple[Sequence[
     if not (refs := envoyfilters.patches_for(world, workload)):
         return found, set()
     config = envoyfilters.merged(world, refs)
-    own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
-    results = [
-        envoyfilters.patched(
-            world, config, workload.type, resource, own if resource.name.startswith(("inbound|", "http.")) else ()
-        )
-        for resource in found
-    ]
+    results = _apply_filter(world, workload, config, found)
     added = envoyfilters.additions(world, config, workload.type, type_url)
     used = {refs[index] for _, indexes in results for index in indexes}
     return [*(resource for left, _ in results for resource in left), *added], used
+
+
+def _apply_filter(
+    world: World, workload: Workload, config: Config, originals: Iterable[Resource]
+) -> list[tuple[Sequence[Resource], frozenset[int]]]:
+    own = tuple((service.hostname, port.number, target) for service, port, target in own_ports(world, workload))
+    return [
+        envoyfilters.patched(
+            world, config, workload.type, resource, own if resource.name.startswith(("inbound|", "http.")) else ()
+        )
+        for resource in originals
+    ]
+
+
+def filters_behind(world: World, workload: Workload, served: Resource) -> set[str]:
+    """Return the origins of the EnvoyFilters that add or change one of a workload's xDS resources.
+
+    If the resource cannot be traced, as when a patch has renamed it, that is all the workload's EnvoyFilters.
+    """
+    refs = envoyfilters.patches_for(world, workload)
+    if not refs or workload.type == PROXYLESS or served.type_url in (ENDPOINTS, SECRET):
+        return set()
+    generated = with_plugins(world, workload, served.type_url, _generated(world, workload, served.type_url))
+    if originals := [original for original in generated if original.name == served.name]:
+        results = _apply_filter(world, workload, envoyfilters.merged(world, refs), originals)
+        return {refs[index][0].origin for _, indexes in results for index in indexes}
+    adding = {
+        config.origin
+        for config, _ in refs
+        for added in envoyfilters.additions(world, config, workload.type, served.type_url)
+        if added.name == served.name
+    }
+    return adding or {config.origin for config, _ in refs}
 
 
 @derived

@@ -18,12 +18,11 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.ca.identity import Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.debug.plan import origins_of_change
-from sextant.mesh.generate.config_generator import snapshot_for
+from sextant.mesh.generate.config_generator import filters_behind, snapshot_for
 from sextant.mesh.generate.secrets import user_secrets
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.locality import depends_on_nodes
 from sextant.mesh.model.patches import Patch
-from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import NodeError, Workload, proxy_name, with_pod, workload_of
 from sextant.mesh.server.debounce import debounce
@@ -101,10 +100,9 @@ class PushController:
         for (group, bad), reason in reasons.items():
             if group is not None:
                 origins = origins_of_change(self.discovery.groups[group].replaced.get(bad), bad)
-                filters = (config.origin for config in applying_to(self.world, "EnvoyFilter", self.workloads[group]))
                 yield from (
                     (origin, f"a proxy refused {bad.kind} {bad.name}: {reason[-1000:]}")
-                    for origin in origins or filters
+                    for origin in origins or filters_behind(self.world, self.workloads[group], bad)
                 )
 
     async def identify(self, caller: Caller) -> tuple[Workload, Identity | None]:
