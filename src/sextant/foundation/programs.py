@@ -1,8 +1,10 @@
 """Running external programs asynchronously, without leaving child processes behind."""
 
 import asyncio
+import contextlib
 import os
 import shutil
+import signal
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -44,10 +46,12 @@ async def run_program(
     stdin: bytes | None = None,
     timeout_seconds: float = TIMEOUT_SECONDS,
     env: Mapping[str, str] | None = None,
+    own_group: bool = False,
 ) -> Outcome:
     """Run a program to completion, whatever its exit code. It is killed on cancellation or timeout.
 
-    ``env`` is added to this process's environment.
+    ``env`` is added to this process's environment. With ``own_group`` the program has no terminal, and its children are
+    killed with it; else a child that holds its output open delays the return.
 
     Raises:
         OSError: it cannot be started; TimeoutError if it timed out.
@@ -60,14 +64,18 @@ async def run_program(
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
         env={**os.environ, **env} if env else None,
+        start_new_session=own_group,
     )
     try:
         async with asyncio.timeout(timeout_seconds):
             out, err = await process.communicate(stdin)
     except BaseException as problem:
-        if process.returncode is None:
+        if own_group:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+        elif process.returncode is None:
             process.kill()
-            await process.wait()
+        await process.wait()
         if isinstance(problem, TimeoutError):
             raise TimeoutError(f"{' '.join(argv)} took longer than {timeout_seconds:.0f} s") from None
         raise

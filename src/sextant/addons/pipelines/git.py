@@ -1,13 +1,14 @@
 """Reads a remote Git repository for an API object, with the ``git`` program and under the egress policy.
 
 ``git`` connects only to an address that the policy has checked. It follows no redirects, and reads none of the host's
-configuration or credentials.
+configuration or credentials. Its time, memory and files are limited, whatever the server sends.
 """
 
 import os
 import re
 import tempfile
 from dataclasses import dataclass
+from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
 from sextant.foundation.errors import SextantError
@@ -19,6 +20,10 @@ from sextant.wire.http.proxies import proxy_for
 from sextant.wire.urls import join_host_port
 
 TIMEOUT_SECONDS = 60.0
+MAX_MEMORY_BYTES = MAX_DOWNLOAD_BYTES = 256 << 20
+_ERRORS = "errors.txt"
+_LIMITED = f'ulimit -c 0 && ulimit -d "$1" && ulimit -f "$2" && shift 2 && exec "$@" 2>"$GIT_DIR/{_ERRORS}"'
+"""Runs a command with limits in KiB of memory and blocks of a file. A server can write to git's standard error."""
 _PORTS = {"https": 443, "http": 80, "git": 9418}
 _HOST = r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*|\[[0-9A-Fa-f:.]+\]"
 _URL = re.compile(rf"(https?|git)://({_HOST})(:[0-9]{{1,5}})?/[^\s?#\0]*")
@@ -81,6 +86,7 @@ class GitRemote:
         proxy = "" if parts.scheme == "git" else proxy_for(Origin.parse(url), os.environ)
         settings = {"http.followRedirects": "false", "http.proxy": proxy, "gc.auto": "0", "maintenance.auto": "false"}
         settings |= {"http.lowSpeedLimit": "1", "http.lowSpeedTime": "30"}
+        settings |= {"fetch.unpackLimit": "1", "pack.threads": "1"}  # one file, and one thread's stack
         if self.login:
             settings["http.extraHeader"] = f"Authorization: {basic_header(*self.login.split(':', 1))}"
         try:
@@ -104,15 +110,35 @@ class GitRemote:
         isolated = {"HOME": directory, "XDG_CONFIG_HOME": directory, "GIT_DIR": directory, "LC_ALL": "C"}
         isolated |= {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
         isolated |= {"GIT_TERMINAL_PROMPT": "0", "GIT_ASKPASS": "", "SSH_ASKPASS": "", "NO_PROXY": "", "no_proxy": ""}
+        limited = ("/bin/sh", "-c", _LIMITED, "git", str(MAX_MEMORY_BYTES >> 10), str(MAX_DOWNLOAD_BYTES >> 9))
         try:
             done = await run_program(
-                _program(), *arguments, timeout_seconds=TIMEOUT_SECONDS, env=isolated | environment
+                *limited,
+                _program(),
+                *arguments,
+                timeout_seconds=TIMEOUT_SECONDS,
+                env=isolated | environment,
+                own_group=True,
             )
+        except TimeoutError:
+            raise GitError(f"{self.url}: git {arguments[0]} took longer than {TIMEOUT_SECONDS:g} s") from None
         except OSError as problem:
             raise GitError(f"{self.url}: {problem}") from problem
         if done.code:
-            raise GitError(f"{self.url}: {' '.join(done.err.decode(errors='replace').split())[-500:]}")
+            raise GitError(f"{self.url}: {_cause(Path(directory), done.err) or f'git has ended with {done.code}'}")
         return done.out
+
+
+def _cause(directory: Path, shell_errors: bytes) -> str:
+    """Return why git has failed in ``directory``."""
+    written = [directory / _ERRORS, *directory.glob("objects/pack/*")]
+    if not written[0].exists():
+        return shell_errors.decode(errors="replace").strip()
+    if any(file.stat().st_size >= MAX_DOWNLOAD_BYTES for file in written):
+        return f"the server has sent more than {MAX_DOWNLOAD_BYTES} bytes"
+    with written[0].open("rb") as errors:
+        errors.seek(max(written[0].stat().st_size - 500, 0))
+        return " ".join(errors.read().decode(errors="replace").split())
 
 
 def _program() -> str:
