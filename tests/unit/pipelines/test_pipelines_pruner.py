@@ -1,6 +1,6 @@
 """Which finished runs are deleted."""
 
-from sextant.addons.pipelines.pruner import prunable
+from sextant.addons.pipelines.pruner import KEEP, prunable
 from sextant.apimachinery.meta import rfc3339
 
 
@@ -22,3 +22,22 @@ def test_only_old_finished_runs_without_an_owner_are_pruned():
     assert [found["metadata"]["name"] for found in prunable(runs, 1, 10_000)] == ["old", "failed"]
     assert [found["metadata"]["name"] for found in prunable(runs, 0, 10_000, max_age=9998.5)] == ["old", "elsewhere"]
     assert not prunable(runs, 0, 10_000)
+
+
+def test_a_busy_project_does_not_push_out_the_runs_of_another():
+    def kept(name, ended, uri="", **metadata):
+        made = run(name, ended, annotations={KEEP: "1"}, **metadata)
+        made["status"]["provenance"] = {"refSource": {"uri": uri, "entryPoint": "ci.yaml"}} if uri else {}
+        return made
+
+    runs = [
+        kept("quiet", 1, "git+https://git.example/quiet.git"),
+        kept("busy-1", 2, "git+https://git.example/busy.git"),
+        kept("busy-2", 3, "git+https://git.example/busy.git"),
+        kept("bundle-1", 4, "oci://localhost:5000/ci:1@sha256:aa"),
+        kept("bundle-2", 5, "oci://localhost:5000/ci@sha256:bb"),
+        kept("shop-1", 6, generateName="shop-"),
+        kept("blog-1", 7, generateName="blog-"),
+        kept("blog-2", 8, generateName="blog-"),
+    ]
+    assert [found["metadata"]["name"] for found in prunable(runs, 0, 10_000)] == ["busy-1", "bundle-1", "blog-1"]

@@ -33,7 +33,7 @@ def prunable(runs: Iterable[JSONObject], keep: int, now: float, max_age: float =
         if is_done(run) and not run["metadata"].get("ownerReferences") and "deletionTimestamp" not in run["metadata"]:
             ended = run["status"].get("completionTime") or run["metadata"]["creationTimestamp"]
             own = own_limit(run)
-            group = (source_of(run).get("entryPoint", "embedded"), own) if own is not None else ("", keep)
+            group = (_series_of(run), own) if own is not None else ("", keep)
             finished[run["metadata"]["namespace"], *group].append((parse_rfc3339(ended), run))
     return [
         run
@@ -41,6 +41,16 @@ def prunable(runs: Iterable[JSONObject], keep: int, now: float, max_age: float =
         for position, (ended, run) in enumerate(sorted(group, key=lambda entry: entry[0]))
         if now - ended > PATIENCE_SECONDS and (0 < limit < len(group) - position or now - ended > max_age)
     ]
+
+
+def _series_of(run: JSONObject) -> str:
+    """Return what identifies a run's pipeline or task across its versions. A name or a path alone does not."""
+    if not (source := source_of(run)):
+        return f"generateName {run['metadata'].get('generateName', '')}"
+    place = source.get("uri", "")
+    if place.startswith("oci://"):
+        place = re.sub(r"(:[^/:@]*)?(@[^/]*)?$", "", place, count=1)
+    return f"{place} {source.get('entryPoint', '')}"
 
 
 def own_limit(run: JSONObject) -> int | None:
