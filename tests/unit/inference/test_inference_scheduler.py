@@ -137,3 +137,11 @@ async def test_a_request_that_takes_too_long_times_out(catalogue):
     await catalogue.clock.advance(2)
     with pytest.raises(TimedOutError, match="more than 1 s"):
         await asked
+
+
+async def test_a_detector_whose_rows_add_up_by_chance_gives_no_client_anothers(catalogue):
+    graph = "(float[n, 2] x) => (float[m] y) <float z = {0}> { f = Flatten<axis=0>(x) k = Greater(f, z) "
+    graph += "s = Squeeze(k) y = Compress(x, s) }"
+    catalogue.add("m", model(graph), DELAYED % "")
+    asked = [ask(catalogue, "m", [row]) for row in ([1, 2], [0, 0], [3, 4], [0, 0])]
+    assert [one.outputs["y"].tolist() for one in await asyncio.gather(*asked)] == [[1, 2], [], [3, 4], []]

@@ -46,6 +46,8 @@ class Model:
         self.config = modelconfig.completed(config, inputs, outputs, backend.default_max_batch_size)
         self.max_batch_size: int = self.config.max_batch_size
         self.scheduling = modelconfig.scheduling(self.config)
+        self.keeps_rows = True
+        """False once an output has not had one row for each row of the inputs. Such a batch cannot be divided."""
         self.providers: list[str] = self._session.get_providers()
         self.inputs, self._input_reshapes = self._configured(self.config.input, inputs)
         self.outputs, self._output_reshapes = self._configured(self.config.output, outputs)
@@ -121,7 +123,14 @@ class Model:
                 results[name] = results[name].reshape(self._output_reshapes[name].outward(results[name].shape))
         except Exception as error:
             raise InferenceError(f"the model failed: {error}") from error
+        if self.scheduling.batch_size and self.keeps_rows:
+            self._check_rows(results, self.batch_size(inputs))
         return results
+
+    def _check_rows(self, results: Mapping[str, Tensor], size: int) -> None:
+        if wrong := [name for name, tensor in results.items() if tensor.shape[:1] != (size,)]:
+            self.keeps_rows = False
+            logger.warning("a model's requests are run one by one: its output '%s' has no batch dimension", wrong[0])
 
 
 def _zeros(declared: TensorType) -> Tensor:

@@ -104,6 +104,8 @@ class ModelQueue(Generic[T]):
 
 def execute(model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tensor] | InferenceError]:
     """Run a batch, and return each request's outputs or error. One request's bad input does not fail the others."""
+    if len(batch) > 1 and not model.keeps_rows:
+        return [execute(model, [request])[0] for request in batch]
     try:
         return [model.run(batch[0].inputs, batch[0].outputs)] if len(batch) == 1 else [*_combined(model, batch)]
     except InferenceError as error:
@@ -115,7 +117,7 @@ def _combined(model: Model, batch: Sequence[Request[T]]) -> list[dict[str, Tenso
     wanted = [request.outputs or list(model.outputs) for request in batch]
     results = model.run(inputs, list(chain(*wanted)))
     ends = [0, *accumulate(request.size for request in batch)]
-    if any(tensor.shape[:1] != (ends[-1],) for tensor in results.values()):
+    if not model.keeps_rows:
         raise InferenceError("an output has no batch dimension")
     return [
         {name: results[name][start:end] for name in names}
