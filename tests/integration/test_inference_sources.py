@@ -5,11 +5,14 @@ import json
 import struct
 import sys
 
+import numpy as np
 import pytest
 
 from sextant.addons.inference.config import Source, Stage
 from sextant.addons.inference.stage import load_stage
+from sextant.addons.inference.wasi_nn import HOST_FUNCTIONS, NeuralGuest
 from sextant.wasm.errors import WasmError
+from sextant.wasm.guest import Limits, Module
 from tests.support.onnxmodels import echo, metric, put, serving, times
 from tests.support.waits import becomes
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data
@@ -134,3 +137,14 @@ async def test_a_module_stays_within_its_grant_and_limits(tmp_path, body, settin
 async def test_a_module_without_the_entry_point_is_refused(tmp_path):
     with pytest.raises(WasmError, match="exports no function process_frame"):
         await load_stage(Stage(str(put(tmp_path / "a.wat", b'(module (memory (export "memory") 1))'))))
+
+
+def test_the_outputs_that_a_module_keeps_count_against_its_memory():
+    class Upscaler:
+        def compute(self, _name, _inputs):
+            return {"y": np.zeros(400_000, np.uint8)}
+
+    module = Module(stage_module("(call $compute (local.get 0))", OPEN * 3), HOST_FUNCTIONS)
+    guest = NeuralGuest(module, Limits(60, 1 << 20), (), Upscaler(), ["m"])
+    with guest.turn():
+        assert [guest.call("process_frame", context) for context in (0, 1, 1, 2)] == [0, 0, 0, 7]

@@ -100,11 +100,15 @@ class NeuralGuest(Guest):
         context = self._context(handle)
         context.outputs = []
         try:
-            context.outputs = list(self._models.compute(context.model, dict(context.inputs)).values())
+            outputs = list(self._models.compute(context.model, dict(context.inputs)).values())
         except (DroppedError, UnknownModelError):
             raise
         except InferenceError as error:
             raise _RefusedError(Errno.RUNTIME_ERROR, str(error)) from error
+        kept = (one.nbytes for held in self._contexts for one in held.outputs)
+        if sum(kept) + sum(one.nbytes for one in outputs) > self.limits.memory_bytes:
+            raise _RefusedError(Errno.TOO_LARGE, f"the outputs take more than {self.limits.memory_bytes} bytes")
+        context.outputs = outputs
 
     def get_output(self, handle: int, index: int, address: int, room: int, result: int) -> None:
         if index >= len(outputs := self._context(handle).outputs):
