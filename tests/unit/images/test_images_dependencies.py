@@ -172,3 +172,23 @@ def test_pages_in_json_and_html_and_the_paths_of_tiles():
 def test_a_damaged_page_is_read_or_refused(page, at, new):
     with contextlib.suppress(ProxyError):
         assert all(one.url.isascii() for one in parse_page(page[:at] + new + page[at + 2 :], "https://h/s/a/"))
+
+
+async def test_the_record_of_another_version_is_not_cached_as_the_answer(tmp_path, index):
+    lookup = index.root / f"go/sumdb/{DATABASE}/lookup/example.com/!greet@v1.0.0"
+    right = lookup.read_bytes()
+    lookup.write_bytes(lookup.with_name("!greet@v1.1.0").read_bytes())
+    with index.serving() as settings:
+        async with serving(tmp_path, **settings) as served:
+            assert (await get(served, f"{PLACE}/v1.0.0.zip"))[0] == 502
+            lookup.write_bytes(right)
+            assert (await get(served, f"{PLACE}/v1.0.0.zip"))[0] == 200
+
+
+async def test_rules_see_the_version_of_a_source_distribution_as_pip_does(tmp_path, index):
+    files = {"old-2.0-1.tar.gz": 403, "old-2.1-beta.zip": 403, "old-1.0-3.tar.gz": 200, "Old-0.9.tar.bz2": 200}
+    for file in files:
+        index.add_distribution(file, b"sources")
+    with index.serving() as settings:
+        async with serving(tmp_path, **settings, deny_dependency=("pypi:old>=2",)) as served:
+            assert {file: (await get(served, f"pypi/simple/old/{file}"))[0] for file in files} == files

@@ -8,7 +8,8 @@ from pathlib import Path
 from urllib.parse import quote, quote_plus, unquote, urldefrag, urljoin
 
 import msgspec
-from packaging.utils import canonicalize_name, parse_sdist_filename, parse_wheel_filename
+from packaging.utils import canonicalize_name, parse_wheel_filename
+from packaging.version import Version
 
 from sextant.images.registry.dependencies.cache import DependencyCache, write_pieces
 from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
@@ -17,6 +18,7 @@ from sextant.images.registry.dependencies.upstream import Upstream
 
 _REQUEST = re.compile(r"(?P<project>[A-Za-z0-9][A-Za-z0-9._-]*+)(?:/(?P<file>[^/]*))?")
 _ACCEPT = "application/vnd.pypi.simple.v1+json, text/html;q=0.1"
+_SOURCE_ARCHIVE = re.compile(r"(.+?)\.(?:tar\.(?:gz|bz2|xz)|tgz|tar|zip)")
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
@@ -52,7 +54,7 @@ class PythonProxy:
         if not name:
             page = await asyncio.to_thread(_render, project, await self._files(project), retrieval)
             return Served(page, "text/html; charset=utf-8")
-        if not (version := _version_of(name)):
+        if not (version := _version_of(project, name)):
             raise MissingError(f"{name!r:.200} is neither a wheel nor a source distribution")
         retrieval.require(project, version)
         file = await self._cache.immutable(
@@ -112,10 +114,16 @@ class _Links(HTMLParser):
             self.files.append(_File(name, url, {algorithm: digest}, given.get("data-requires-python"), yanked))
 
 
-def _version_of(filename: str) -> str:
-    """Return the version in the name of a wheel or a source distribution; "" for any other name."""
+def _version_of(project: str, filename: str) -> str:
+    """Return the version in the name of a project's wheel or source distribution; "" for any other name.
+
+    The version of a source distribution may have dashes. As for pip, it is all that follows the project's name.
+    """
     try:
-        return str((parse_wheel_filename if filename.endswith(".whl") else parse_sdist_filename)(filename)[1])
+        if not (archive := _SOURCE_ARCHIVE.fullmatch(filename)):
+            return str(parse_wheel_filename(filename)[1])
+        splits = ((archive[1][: dash.start()], archive[1][dash.end() :]) for dash in re.finditer("-", archive[1]))
+        return str(Version(next((rest for name, rest in splits if canonicalize_name(name) == project), "")))
     except ValueError:
         return ""
 
@@ -127,7 +135,7 @@ def _render(project: str, files: list[_File], retrieval: Retrieval) -> bytes:
     """
     lines = ['<!DOCTYPE html>\n<meta name="pypi:repository-version" content="1.0">', f"<title>{project}</title>"]
     for file in files:
-        if "/" not in file.filename and (version := _version_of(file.filename)):
+        if "/" not in file.filename and (version := _version_of(project, file.filename)):
             refusal, link = retrieval.refusal(project, version), f"/pypi/simple/{project}/{quote(file.filename)}"
             link += f"?{quote_plus(refusal, ':')}" if refusal else ""
             link += f"#sha256={file.sha256}" if file.sha256 else ""

@@ -54,6 +54,9 @@ class ChecksumDatabase:
         async def fill(file: Path) -> None:
             answer = await self._read(f"lookup/{escaped}")
             await self._verify(answer)
+            wanted = re.sub("!([a-z])", lambda letter: letter[1].upper(), escaped).replace("@", " ")
+            if not answer.partition(b"\n")[2].startswith((f"{wanted} ".encode(), f"{wanted}/go.mod ".encode())):
+                raise ChecksumError(f"{self.name} has answered with another record than that of {wanted}")
             file.write_bytes(answer)  # noqa: ASYNC240 - a few hundred bytes
 
         return (await self._cache.immutable(f"sumdb/{self.name}/lookup/{escaped}", fill)).read_bytes()
