@@ -121,7 +121,7 @@ class Flow:
         ]
         spec = {"pipelineRef": {"name": self.name}, "params": as_pairs({"revision": "$(tt.params.commit)"})}
         settings: JSONObject = {"workspaces": workspaces, "taskRunSpecs": overrides}
-        if is_loopback(parse_reference(self.image).host):  # the project's own code stays off the machine's network
+        if is_loopback(parse_reference(self.image).host):  # the checks, at least, stay off the machine's network
             settings["taskRunTemplate"] = {"podTemplate": {"hostNetwork": True}}
             overrides += [{"pipelineTaskName": task, "podTemplate": {"hostNetwork": False}} for task in CHECKS]
         metadata = {"generateName": f"{self.name}-", "annotations": {KEEP: "5"}}
@@ -145,7 +145,8 @@ class Flow:
             source = manifest(GITPOLLERS, name, namespace, spec=account | polling | {"triggers": [trigger]})
         else:
             secret = {"name": "secretRef", "value": {"secretName": self.webhook_secret, "secretKey": "token"}}
-            wanted = f"body.ref == {json.dumps(ref, ensure_ascii=False)} && !body.after.matches('^0+$')"
+            is_commit = "body.after.matches('^[0-9a-f]{40,64}$') && !body.after.matches('^0+$')"
+            wanted = f"body.ref == {json.dumps(ref, ensure_ascii=False)} && {is_commit}"
             interceptors = [
                 {
                     "ref": {"name": self.trigger},
