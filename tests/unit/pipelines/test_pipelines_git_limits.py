@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from sextant.addons.pipelines import git
+from sextant.foundation.clock import SystemClock
 from sextant.wire.egress import EgressPolicy, entry_for
 from tests.support.waits import becomes
 
@@ -30,7 +31,7 @@ def endless(piece, pause, writers):
             for _ in range(1000):
                 writer.write(piece)
                 await writer.drain()
-                await asyncio.sleep(pause)
+                await SystemClock().sleep(pause)
             writers.append("the client has read everything")
 
     return answer
