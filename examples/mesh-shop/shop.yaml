@@ -9,13 +9,15 @@ kind: ConfigMap
 metadata: {name: code, namespace: shop}
 data:
   # Says its name, then what the services in $CALLS say. The headers x-delay and x-status make it slow or fail.
+  # It passes traceparent on, so that the proxies' spans form one trace.
   index.cgi: |
     #!/bin/sh
     echo "request $QUERY_STRING" >&2
     sleep "${HTTP_X_DELAY:-0}"
     printf 'HTTP/1.1 %s -\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n%s\n' "${HTTP_X_STATUS:-200}" "$NAME"
     for service in $CALLS; do
-      wget -qO- --header "x-tester: $HTTP_X_TESTER" "http://$service/" 2>&1 | sed 's/^/  /'
+      wget -qO- --header "x-tester: $HTTP_X_TESTER" ${HTTP_TRACEPARENT:+--header "traceparent: $HTTP_TRACEPARENT"} \
+        "http://$service/" 2>&1 | sed 's/^/  /'
     done
 ---
 apiVersion: v1
