@@ -84,6 +84,12 @@ def test_init_containers_and_sidecars_count(runs: list[Container], phase: str, i
     assert (status["phase"], conditions(status)["Initialized"]) == (phase, initialized)
 
 
+@pytest.mark.parametrize(("runs", "initialized"), [([run("s")], "False"), ([run("s"), run("a")], "True")])
+def test_a_sidecar_must_pass_its_startup_probe_once(runs: list[Container], initialized: str) -> None:
+    starting = view(*runs, probes=Probes(awaiting_startup=frozenset({"s0"})))
+    assert conditions(pod_status(pod("a", init=("s",), side=("s",)), starting, NOW))["Initialized"] == initialized
+
+
 @pytest.mark.parametrize("phase", ["Succeeded", "Failed"])
 def test_a_final_phase_stays(phase: str) -> None:
     wanted = pod("a", status={"phase": phase, "reason": "Evicted", "message": "m"})

@@ -131,7 +131,10 @@ def _conditions(
 def _initialized_condition(
     pod: Mapping[str, Any], view: StatusInputs, inits: list[JSONObject], phase: str
 ) -> JSONObject:
-    if phase == "Succeeded" or is_initialized(pod, view.observed):
+    awaits_sidecar = all(view.observed.latest(app["name"]) is None for app in app_containers(pod)) and any(
+        is_sidecar(init) and not one.get("started") for one, init in zip(inits, init_containers(pod), strict=True)
+    )
+    if phase == "Succeeded" or (is_initialized(pod, view.observed) and not awaits_sidecar):
         return _condition("Initialized", True, **({"reason": "PodCompleted"} if phase == "Succeeded" else {}))
     pending = [init["name"] for init in inits if not init["ready"]]
     text = f"containers with incomplete status: [{' '.join(pending)}]"
