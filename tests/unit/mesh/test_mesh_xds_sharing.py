@@ -70,6 +70,7 @@ async def test_a_nack_concerns_only_the_proxy_that_sent_it(is_delta):
         other.answer()
         newcomer = await Proxy(discovery, is_delta=is_delta).subscribe(LISTENER)
         assert (len(other.responses), newcomer.last) == (2, ["a 2", "b 1"])
+        assert discovery.groups[""].reasons == picky.client.rejected == {listener("a", "2"): "a: unknown filter"}
         status = [sync_status(proxy.client, discovery.groups[""], "") for proxy in (picky, other)]
         assert [(one["states"]["LDS"], one["errors"]) for one in status] == [
             ("ERROR", ["Listener a: a: unknown filter"]),

@@ -111,17 +111,20 @@ class Group:
         self.served: Snapshot = {}
         self.is_behind = False
         """Whether some clients have not been sent ``served`` yet."""
+        self.reasons: dict[Resource, str] = {}
+        """The served resources that a client has NACKed, each with the latest error message."""
         self.replaced: dict[Resource, Resource | None] = {}
-        """For each served resource that a client NACKed, the version before it, if that is known."""
+        """For each of those, the version before it, if that is known."""
         self._previous: dict[str, Collection] = {}
 
     def serve(self, snapshot: Snapshot) -> None:
         self._previous.update((key, old) for key, old in self.served.items() if snapshot.get(key) is not old)
         self.served = snapshot
         for bad in [bad for bad in self.replaced if snapshot.get(bad.type_url, EMPTY).resources.get(bad.name) != bad]:
-            del self.replaced[bad]
+            del self.replaced[bad], self.reasons[bad]
 
-    def note_rejected(self, bad: Resource) -> None:
+    def note_rejected(self, bad: Resource, reason: str) -> None:
+        self.reasons[bad] = reason
         before = self._previous.get(bad.type_url, EMPTY).resources.get(bad.name)
         self.replaced.setdefault(bad, None if before == bad else before)
 
@@ -313,7 +316,7 @@ class Discovery:
             group = self.groups[client.group]
             client.withhold(group.served, resources, reason)
             for resource in resources:
-                group.note_rejected(resource)
+                group.note_rejected(resource, reason)
         self._refused(Refusal(client.node, type_url, tuple(resource.name for resource in resources), reason))
 
 
