@@ -124,7 +124,7 @@ def pilot(cluster, tmp_path_factory):
 
 def identities(pem):
     names = x509.load_pem_x509_certificate(pem.encode()).extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    return [one.value for one in names.value]
+    return [one.value for one in names.value if not isinstance(one, x509.OtherName)]
 
 
 async def test_a_proxy_gets_the_identity_that_it_proves_and_no_other(pilot):

@@ -25,12 +25,15 @@ EGRESS_POLICY = {
     },
     "kubewarden:spec.module": ("module over HTTP", "module in a registry", "module as a file"),
     **{f"tekton:{holder}.resolver": ("bundle",) for holder in ("taskRef", "pipelineRef", "ref")},
+    **{f"tekton:{holder}.bundle": ("bundle",) for holder in ("taskRef", "pipelineRef")},
     **{f"tekton:{holder}.image": ("step image",) for holder in ("steps", "stepTemplate", "spec")},
     "istio:jwtRules.jwksUri": ("jwksUri",),
     "istio:jwtRules.jwks_uri": ("jwks_uri",),
     "istio:jwtRules.issuer": ("issuer",),
 }
 OTHERS = {
+    "fetched under the egress policy (test_mesh_wasm.py, test_pipelines_triggers.py)": """
+        istio:spec.url sextant:spec.url""",
     "reached by scrapes and alerts under the egress policy (test_security_metrics.py), by the API server's proxy if "
     "not local, and by pods": """
         Endpoint.addresses EndpointAddress.ip IngressRule.host HTTPIngressPath.path PodIP.ip PodStatus.podIP
@@ -82,7 +85,8 @@ OTHERS = {
         NonResourcePolicyRule.nonResourceURLs NonResourceRule.nonResourceURLs PolicyRule.nonResourceURLs
         ObjectFieldSelector.fieldPath ObjectReference.fieldPath SelectableField.jsonPath ValidationRule.fieldPath
         ServiceSpec.externalIPs ServiceSpec.loadBalancerIP VolumeMountStatus.mountPath
-        istio:validationMessages.documentationUrl kserve:status.url kubewarden:spec.policyServer""",
+        istio:validationMessages.documentationUrl kserve:address.url kserve:status.url
+        kubewarden:spec.policyServer""",
 }
 
 
