@@ -1,8 +1,8 @@
 """Three control planes and a worker under load and faults; tests/support/ha_workload.py has the invariants.
 
-By default the first machine is lost and another is cut off from etcd's quorum. ``SEXTANT_FAULTS=50`` draws that many
-faults at random; ``SEXTANT_SEED`` chooses them, and ``SEXTANT_FAULT_NAMES`` the kinds to draw from. Such a run also
-requires writes to resume within ``SEXTANT_RESUME_SECONDS``, by default 10. ``pytest -s`` shows each fault.
+With ``SEXTANT_LONG=1`` the first machine is lost and another is cut off from etcd's quorum. ``SEXTANT_FAULTS=50`` draws
+that many faults at random; ``SEXTANT_SEED`` chooses them, and ``SEXTANT_FAULT_NAMES`` the kinds to draw from. Such a
+run also requires writes to resume within ``SEXTANT_RESUME_SECONDS``, by default 10. ``pytest -s`` shows each fault.
 """
 
 # ruff: noqa: T201 - a long run shows its progress with pytest -s
@@ -23,6 +23,7 @@ from sextant.client import resources
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file, write
 from tests.support.clusters import CHECKOUT, IMAGE, KUBECTL, needs_kubectl, needs_node, until
+from tests.support.effort import long_test
 from tests.support.etcd_servers import needs_etcd
 from tests.support.ha_cluster import NETWORK, SEXTANT, ha_cluster, has_vxlan
 from tests.support.ha_workload import CLOCK, FAILURES, Workload
@@ -33,6 +34,7 @@ RESUME_SECONDS = float(os.environ.get("SEXTANT_RESUME_SECONDS", "10" if COUNT el
 PATIENCE_SECONDS = 240
 
 pytestmark = [*needs_node, *needs_kubectl, needs_etcd, pytest.mark.timeout(900 + 200 * COUNT)]
+pytestmark += [] if COUNT else [long_test]
 
 
 class Faults:
