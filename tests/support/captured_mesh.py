@@ -2,6 +2,9 @@
 
 Nothing is redirected. A caller states its original destination to ``virtualOutbound`` in a PROXY protocol header, and
 ``virtualInbound`` binds its pod's ports itself. Every address is on loopback, and belongs to a server of the mesh.
+
+``virtualOutbound`` listens on a Unix socket. On a TCP socket, a host that tracks connections (any with a NAT rule)
+reports the listener's own address as the original destination, and Envoy prefers that to the header's.
 """
 
 import asyncio
@@ -48,7 +51,7 @@ class _Uncaptured(Patch):
 
     def listener(self, proxy, listener):
         if listener["name"] == "virtualOutbound":
-            listener["address"] = address("127.0.0.1", self._outbound[proxy.name])
+            listener["address"] = address(f"unix://{self._outbound(proxy.name)}", 0)
             listener["listener_filters"] = [listener_filter("filters.listener.proxy_protocol.v3.ProxyProtocol")]
         elif listener["name"] == "virtualInbound":
             first, *others = (address(PODS[proxy.name][1], port) for port in self._ports.values())
@@ -65,8 +68,10 @@ class CapturedMesh(LocalMesh):
 
     def __init__(self):
         self.ports = {protocol: free_port() for protocol in PROTOCOLS}
-        self._outbound = {pod: free_port() for pod in PODS}
         super().__init__(patches=[_Uncaptured(self.ports, self._outbound)])
+
+    def _outbound(self, pod):
+        return self._directory / f"{pod}-outbound"
 
     async def __aenter__(self):
         await super().__aenter__()
@@ -106,7 +111,7 @@ class CapturedMesh(LocalMesh):
         """Send ``payload`` from a pod's application to an address of ``SERVERS`` or ``PODS``."""
         assert host in (*SERVERS.values(), *(pod[1] for pod in PODS.values()))
         assert port in self.ports.values()
-        reader, writer = await asyncio.open_connection("127.0.0.1", self._outbound[source])
+        reader, writer = await asyncio.open_unix_connection(self._outbound(source))
         writer.write(f"PROXY TCP4 {PODS[source][1]} {host} 40000 {port}\r\n".encode() + payload)
         try:
             head = await reader.read(65536)  # an answer, or the start of a TLS handshake
