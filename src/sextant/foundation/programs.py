@@ -5,8 +5,9 @@ import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from sextant.foundation.errors import SextantError
 
@@ -41,6 +42,50 @@ class Outcome:
     err: bytes
 
 
+@contextlib.asynccontextmanager
+async def started_program(
+    *argv: str, own_group: bool = False, limit: int = 1 << 16, **options: Any
+) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Start a program, with the options of ``asyncio.create_subprocess_exec``, and end it when the block is left.
+
+    Unless it has ended and its output has been read, it is killed, with ``own_group`` together with its children. Its
+    pipes are closed then, so a descendant that holds them cannot delay the exit.
+    """
+    loop = asyncio.get_running_loop()
+
+    async def start() -> tuple[asyncio.subprocess.Process, asyncio.SubprocessTransport]:
+        transport, protocol = await loop.subprocess_exec(
+            lambda: asyncio.subprocess.SubprocessStreamProtocol(limit, loop),
+            *argv,
+            start_new_session=own_group,
+            **{"stdin": None, "stdout": None, "stderr": None, **options},
+        )
+        return asyncio.subprocess.Process(transport, protocol, loop), transport
+
+    starting = asyncio.ensure_future(start())  # if it were cancelled, asyncio would spare the program's children
+    try:
+        yield (await asyncio.shield(starting))[0]
+    finally:
+        if not starting.done():
+            await asyncio.wait([starting])
+        if not starting.cancelled() and starting.exception() is None:
+            await _end(*starting.result(), own_group=own_group)
+
+
+async def _end(process: asyncio.subprocess.Process, transport: asyncio.SubprocessTransport, *, own_group: bool) -> None:
+    is_read = all(stream is None or stream.at_eof() for stream in (process.stdout, process.stderr))
+    with contextlib.suppress(ProcessLookupError):
+        if own_group and (process.returncode is None or not is_read):
+            os.killpg(process.pid, signal.SIGKILL)
+        elif process.returncode is None:
+            process.kill()
+    if process.stdin and process.stdin.transport.get_write_buffer_size():
+        process.stdin.transport.abort()
+    for pipe in filter(None, map(transport.get_pipe_transport, range(3))):
+        pipe.close()
+    await process.wait()
+
+
 async def run_program(
     *argv: str,
     stdin: bytes | None = None,
@@ -51,34 +96,26 @@ async def run_program(
     """Run a program to completion, whatever its exit code. It is killed on cancellation or timeout.
 
     ``env`` is added to this process's environment. With ``own_group`` the program has no terminal, and its children are
-    killed with it; else a child that holds its output open delays the return.
+    killed with it. A child that keeps its output open is waited for until the timeout, and no longer.
 
     Raises:
         OSError: it cannot be started; TimeoutError if it timed out.
 
     """
-    process = await asyncio.create_subprocess_exec(
+    async with started_program(
         *argv,
+        own_group=own_group,
         # No pipe where there is nothing to say: writing to a program that has ended already is an error.
         stdin=asyncio.subprocess.DEVNULL if stdin is None else asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
         env={**os.environ, **env} if env else None,
-        start_new_session=own_group,
-    )
-    try:
-        async with asyncio.timeout(timeout_seconds):
-            out, err = await process.communicate(stdin)
-    except BaseException as problem:
-        if own_group:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-        elif process.returncode is None:
-            process.kill()
-        await process.wait()
-        if isinstance(problem, TimeoutError):
+    ) as process:
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                out, err = await process.communicate(stdin)
+        except TimeoutError:
             raise TimeoutError(f"{' '.join(argv)} took longer than {timeout_seconds:.0f} s") from None
-        raise
     return Outcome(process.returncode or 0, out, err)
 
 

@@ -1,10 +1,15 @@
 import asyncio
+import contextlib
+import os
+import select
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import ProgramError, output_of, run_program
+from tests.support.waits import becomes
 
 
 async def test_what_a_program_says_and_how_it_ends():
@@ -37,3 +42,31 @@ async def test_a_cancelled_program_does_not_live_on(tmp_path: Path):
     with pytest.raises(asyncio.CancelledError):
         await task
     assert not Path(f"/proc/{mark.read_text().strip()}").exists()
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize(("rest", "own_group"), [("exit", False), ("exec sleep 60", False), ("exit", True)])
+def test_a_descendant_that_holds_the_pipes_does_not_delay_the_timeout(tmp_path: Path, run, rest: str, own_group: bool):
+    os.mkfifo(gate := tmp_path / "gate")
+    script = f"exec 3<&0 4<{gate}; setsid cat <&4 & {rest}"  # cat lives until the gate is closed
+    with gate.open("r+b", buffering=0), pytest.raises(TimeoutError, match="took longer"):
+        run(run_program("sh", "-c", script, stdin=bytes(1 << 20), timeout_seconds=0.3, own_group=own_group))
+
+
+@pytest.mark.parametrize("turns", [2, 3, 4])
+async def test_a_group_is_killed_also_if_it_is_cancelled_while_it_starts(tmp_path: Path, turns: int):
+    def has_ended():
+        with contextlib.suppress(BlockingIOError):
+            return os.read(reader, 1) == b""
+
+    os.mkfifo(pipe := tmp_path / "pipe")
+    reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
+    task = asyncio.ensure_future(run_program("sh", "-c", f"(echo; exec sleep 100) >{pipe} & wait", own_group=True))
+    for _ in range(turns):
+        await SystemClock().sleep(0)
+    select.select([reader], [], [], 40)  # the loop stands still until the grandchild runs
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    await becomes(has_ended)
+    os.close(reader)
