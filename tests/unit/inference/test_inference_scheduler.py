@@ -12,6 +12,7 @@ from sextant.addons.inference.errors import DroppedError, InferenceError, TimedO
 from sextant.addons.inference.model import Model
 from sextant.addons.inference.modelconfig import Scheduling, read_config
 from sextant.addons.inference.scheduler import ModelQueue, Request
+from sextant.addons.inference.session import Backend
 from sextant.addons.inference.workers import WorkerPool
 from sextant.foundation.clock import VirtualClock
 from tests.support.onnxmodels import model, put, slow, times
@@ -142,6 +143,40 @@ async def test_a_request_that_takes_too_long_times_out(catalogue):
 async def test_a_detector_whose_rows_add_up_by_chance_gives_no_client_anothers(catalogue):
     graph = "(float[n, 2] x) => (float[m] y) <float z = {0}> { f = Flatten<axis=0>(x) k = Greater(f, z) "
     graph += "s = Squeeze(k) y = Compress(x, s) }"
-    catalogue.add("m", model(graph), DELAYED % "")
+    catalogue.add("m", model(graph), DELAYED % "" + ' input {name: "x"} output {name: "y"}')
     asked = [ask(catalogue, "m", [row]) for row in ([1, 2], [0, 0], [3, 4], [0, 0])]
     assert [one.outputs["y"].tolist() for one in await asyncio.gather(*asked)] == [[1, 2], [], [3, 4], []]
+
+
+UNBATCHED = {
+    # the warm-up on zeros finds one, and the four requests together four
+    "detections": (
+        (
+            "(float[n, 2] x) => (float[m] y) <float z = {0}, int64[1] a = {-1}, float[2] o = {1, 0}> "
+            "{ p = Add(x, o) f = Reshape(p, a) k = Greater(f, z) y = Compress(f, k) }"
+        ),
+        [[1, 3], [-1, 0], [5, 7], [-1, 0]],
+        [[2, 3], [], [6, 7], []],
+    ),
+    "similarities": (
+        "(float[n, 2] x) => (float[n, n] y) { t = Transpose(x) y = MatMul(x, t) }",
+        [[1, 0], [2, 0], [3, 0], [4, 0]],
+        [[[1]], [[4]], [[9]], [[16]]],
+    ),
+}
+
+
+@pytest.mark.parametrize(("graph", "rows", "expected"), UNBATCHED.values(), ids=UNBATCHED)
+async def test_requests_are_combined_only_along_a_declared_batch_dimension(catalogue, caplog, graph, rows, expected):
+    catalogue.add("m", model(graph), DELAYED % "")
+    asked = [ask(catalogue, "m", [row]) for row in rows]
+    assert [one.outputs["y"].tolist() for one in await asyncio.gather(*asked)] == expected
+    assert "of 'y' does not name a batch dimension" in caplog.text
+    assert Model(model(graph), backend=Backend(default_max_batch_size=4)).max_batch_size == 0
+
+
+async def test_tensors_that_the_configuration_lists_are_batched_whatever_their_dimensions_are_called(catalogue):
+    graph = "(float[a, 2] x) => (float[b, 2] y) { y = Neg(x) }"
+    catalogue.add("m", model(graph), DELAYED % "" + ' input {name: "x" dims: 2} output {name: "y" dims: 2}')
+    await asyncio.gather(*(ask(catalogue, "m", [[1, 2]]) for _ in range(4)))
+    assert catalogue.find("m").figures.batches == {4: 1}

@@ -4,6 +4,7 @@ import json
 import logging
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -43,9 +44,20 @@ class Model:
         if not outputs:
             raise InferenceError("cannot load the model: none of its outputs is a tensor")
         config = message("ModelConfig")() if config is None else config
-        self.config = modelconfig.completed(config, inputs, outputs, backend.default_max_batch_size)
+        served = {tensor.name for tensor in config.output} or outputs.keys()
+        doubt = _unbatched([*self._session.get_inputs(), *(t for t in self._session.get_outputs() if t.name in served)])
+        self.config = modelconfig.completed(config, inputs, outputs, 0 if doubt else backend.default_max_batch_size)
         self.max_batch_size: int = self.config.max_batch_size
         self.scheduling = modelconfig.scheduling(self.config)
+        if doubt and self.scheduling.batch_size and not (config.input and config.output):
+            self.scheduling = replace(self.scheduling, batch_size=0, preferred_sizes=frozenset(), delay_seconds=0.0)
+            logger.warning(
+                "the requests of %s are run one by one: %s. If each tensor has a row for each row of the batch, "
+                "list the inputs and outputs in %s",
+                source if isinstance(source, Path) else "a model",
+                doubt,
+                FILE_NAME,
+            )
         self.keeps_rows = True
         """False once an output has not had one row for each row of the inputs. Such a batch cannot be divided."""
         self.providers: list[str] = self._session.get_providers()
@@ -131,6 +143,19 @@ class Model:
         if wrong := [name for name, tensor in results.items() if tensor.shape[:1] != (size,)]:
             self.keeps_rows = False
             logger.warning("a model's requests are run one by one: its output '%s' has no batch dimension", wrong[0])
+
+
+def _unbatched(tensors: Sequence[Any]) -> str:
+    """Return why ONNX's declarations of these tensors do not show a batch dimension, or "".
+
+    That is one named dimension which comes first in each, and nowhere else. Sizes at run time prove nothing: the
+    detections in four images may be four by chance.
+    """
+    batch = next(iter(tensors[0].shape), None) if tensors else None
+    for tensor in tensors:
+        if not (isinstance(batch, str) and batch) or tensor.shape[:1] != [batch] or batch in tensor.shape[1:]:
+            return f"the shape {tensor.shape} of '{tensor.name}' does not name a batch dimension that all tensors share"
+    return ""
 
 
 def _zeros(declared: TensorType) -> Tensor:
