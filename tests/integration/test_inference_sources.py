@@ -1,7 +1,9 @@
 """Cameras that end or fall silent, and WebAssembly stages."""
 
 import asyncio
+import contextlib
 import json
+import os
 import struct
 import sys
 
@@ -13,7 +15,7 @@ from sextant.addons.inference.stage import load_stage
 from sextant.addons.inference.wasi_nn import HOST_FUNCTIONS, NeuralGuest
 from sextant.wasm.errors import WasmError
 from sextant.wasm.guest import Limits, Module
-from tests.support.onnxmodels import echo, metric, put, serving, times
+from tests.support.onnxmodels import echo, factor_of, metric, put, serving, times
 from tests.support.waits import becomes
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data
 
@@ -60,6 +62,25 @@ async def test_a_source_that_cannot_start_is_shown(tmp_path):
         problems = json.loads((await server.http.request("GET", "/figures")).body)["problems"]
         assert await metric(server, f'{SOURCE}_up{{source="m-2"}}') == 0
     assert "No such file" in problems["source m"]
+
+
+async def test_a_pipe_that_is_not_read_holds_up_only_its_sources(tmp_path):
+    def has_lines():
+        with contextlib.suppress(BlockingIOError):
+            received.extend(os.read(reader, 1 << 20))
+        return received.count(b"\n") >= 4
+
+    put(tmp_path / "models/m.onnx", times(2))
+    os.mkfifo(pipe := tmp_path / "results")
+    reader, received, rows = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), bytearray(), 10_000
+    command = ("head", "-c", str(2 * rows * 8), "/dev/zero")
+    source = Source("m", command, (rows, 2), 60_000, results=str(pipe), restart="on-failure")
+    async with serving(model_repository=str(tmp_path / "models"), sources=(source, source)) as server:
+        await becomes(lambda: server.catalogue.find("m").figures.served, 4)
+        assert await factor_of(server, "m") == 2
+        await becomes(has_lines)
+    os.close(reader)
+    assert [len(json.loads(line)["outputs"]["y"]) for line in received.splitlines()] == [rows] * 4
 
 
 NEURAL = {"load": 5, "load_by_name": 3, "init_execution_context": 2, "set_input": 3, "compute": 1, "get_output": 5}

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import itertools
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Generic, NamedTuple, TypeVar
 
 from sextant.addons.inference.catalogue import Catalogue, Prediction, Version
@@ -31,6 +31,8 @@ class FramePipeline(ABC, Generic[T]):
     ) -> None:
         self.numbers = itertools.count()
         """The source of frame numbers."""
+        self.flush: Callable[[], Awaitable[None]] | None = None
+        """Awaited after each delivery. While it waits, the queue fills and drops frames."""
         self._catalogue = catalogue
         self._model = model
         self._deliver = deliver
@@ -73,6 +75,8 @@ class FramePipeline(ABC, Generic[T]):
                 await earlier.wait()
             if result is not None:
                 self._deliver(frame.number, result)
+                if self.flush:
+                    await self.flush()
             ended.set()
             self._waiting.task_done()
 

@@ -5,10 +5,11 @@ import contextlib
 import itertools
 import logging
 import os
-import signal
-from collections.abc import AsyncIterator
+import stat
+from asyncio.subprocess import DEVNULL, PIPE
 from pathlib import Path
 from typing import Any, BinaryIO
+from weakref import WeakValueDictionary
 
 import orjson
 
@@ -22,28 +23,42 @@ from sextant.addons.inference.tensors import TensorType, from_raw
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.programs import started_program
 from sextant.wasm.guest import Module
 
 RESTART_SECONDS, MAX_RESTART_SECONDS = 0.5, 30.0
+
+_TURNS: WeakValueDictionary[tuple[int, int], asyncio.Lock] = WeakValueDictionary()
+"""By device and inode, the lock that keeps the lines of sources that share a pipe apart."""
 
 logger = logging.getLogger("sextant.inference")
 
 
 class ResultsFile:
-    """An append-only file of predictions, rotated by size. Pipes, devices and symlinks are never rotated."""
+    """An append-only file of predictions, rotated by size. Pipes, devices and symlinks are never rotated.
+
+    Lines for a pipe wait for ``flush``, so a slow reader holds up only the sources that write to it.
+    """
 
     def __init__(self, path: Path, max_bytes: int) -> None:
         self._path = path
         self._file = self._open()
         self._max_bytes = max_bytes if path.is_file() and not path.is_symlink() else 0
+        status = os.fstat(self._file.fileno())
+        self._is_pipe = stat.S_ISFIFO(status.st_mode)
+        self._turn = _TURNS.setdefault((status.st_dev, status.st_ino), asyncio.Lock())
+        self._unsent = bytearray()
+        os.set_blocking(self._file.fileno(), not self._is_pipe)
 
     def _open(self) -> BinaryIO:
         # a named pipe without a reader must be an error, or it would stop the whole server
         descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o600)
-        os.set_blocking(descriptor, True)
         return os.fdopen(descriptor, "wb")
 
     def write(self, line: bytes) -> None:
+        if self._is_pipe:
+            self._unsent += line
+            return
         self._file.write(line)
         self._file.flush()
         if 0 < self._max_bytes <= (written := os.fstat(self._file.fileno())).st_size:
@@ -52,6 +67,23 @@ class ResultsFile:
                 if os.path.samestat(written, self._path.stat()):  # else another source has rotated it already
                     self._path.replace(f"{self._path}.1")
             self._file = self._open()
+
+    async def flush(self) -> None:
+        """Wait until a pipe has taken all lines."""
+        if not self._unsent:
+            return
+        loop, descriptor, has_room = asyncio.get_running_loop(), self._file.fileno(), asyncio.Event()
+        async with self._turn:
+            while self._unsent:
+                try:
+                    del self._unsent[: os.write(descriptor, self._unsent)]
+                except BlockingIOError:
+                    has_room.clear()
+                    loop.add_writer(descriptor, has_room.set)
+                    try:
+                        await has_room.wait()
+                    finally:
+                        loop.remove_writer(descriptor)
 
     def close(self) -> None:
         self._file.close()
@@ -99,7 +131,9 @@ async def run_source(
     with contextlib.closing(ResultsFile(Path(source.results), source.results_max_bytes)) as results:
         frames = _pipeline(source, catalogue, results, stats, module)
         frames.numbers = itertools.count(stats.frames)
-        async with _running(source.command, size) as process, asyncio.TaskGroup() as group:
+        frames.flush = results.flush
+        program = started_program(*source.command, own_group=True, limit=size, stdin=DEVNULL, stdout=PIPE)
+        async with program as process, asyncio.TaskGroup() as group:
             assert process.stdout is not None
             worker, code, left = group.create_task(frames.run()), None, 0
             try:
@@ -148,18 +182,3 @@ def frame_type(source: Source, catalogue: Catalogue) -> TensorType:
     if not source.shape and -1 in declared.shape[1:]:
         raise InferenceError(f"the source of model {source.model} needs a shape: its input is {list(declared.shape)}")
     return declared._replace(shape=source.shape or tuple(map(abs, declared.shape)))
-
-
-@contextlib.asynccontextmanager
-async def _running(command: tuple[str, ...], frame_bytes: int) -> AsyncIterator[asyncio.subprocess.Process]:
-    pipes = asyncio.subprocess
-    process = await asyncio.create_subprocess_exec(
-        *command, stdin=pipes.DEVNULL, stdout=pipes.PIPE, limit=frame_bytes, start_new_session=True
-    )
-    try:
-        yield process
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            if process.returncode is None or not (process.stdout and process.stdout.at_eof()):
-                os.killpg(process.pid, signal.SIGKILL)
-        await process.communicate()
