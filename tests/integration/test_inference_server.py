@@ -46,8 +46,15 @@ def models(tmp_path):
         (question(), {"sec-fetch-site": "cross-site"}, 403, "other sites"),
         ('{"x":' + "[" * 50_000, {}, 400, "invalid request"),
         (gzip.compress(bytes(10**6), mtime=0), {"content-encoding": "gzip"}, 413, "more than 100000 bytes"),
+        (
+            bytes(16),
+            {"inference-header-content-length": "0"},
+            200,
+            '"shape":[2,2],"parameters":{"binary_data_size":16}',
+        ),
+        (bytes(12), {"inference-header-content-length": "0"}, 400, "shape [1, 2] takes 8 bytes, got 12"),
     ],
-    ids=range(14),
+    ids=range(16),
 )
 async def test_requests_as_people_send_them(models, body, headers, status, told):
     async with serving(model_repository=str(models), max_request_bytes=100_000) as server:
@@ -74,6 +81,22 @@ async def test_grpc_takes_typed_contents_and_tells_errors_by_status(models):
                 await infer(name)
             assert refusal.value.code == code
         await channel.close()
+
+
+async def test_each_response_of_a_stream_is_final_and_names_its_request(models):
+    tensor = {"name": "x", "datatype": "FP32", "shape": [1, 2], "contents": {"fp32_contents": [1, 2]}}
+    async with serving(model_repository=str(models)) as server:
+        channel, answers = GrpcChannel(server.url), []
+        async with channel.stream(f"{SERVICE}ModelStreamInfer") as call:
+            for name in ("none", "m"):
+                await call.send(message("ModelInferRequest")(model_name=name, inputs=[tensor]).SerializeToString())
+                answers.append(message("ModelStreamInferResponse").FromString(await call.receive()))
+        await channel.close()
+    assert [(bool(one.error_message), one.infer_response.model_name) for one in answers] == [
+        (True, "none"),
+        (False, "m"),
+    ]
+    assert all(one.infer_response.parameters["triton_final_response"].bool_param for one in answers)
 
 
 async def test_versions_follow_the_directory_and_a_broken_one_changes_nothing(models):

@@ -56,10 +56,11 @@ async def _stream(calls: Calls, call: AsyncCall) -> AsyncIterator[bytes]:
         fields: JSONObject = {}
         try:
             asked = _request("ModelInfer", data)
-            fields["infer_response"] = {"id": asked.id}
+            fields["infer_response"] = {name: getattr(asked, name) for name in ("id", "model_name", "model_version")}
             fields["infer_response"] = await _infer(calls, asked)
         except InferenceError as error:
             fields["error_message"] = str(error)
+        fields.setdefault("infer_response", {})["parameters"] = {"triton_final_response": {"bool_param": True}}
         yield _response("ModelStreamInfer", fields)
 
 

@@ -1,6 +1,7 @@
 """The inference protocol over HTTP: JSON, optionally followed by binary tensor data."""
 
 import json
+import math
 import re
 import zlib
 from typing import Annotated, Any, TypeVar
@@ -12,8 +13,9 @@ from msgspec import Meta, Struct
 
 from sextant.addons.inference.catalogue import Prediction
 from sextant.addons.inference.errors import InferenceError
+from sextant.addons.inference.model import Model
 from sextant.addons.inference.protocol.calls import MAX_TENSORS, SERVER, Calls, check_parameters
-from sextant.addons.inference.tensors import Tensor, TensorType, from_raw, from_values, to_raw
+from sextant.addons.inference.tensors import DTYPES, Tensor, TensorType, from_raw, from_values, to_raw
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
@@ -124,6 +126,10 @@ class HttpProtocol:
         length = request.headers.get(JSON_LENGTH, str(len(body)))
         if not re.fullmatch("[0-9]{1,12}", length) or int(length) > len(body):
             raise InferenceError(f"Inference-Header-Content-Length is {length!r:.40}, the body has {len(body)} bytes")
+        if body and not int(length):
+            tensor = _sole_input(self._calls.catalogue.find(name, version).model, body)
+            prediction = await self._calls.infer(name, version, [tensor], [], 0)
+            return _answer({"model_name": name}, prediction, set(prediction.outputs))
         asked = _parse(body[: int(length)], _Infer)
         parameters = asked.parameters or _Parameters()
         wishes = {output.name: output.parameters or {} for output in asked.outputs or ()}
@@ -169,6 +175,18 @@ def _inputs(given: list[_Input], raw: memoryview) -> list[tuple[str, Tensor]]:
     if raw:
         raise InferenceError(f"{len(raw)} bytes of the body belong to no input")
     return tensors
+
+
+def _sole_input(model: Model, body: bytes) -> tuple[str, Tensor]:
+    """Return the input of a raw binary request: a batch of one, whose dynamic dimension follows from the size."""
+    declared, *others = model.inputs.values()
+    shape = (1, *declared.shape[1:]) if model.max_batch_size else declared.shape
+    if others or shape.count(-1) > 1:
+        raise InferenceError("a raw binary request needs a model with one input of at most one dynamic dimension")
+    if declared.datatype == "BYTES":
+        return declared.name, from_values(declared._replace(shape=tuple(map(abs, shape))), [body])
+    dynamic = len(body) // (abs(math.prod(shape)) * DTYPES[declared.datatype].itemsize or 1)
+    return declared.name, from_raw(declared._replace(shape=tuple(dynamic if n == -1 else n for n in shape)), body)
 
 
 def _answer(head: JSONObject, prediction: Prediction, binary: set[str]) -> Response:
