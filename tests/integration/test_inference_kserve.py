@@ -154,3 +154,14 @@ async def test_a_public_bucket(monkeypatch):
         for path, cause in {"c": "leads out", "d": "no model found"}.items():
             with pytest.raises(InferenceError, match=cause):
                 await load_model(f"gs://models/{path}", None, "default", "")
+
+
+async def test_a_model_is_withdrawn_also_when_another_has_removed_the_finalizer(tmp_path):
+    async with Cluster(OPTIONS) as cluster:
+        await allow(client := cluster.client(), tmp_path)
+        async with serving(kubeconfig=str(cluster.kubeconfig)) as server:
+            uri = put(tmp_path / "m/model.onnx", times(2)).as_uri()
+            await settle(client, uri)
+            await client.patch(SERVICES, "m", {"metadata": {"finalizers": None}}, "default")
+            await client.delete(SERVICES, "m", "default")
+            await becomes(lambda: factor_of(server, "m"), 404)

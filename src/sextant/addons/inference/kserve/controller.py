@@ -46,11 +46,14 @@ class InferenceServiceController:
         self._image_policy = image_policy
         self._volumes = Path(volumes_directory) if volumes_directory else None
         self._loaded: dict[str, dict[tuple[int, str], Fetched]] = {}
+        self._owners: dict[str, str] = {}
+        """By model name, the UID of the InferenceService whose revisions are loaded."""
         self.operator = Operator("sextant-inference", client)
         register = self.operator.reconciler(
             InferenceService, concurrency=2, finalizer="serving.kserve.io/model", cleanup=self._withdraw
         )
         register(self._reconcile)
+        self.operator.on_delete(InferenceService)(self._withdraw)  # another server, or a user, may take the finalizer
 
     async def _reconcile(self, service: InferenceService, ctx: Context[InferenceService]) -> None:
         status: Status = ctx.status
@@ -85,13 +88,14 @@ class InferenceServiceController:
         name = model_name(service)
         if name in self._catalogue.rollouts and name not in self._loaded:
             raise InferenceError(f"the model repository has a model named {name} already")
-        loaded, models = self._loaded.get(name, {}), {}
+        uid = service.metadata["uid"]
+        loaded, models = self._loaded[name] if self._owners.get(name) == uid else {}, {}
         for revision in dict.fromkeys(revisions):
             found = loaded.get((revision.version, revision.storage_uri))
             if found is None or (_is_artifact(revision) and revision.digest not in ("", found.digest)):
                 found = await self._load(service, ctx, revision)
             models[revision.version, revision.storage_uri] = found
-        self._loaded[name] = models
+        self._loaded[name], self._owners[name] = models, uid
         versions = {str(version): found.model for (version, _), found in models.items()}
         self._catalogue.serve(name, versions, percent, service.spec.predictor.timeout or None)
         return [replace(one, digest=one.digest or models[one.version, one.storage_uri].digest) for one in revisions]
@@ -114,9 +118,10 @@ class InferenceServiceController:
             ctx.event("Warning", "ModelChanged", changed)
         return fetched
 
-    async def _withdraw(self, service: InferenceService, _ctx: Context[InferenceService]) -> None:
-        if self._loaded.pop(model_name(service), None):
-            self._catalogue.withdraw(model_name(service))
+    async def _withdraw(self, service: InferenceService, _ctx: object) -> None:
+        if self._owners.get(name := model_name(service)) == service.metadata["uid"]:
+            del self._loaded[name], self._owners[name]
+            self._catalogue.withdraw(name)
 
 
 def _is_artifact(revision: Revision) -> bool:
