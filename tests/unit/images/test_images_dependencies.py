@@ -192,3 +192,35 @@ async def test_rules_see_the_version_of_a_source_distribution_as_pip_does(tmp_pa
     with index.serving() as settings:
         async with serving(tmp_path, **settings, deny_dependency=("pypi:old>=2",)) as served:
             assert {file: (await get(served, f"pypi/simple/old/{file}"))[0] for file in files} == files
+
+
+@pytest.mark.parametrize("loose", [{"go_sumdb": "off"}, {"go_private": ("example.com",)}], ids=["off", "private"])
+async def test_what_was_cached_unverified_is_verified_before_it_is_served(tmp_path, index, loose):
+    forged = {f"{PLACE}/v1.1.0.zip": zipped({"a": "b"}), f"{PLACE}/v1.1.0.mod": "module other"}
+    genuine = {name: (index.root / name).read_bytes() for name in forged}
+    paths = [f"{PLACE}/v1.0.0.zip", *forged]
+
+    async def statuses():
+        return [(await get(served, path))[0] for path in paths]
+
+    with index.serving() as settings:
+        for name, data in forged.items():
+            index.write(name, data)
+        async with serving(tmp_path, **settings | loose) as served:
+            assert await statuses() == [200, 200, 200]
+        for name, data in genuine.items():
+            index.write(name, data)
+        async with serving(tmp_path, **settings) as served:
+            assert await statuses() == [200, 502, 502]
+            assert await statuses() == [200, 200, 200]
+            assert (await get(served, paths[2]))[1] == genuine[paths[2]].decode()
+    assert ["the cache had" in one["reason"] for one in records(served, "rejected")] == [True, True]
+
+
+async def test_a_package_that_is_no_module_is_still_missing_without_the_upstream(tmp_path, index):
+    asked, other = (f"go/example.com/!greet/{package}/@v/v1.0.0.info" for package in ("cmd", "other"))
+    with index.serving() as settings:
+        async with serving(tmp_path, **settings) as served:
+            assert (await get(served, asked))[0] == 404
+    async with serving(tmp_path, **settings) as served:
+        assert [(await get(served, path))[0] for path in (asked, other)] == [404, 502]

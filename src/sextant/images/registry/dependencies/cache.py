@@ -48,7 +48,7 @@ class DependencyCache:
 
         clock, path = self._host.clock, self.path(key)
         if not path.exists():
-            await self._download(key, fill)
+            await self._first_listing(key, fill)
             self._checked[key] = clock.monotonic()
         elif key not in self._checked or clock.monotonic() - self._checked[key] > FRESH_SECONDS:
             try:
@@ -59,6 +59,23 @@ class DependencyCache:
                 self._host.logger.warning("%s is served from the cache: %s", key, reason)
             self._checked[key] = clock.monotonic()
         return await asyncio.to_thread(path.read_bytes)
+
+    async def _first_listing(self, key: str, fill: Fill) -> None:
+        """Download a listing. If the upstream fails, one that it lacked the last time is still missing.
+
+        To find a package's module, ``go`` asks for each prefix of its path, and goes on only after a 404.
+        """
+        absence = self.path(f"absent/{key}")
+        try:
+            async with timeout(self._host.clock, _PATIENCE_SECONDS if absence.exists() else None):
+                await self._download(key, fill)
+        except MissingError:
+            absence.touch()
+            raise
+        except (ProxyError, TimeoutError) as problem:
+            if not absence.exists():
+                raise
+            raise MissingError(f"{key} was not found when the upstream last answered") from problem
 
     async def _download(self, key: str, fill: Fill) -> None:
         if key not in self._downloads:

@@ -1,4 +1,4 @@
-"""The GOPROXY protocol. A ``go.mod`` or a module's archive is cached only if the checksum database vouches for it."""
+"""The GOPROXY protocol. A ``go.mod`` or a module's archive is served only if the checksum database vouches for it."""
 
 import asyncio
 import base64
@@ -34,6 +34,8 @@ class GoProxy:
         self._cache = cache
         self._database = database
         self._private = private
+        self._verified: set[Path] = set()
+        """The files checked since the start. An earlier run may have cached the others under looser settings."""
 
     async def answer(self, path: str, retrieval: Retrieval) -> Served:
         if path.startswith("sumdb/"):
@@ -48,6 +50,8 @@ class GoProxy:
             if not is_fixed:
                 raise MissingError(f"{version!r} is not a canonical version")
             file = await self._cache.immutable(f"go/{path}", lambda file: self._download(found, file, retrieval))
+            if file not in self._verified:
+                await self._verify_cached(found, file)
             if kind == "zip":
                 retrieval.record("pull")
             return Served(file, "application/zip" if kind == "zip" else _TEXT)
@@ -62,22 +66,32 @@ class GoProxy:
         return (await self._upstream.read(self._upstream.url + path))[0]
 
     async def _download(self, request: re.Match[str], file: Path, retrieval: Retrieval) -> None:
-        module, version, is_zip = (
-            _unescaped(request["module"]),
-            _unescaped(request["version"]),
-            request["kind"] == "zip",
-        )
-        digest = await write_pieces(file, self._upstream.stream(self._upstream.url + request[0], MAX_MODULE_BYTES))
-        checksum = await asyncio.to_thread(_hash_archive, file) if is_zip else _hash([(b"go.mod", digest)])
-        line = f"{module} {version}{'' if is_zip else '/go.mod'} {checksum}"
-        database = None if self._is_private(module) else self._database
-        try:
-            if database and line not in await database.checksums(f"{request['module']}@{request['version']}"):
-                raise ChecksumError(f"checksum mismatch: the upstream has sent {line}, which {database.name} lacks")
-        except MissingError as problem:
-            raise ChecksumError(f"{module} {version} has no known checksum (see --go-private): {problem}") from problem
-        verifier = database.name if database else ""
+        await write_pieces(file, self._upstream.stream(self._upstream.url + request[0], MAX_MODULE_BYTES))
+        checksum, database = await asyncio.to_thread(_checksum, file, request["kind"]), self._database_of(request)
+        if database and not await _is_recorded(database, request, checksum):
+            raise ChecksumError(
+                f"checksum mismatch: the upstream has sent {_line(request, checksum)}, which {database.name} lacks"
+            )
+        version, verifier = _unescaped(request["version"]), database.name if database else ""
         await retrieval.record_fetch(version=version, file=request["kind"], checksum=checksum, verified_by=verifier)
+        self._verified.add(self._cache.path(f"go/{request[0]}"))
+
+    async def _verify_cached(self, request: re.Match[str], file: Path) -> None:
+        """Check a file of an earlier run. One that fails leaves the cache, so the next request downloads it anew."""
+        if database := self._database_of(request):
+            try:
+                checksum = await asyncio.to_thread(_checksum, file, request["kind"])
+            except (ChecksumError, FileNotFoundError):
+                checksum = "(unreadable)"
+            if not await _is_recorded(database, request, checksum):
+                await asyncio.to_thread(file.unlink, missing_ok=True)
+                raise ChecksumError(
+                    f"checksum mismatch: the cache had {_line(request, checksum)}, which {database.name} lacks"
+                )
+        self._verified.add(file)
+
+    def _database_of(self, request: re.Match[str]) -> ChecksumDatabase | None:
+        return None if self._is_private(_unescaped(request["module"])) else self._database
 
     def _is_private(self, module: str) -> bool:
         return any(matches_prefix(pattern, module) for pattern in self._private)
@@ -99,6 +113,27 @@ def _unescaped(text: str) -> str:
     if re.search(r"![^a-z]|!$", text):
         raise MissingError(f"{text!r:.200} is not escaped properly")
     return re.sub(r"!([a-z])", lambda letter: letter[1].upper(), text)
+
+
+def _line(request: re.Match[str], checksum: str) -> str:
+    """Return the line of ``go.sum`` for the requested file."""
+    suffix = "" if request["kind"] == "zip" else "/go.mod"
+    return f"{_unescaped(request['module'])} {_unescaped(request['version'])}{suffix} {checksum}"
+
+
+async def _is_recorded(database: ChecksumDatabase, request: re.Match[str], checksum: str) -> bool:
+    try:
+        return _line(request, checksum) in await database.checksums(f"{request['module']}@{request['version']}")
+    except MissingError as problem:
+        wanted = _unescaped(f"{request['module']} {request['version']}")
+        raise ChecksumError(f"{wanted} has no known checksum (see --go-private): {problem}") from problem
+
+
+def _checksum(file: Path, kind: str) -> str:
+    if kind == "zip":
+        return _hash_archive(file)
+    with file.open("rb") as content:
+        return _hash([(b"go.mod", hashlib.file_digest(content, "sha256").hexdigest())])
 
 
 def _hash(files: list[tuple[bytes, str]]) -> str:

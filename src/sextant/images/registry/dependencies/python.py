@@ -27,7 +27,7 @@ class _File(msgspec.Struct, frozen=True, rename="kebab"):
     url: str
     hashes: dict[str, str]
     requires_python: str | None = None
-    yanked: bool | str = False
+    yanked: bool | str | None = False
 
     @property
     def sha256(self) -> str:

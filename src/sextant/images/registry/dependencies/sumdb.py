@@ -36,7 +36,7 @@ class ChecksumDatabase:
         key, _, url = setting.strip().partition(" ")
         if (found := _KEY.fullmatch(_KNOWN_KEYS.get(key, key))) is None:
             raise ConfigError(f"--go-sumdb: {setting!r} is neither off, sum.golang.org nor NAME+HASH+KEY [URL]")
-        self.name, self._key_id = found[1], bytes.fromhex(found[2])
+        self._verifier, self.name, self._key_id = found[0], found[1], bytes.fromhex(found[2])
         self._key = Ed25519PublicKey.from_public_bytes(base64.b64decode(found[3])[1:])
         self._direct, self._proxy, self._cache = Upstream(url.strip() or f"https://{self.name}", clock), proxy, cache
         self._route = (self._direct, self._direct.url) if url else None
@@ -59,7 +59,7 @@ class ChecksumDatabase:
                 raise ChecksumError(f"{self.name} has answered with another record than that of {wanted}")
             file.write_bytes(answer)  # noqa: ASYNC240 - a few hundred bytes
 
-        return (await self._cache.immutable(f"sumdb/{self.name}/lookup/{escaped}", fill)).read_bytes()
+        return (await self._cache.immutable(f"sumdb/{self._verifier}/lookup/{escaped}", fill)).read_bytes()
 
     async def document(self, path: str) -> bytes:
         """Return a tile or the latest tree, unverified."""
