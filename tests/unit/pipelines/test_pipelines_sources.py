@@ -1,5 +1,7 @@
 """Where definitions come from: objects in ``v1beta1``, and the git resolver. And where finished runs go."""
 
+import asyncio
+
 import pytest
 
 from sextant.addons.pipelines import pruner
@@ -8,6 +10,7 @@ from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.runs import definition_name
+from sextant.addons.pipelines.triggers.kinds import GITPOLLERS
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SECRETS, ResourceType
 from sextant.foundation import yamlio
@@ -63,6 +66,8 @@ async def test_v1beta1_is_stored_under_the_names_of_v1(cluster):
     }
     with pytest.raises(StatusError, match="Tekton has removed PipelineResources"):
         await create(cluster, old(TASKS), "u", spec=TASK | {"resources": {"inputs": [{"name": "source"}]}})
+    with pytest.raises(StatusError, match=r"spec\.timeouts"):
+        await create(cluster, old(PIPELINERUNS), "u", spec=spec | {"timeouts": "1h"})
     with pytest.raises(StatusError, match=r"spec\.steps"):
         await create(cluster, old(TASKS), "u", spec={"steps": [7]})
 
@@ -110,6 +115,52 @@ async def test_the_git_resolver(cluster, tmp_path):
         await run("anonymous", "could not read Username", revision=commit)
         await create(cluster, SECRETS, "token", stringData={"token": "sesame\n"})
         await run("private", resolved, revision=commit, gitToken="token")
+
+
+async def test_servers_that_never_answer_hold_up_only_their_own_runs_and_pollers(cluster, tmp_path):
+    def from_git(url):
+        return {"resolver": "git", "params": as_pairs({"url": url, "pathInRepo": "t.yaml"})}
+
+    async def silent(reader, writer):
+        connections.append(writer)
+        await reader.read()
+        writer.close()
+
+    async def is_polled():
+        return "Polled" in str((await client.get(GITPOLLERS, "sound", "default")).get("status"))
+
+    client, connections, triggers = cluster.client(), [], [{"template": {"ref": "t"}}]
+    async with await asyncio.start_server(silent, "127.0.0.1", 0) as server:
+        dead = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        bundle = {"resolver": "bundles", "params": as_pairs({"bundle": f"{dead}/b:1", "name": "t"})}
+        with serving_git(tmp_path / "repository") as repository:
+            repository.commit({"t.yaml": yamlio.dump({"metadata": {"name": "t"}, "spec": TASK})})
+            await allow(client, dead, repository.address)
+            stuck = {
+                "git": (TASKRUNS, {"taskRef": from_git(f"http://{dead}/r")}),
+                "bundle": (TASKRUNS, {"taskRef": bundle}),
+                "image": (TASKRUNS, {"taskSpec": {"steps": [{"image": f"{dead}/i", "args": ["a"]}]}}),
+                "pipeline": (PIPELINERUNS, {"pipelineRef": from_git(f"http://{dead}/r")}),
+                "poller": (GITPOLLERS, {"url": f"http://{dead}/r", "triggers": triggers}),
+            }
+            for name, (resource, spec) in stuck.items():
+                for number in range(4):
+                    await create(cluster, resource, f"{name}-{number}", spec=spec)
+            await reaches(cluster, PIPELINERUNS, "pipeline-3", f"ResolvingPipelineRef: waiting for {dead}")
+            await becomes(lambda: len(connections), 4)
+            tasks = [{"name": name, "taskRef": from_git(repository.url)} for name in "ab"]
+            await create(cluster, PIPELINERUNS, "sound", spec={"pipelineSpec": {"tasks": tasks}})
+            await create(cluster, GITPOLLERS, "sound", spec={"url": repository.url, "triggers": triggers})
+            await reaches(cluster, PIPELINERUNS, "sound", "Running")
+            await reaches(cluster, TASKRUNS, "sound-b", 'serviceaccount "default" not found')
+            await becomes(is_polled)
+        assert len(connections) == 4
+        await client.patch(TASKRUNS, "git-0", {"spec": {"status": "TaskRunCancelled"}}, "default")
+        await reaches(cluster, TASKRUNS, "git-0", "TaskRunCancelled")
+        for name, (resource, _) in stuck.items():
+            for number in range(4):
+                await client.delete(resource, f"{name}-{number}", "default")
+        await becomes(lambda: all(writer.is_closing() for writer in connections))
 
 
 @pytest.mark.parametrize(

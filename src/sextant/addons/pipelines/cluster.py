@@ -11,10 +11,12 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from functools import partial
 
+from sextant.addons.pipelines.fetches import Fetches, InProgressError
+from sextant.addons.pipelines.git import GitRemote
 from sextant.addons.pipelines.model.credentials import DOCKER_CONFIG, credential_files
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, TASKRUNS
 from sextant.addons.pipelines.model.runs import RunError, condition_of, is_done, mark, owner_of
-from sextant.apimachinery.meta import rfc3339
+from sextant.apimachinery.meta import key_of, rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Result
@@ -64,6 +66,7 @@ class Cluster:
         self.caches = caches
         self.events = events
         self.now = client.clock.now
+        self.fetches = Fetches(client.clock)
 
     def children_of(self, run: JSONObject) -> list[JSONObject]:
         """Return the runs that a PipelineRun owns."""
@@ -130,6 +133,19 @@ class Cluster:
         credentials = parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets")
         return Access(credentials, clock=self.client.clock, egress=self.egress_of(run))
 
+    async def remote_of(self, source: JSONObject, url: str) -> GitRemote:
+        """Return the repository ``url`` with the login in the basic-auth Secrets of ``source``'s service account."""
+        for secret in await self.secrets_of(source, "secrets"):
+            annotations = secret["metadata"].get("annotations") or {}
+            places = (place.rstrip("/") for name, place in annotations.items() if name.startswith("tekton.dev/git-"))
+            if secret.get("type") == "kubernetes.io/basic-auth" and any(
+                f"{url}/".startswith(f"{one}/") for one in places
+            ):
+                parts = ((secret.get("data") or {}).get(name, "") for name in ("username", "password"))
+                login = ":".join(base64.b64decode(part).decode(errors="replace") for part in parts)
+                return GitRemote(url, self.egress_of(source), login)
+        return GitRemote(url, self.egress_of(source))
+
     def egress_of(self, obj: JSONObject) -> EgressPolicy:
         """Return the egress policy for connections that are made on behalf of ``obj``."""
         return egress_policy(self.client, obj["metadata"], partial(self.events.warning, obj))
@@ -151,6 +167,7 @@ class Cluster:
         """
         seen = self.caches[resource].store.get(key)
         if seen is None or is_done(seen) or seen["metadata"].get("deletionTimestamp"):
+            self.fetches.forget(resource.kind, key)
             return None
         run: JSONObject = {"kind": resource.kind, "status": {}, **copy.deepcopy(seen)}
         wake = math.inf
@@ -167,10 +184,18 @@ class Cluster:
     async def _attempt(self, run: JSONObject, step: Callable[[JSONObject], Awaitable[float]]) -> float:
         """Call the reconcile function ``step`` on a run, and return the Unix time at which to requeue it.
 
-        A transient error is reported in the run's condition, and the run's timeout keeps running.
+        A transient error is reported in the run's condition, and the run's timeout keeps running. The outcomes of
+        the run's fetches are kept only while it waits for one.
         """
+        is_waiting = False
         try:
             return await step(run)
+        except InProgressError as progress:
+            is_waiting = True
+            has_spec = not run["status"].keys().isdisjoint(("taskSpec", "pipelineSpec"))
+            if not has_spec and condition_of(run)["reason"] != "Pending":  # each change of reason is a new reconcile
+                mark(run, None, f"Resolving{run['kind'].removesuffix('Run')}Ref", str(progress), self.now())
+            return math.inf
         except (StatusError, CodedError) as problem:
             run["status"].pop("completionTime", None)
             mark(
@@ -181,6 +206,9 @@ class Cluster:
                 self.now(),
             )
             return self.now() + _RETRY_SECONDS
+        finally:
+            if not is_waiting:
+                self.fetches.forget(run["kind"], key_of(run))
 
     async def _store(self, resource: ResourceType, seen: JSONObject, run: JSONObject) -> None:
         if run["metadata"] != seen["metadata"]:

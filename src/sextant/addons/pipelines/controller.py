@@ -130,6 +130,7 @@ class Pipelines:
             spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
         spawn(cluster.events.run(), name="pipelines.events")
+        spawn(cluster.fetches.run(), name="pipelines.fetches")
         max_age = self._config.keep_days * _DAY_SECONDS or math.inf
         spawn(prune(cluster, self._config.keep_runs, max_age), name="pipelines.pruner")
         for runner in self._runners():
@@ -147,6 +148,7 @@ class Pipelines:
         ):
             runner = Runner(resource.kind.lower(), reconciler.reconcile, cluster.client.clock, concurrency=_WORKERS)
             runner.watch(cluster.caches[resource], when=generation_changed)
+            cluster.fetches.requeue[resource.kind] = runner.enqueue
             spawn(runner.run(), name=f"pipelines.{runner.name}")
 
     async def stop(self) -> None:
@@ -166,9 +168,13 @@ class Pipelines:
         tasks = partial(cluster.advance, TASKRUNS, step=TaskRunReconciler(cluster, config.shell_image).step)
         pipelines = partial(cluster.advance, PIPELINERUNS, step=PipelineRunReconciler(cluster).step)
         signer = Signer(cluster, config.signing_secret, "tag" if config.signature_tags else "referrers")
+        runs = {
+            TASKRUNS: runner("taskrun", tasks, TASKRUNS, PODS),
+            PIPELINERUNS: runner("pipelinerun", pipelines, PIPELINERUNS, TASKRUNS, PIPELINERUNS),
+        }
+        cluster.fetches.requeue |= {resource.kind: made.enqueue for resource, made in runs.items()}
         return [
-            runner("taskrun", tasks, TASKRUNS, PODS),
-            runner("pipelinerun", pipelines, PIPELINERUNS, TASKRUNS, PIPELINERUNS),
+            *runs.values(),
             *(
                 runner(f"chains-{resource_type.plural}", partial(signer.reconcile, resource_type), resource_type)
                 for resource_type in (TASKRUNS, PIPELINERUNS)

@@ -4,11 +4,12 @@ import hashlib
 import io
 import tarfile
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import orjson
 
 from sextant.addons.pipelines.cluster import OBJECT_NAME, Cluster
-from sextant.addons.pipelines.git import GitError, GitRemote
+from sextant.addons.pipelines.git import GitError, GitRemote, parse_url
 from sextant.addons.pipelines.model import v1beta1
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.model.runs import RunError, child_metadata, child_name
@@ -57,7 +58,7 @@ async def resolve(
 ) -> Resolved:
     """Fetch the Task, Pipeline or StepAction that ``reference``, such as a ``taskRef`` of ``run``, names.
 
-    Raise ``RunError`` with ``reason`` if it is not found.
+    Raise ``RunError`` with ``reason`` if it is not found, and ``InProgressError`` while a server is asked.
     """
     resolver = reference.get("resolver", "")
     params = {name: str(value) for name, value in values_of(reference.get("params")).items()}
@@ -71,16 +72,19 @@ async def resolve(
         "tekton.dev/"
     ):
         raise RunError(f"{kind} {name!r} is not a {resource.kind}, and custom tasks are not supported", reason)
+    request = f"{resolver} {resource.kind} {name} {params}"
     if resolver == "bundles":
         try:
-            return await _from_bundle(cluster, run, resource, params.get("bundle", ""), name)
+            fetch = partial(_from_bundle, cluster, run, resource, bundle := params.get("bundle", ""), name)
+            return await cluster.fetches.result(run, parse_reference(bundle).host, request, fetch)
         except (CodedError, RunError, StatusError, tarfile.TarError, yamlio.YAMLError) as problem:
             raise RunError(
                 f"{resource.kind} {name!r} of bundle {params.get('bundle')!r}: {problem}", reason
             ) from problem
     if resolver == "git":
         try:
-            return await _from_git(cluster, run, resource, params)
+            fetch = partial(_from_git, cluster, run, resource, params)
+            return await cluster.fetches.result(run, _git_server(params), request, fetch)
         except (CodedError, GitError, RunError, StatusError, yamlio.YAMLError) as problem:
             raise RunError(f"{resource.kind} {params.get('pathInRepo', '')!r} from git: {problem}", reason) from problem
     namespace = params.get("namespace") or run["metadata"]["namespace"]
@@ -109,9 +113,13 @@ async def _from_bundle(cluster: Cluster, run: JSONObject, resource: ResourceType
     return Resolved(checked | {"metadata": {"name": name}}, f"oci://{repository.reference.with_digest(top.digest)}")
 
 
-async def _from_git(cluster: Cluster, run: JSONObject, resource: ResourceType, params: dict[str, str]) -> Resolved:
+def _git_server(params: dict[str, str]) -> str:
     if missing := sorted({"url", "pathInRepo"} - params.keys()):
         raise GitError(f"missing required git resolver params: {', '.join(missing)}")
+    return parse_url(params["url"]).netloc
+
+
+async def _from_git(cluster: Cluster, run: JSONObject, resource: ResourceType, params: dict[str, str]) -> Resolved:
     login = ""
     if secret := params.get("gitToken"):
         token = await cluster.secret_value(run["metadata"]["namespace"], secret, params.get("gitTokenKey", "token"))

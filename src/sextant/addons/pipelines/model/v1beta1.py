@@ -12,6 +12,11 @@ from sextant.foundation.jsonio import JSONObject
 VERSION = "v1beta1"
 _OVERRIDES = {"stepOverrides": "stepSpecs", "sidecarOverrides": "sidecarSpecs"}
 _OF_TASK_RUN_SPEC = {"taskServiceAccountName": "serviceAccountName", "taskPodTemplate": "podTemplate", **_OVERRIDES}
+_OF_PIPELINE_RUN = {
+    "serviceAccountName": ("taskRunTemplate", "serviceAccountName"),
+    "podTemplate": ("taskRunTemplate", "podTemplate"),
+    "timeout": ("timeouts", "pipeline"),
+}
 _REMOVED_FROM_STEPS = (
     *("lifecycle", "livenessProbe", "readinessProbe", "startupProbe", "ports"),
     *("stdin", "stdinOnce", "terminationMessagePath", "terminationMessagePolicy", "tty"),
@@ -47,11 +52,9 @@ def convert(kind: str, spec: JSONObject) -> list[str]:
     Return a warning for each field that is dropped because ``v1`` has nothing in its place.
     """
     if kind == "PipelineRun":
-        for name in ("serviceAccountName", "podTemplate"):
-            if name in spec:
-                spec.setdefault("taskRunTemplate", {})[name] = spec.pop(name)
-        if "timeout" in spec:
-            spec.setdefault("timeouts", {})["pipeline"] = spec.pop("timeout")
+        for old, (parent, new) in _OF_PIPELINE_RUN.items():
+            if old in spec and isinstance(spec.setdefault(parent, {}), dict):
+                spec[parent][new] = spec.pop(old)
     for execution in (spec, *_objects(spec.get("taskRunSpecs"))):
         _rename(execution, _OF_TASK_RUN_SPEC)
         for override in (*_objects(execution.get("stepSpecs")), *_objects(execution.get("sidecarSpecs"))):

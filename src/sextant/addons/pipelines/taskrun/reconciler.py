@@ -127,10 +127,15 @@ class TaskRunReconciler:
         Unlike Kubernetes, Tekton appends ``args`` to a ``Cmd`` without ``Entrypoint``. If the lookup fails, raise
         ``RunError`` if ``is_needed``; otherwise record a warning event and return an empty list.
         """
+
+        async def fetch() -> JSONObject:
+            async with (await self._cluster.access_of(run)).open(image) as repository:
+                return await fetch_process(repository, host_platform())
+
         try:
-            async with (await self._cluster.access_of(run)).open(parse_reference(step["image"])) as repository:
-                process = await fetch_process(repository, host_platform())
-        except CodedError as problem:
+            image = parse_reference(step["image"])
+            process = await self._cluster.fetches.result(run, image.host, f"entrypoint {image}", fetch)
+        except (CodedError, RunError) as problem:
             text = f"step {step['name']!r} has no command, and that of its image cannot be looked up: {problem}"
             if is_needed:
                 raise RunError(text, _NO_POD) from problem

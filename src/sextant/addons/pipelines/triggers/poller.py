@@ -3,17 +3,18 @@
 A new commit is recorded in the status only after its triggers have succeeded, so it is delivered at least once.
 """
 
-import base64
 from fnmatch import fnmatchcase
 
 import orjson
 
 from sextant.addons.pipelines.cluster import Cluster
-from sextant.addons.pipelines.git import GitError, GitRemote
+from sextant.addons.pipelines.fetches import InProgressError
+from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.model.runs import RunError, seconds_of
 from sextant.addons.pipelines.triggers.event import Event, TriggerError
 from sextant.addons.pipelines.triggers.kinds import GITPOLLERS
 from sextant.addons.pipelines.triggers.sink import Sink, ready_condition
+from sextant.apimachinery.meta import key_of
 from sextant.client.controller.runner import Result
 from sextant.client.rest import JSON_PATCH
 from sextant.foundation.jsonio import JSONObject
@@ -42,13 +43,16 @@ class Poller:
 
     async def reconcile(self, key: str) -> Result | None:
         if (cached := self._cluster.caches[GITPOLLERS].store.get(key)) is None:
+            self._cluster.fetches.forget(GITPOLLERS.kind, key)
             return None
         poller: JSONObject = {"apiVersion": GITPOLLERS.api_version, "kind": GITPOLLERS.kind, **cached}
         status = dict(poller.get("status", {}))
         try:
             problem = await self._poll(poller, status)
             reason = "TriggerFailed" if problem else "Polled"
-        except GitError as error:
+        except InProgressError:
+            return None
+        except (GitError, RunError) as error:
             reason, problem = "PollFailed", str(error)
         status["conditions"] = [ready_condition(poller, reason, problem, self._cluster.now())]
         if status != poller.get("status"):
@@ -70,7 +74,7 @@ class Poller:
     async def _poll(self, poller: JSONObject, status: JSONObject) -> str:
         """Deliver each reference that has moved, and update ``status``. Return why a trigger failed, or ""."""
         url, patterns = poller["spec"]["url"], poller["spec"].get("refs") or list(DEFAULT_REFS)
-        listed = await GitRemote(url, self._cluster.egress_of(poller), await self._login(poller)).references()
+        listed = await self._references(poller, url)
         found = {ref: commit for ref, commit in listed.items() if any(fnmatchcase(ref, one) for one in patterns)}
         if len(found) > MAX_REFS:
             raise GitError(f"{len(found)} references match, and a poller follows at most {MAX_REFS}")
@@ -87,15 +91,18 @@ class Poller:
         status |= {"refs": found, "watched": {"url": url, "refs": patterns}}
         return "; ".join(dict.fromkeys(failures))[:1000]
 
-    async def _login(self, poller: JSONObject) -> str:
-        """Return the login that the service account's basic-auth Secrets have for the repository, as for a run."""
-        url = poller["spec"]["url"]
-        for secret in await self._cluster.secrets_of(poller, "secrets"):
-            annotations = secret["metadata"].get("annotations") or {}
-            places = (place.rstrip("/") for name, place in annotations.items() if name.startswith("tekton.dev/git-"))
-            if secret.get("type") == "kubernetes.io/basic-auth" and any(
-                f"{url}/".startswith(f"{one}/") for one in places
-            ):
-                parts = ((secret.get("data") or {}).get(name, "") for name in ("username", "password"))
-                return ":".join(base64.b64decode(part).decode(errors="replace") for part in parts)
-        return ""
+    async def _references(self, poller: JSONObject, url: str) -> dict[str, str]:
+        """Return a listing of the repository that no earlier poll has used."""
+
+        async def fetch() -> dict[str, str]:
+            return await (await self._cluster.remote_of(poller, url)).references()
+
+        fetches, is_waiting = self._cluster.fetches, False
+        try:
+            return await fetches.result(poller, parse_url(url).netloc, url, fetch)
+        except InProgressError:
+            is_waiting = True
+            raise
+        finally:
+            if not is_waiting:
+                fetches.forget(GITPOLLERS.kind, key_of(poller))
