@@ -5,7 +5,7 @@ import pytest
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKS
 from sextant.addons.pipelines.model.params import values_of
-from sextant.addons.pipelines.triggers.kinds import TEMPLATES
+from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, TEMPLATES
 from sextant.addons.pipelines.triggers.templates import render
 from sextant.client.resources import SECRETS
 from sextant.dev.delivery.dependencies import install_dependencies, requirements_for_tests
@@ -102,6 +102,8 @@ async def test_the_cluster_accepts_all_that_is_written_and_keeps_keys_and_edits(
         assert await install("a", {".tekton/pipeline.yaml": edited}) == await install("b", PYTHON)
         assert (await client.get(PIPELINES, "a", "default"))["spec"]["params"][0]["default"] == "edited"
         assert (len((await client.list(POLICIES))["items"]), "/default/b;" in " ".join(said)) == (6, True)
+        (trigger,) = (await client.get(EVENTLISTENERS, "a", "default"))["spec"]["triggers"]
+        assert [one["ref"]["name"] for one in trigger["interceptors"]] == ["gitlab", "cel", "git-head"]
         for name in "ab":
             (run,) = render((await client.get(TEMPLATES, name, "default"))["spec"], {"commit": "1"})
             await reaches(

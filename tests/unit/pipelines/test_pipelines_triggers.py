@@ -121,9 +121,31 @@ async def test_only_a_signed_push_to_the_branch_starts_a_run(cluster):
         status, text = await post(payload, delivery(forge, payload))
         assert (status, len(json.loads(text)["created"])) == (202, 1)
     assert (await post(payload + b" ", delivery("github", payload)))[0] == 403
-    assert await commits(cluster) == [f'{forge}", "x": "$(uid)' for forge in sorted(forges)]
+    assert await commits(cluster) == [f'{forge}", "x": "$$(uid)' for forge in sorted(forges)]
     assert [(await post(*case))[0] for case in [(b"a=b",), (b"[]",), (b"{}", {}, "/default/x")]] == [400, 400, 404]
+    assert (await post(b'{"a":' * 1000 + b"1" + b"}" * 1000))[0] == 400
     await warns(cluster, "does not match the webhook's secret")
+
+
+async def test_a_replayed_or_late_push_starts_no_run_of_an_old_commit(cluster, tmp_path):
+    async def push(commit):
+        payload = json.dumps({"ref": "refs/heads/main", "after": commit}).encode()
+        status, text = await post(payload, delivery("github", payload))
+        return status, len(json.loads(text)["created"]), "is no longer the head" in text
+
+    await grant(cluster)
+    with serving_git(tmp_path / "repository") as repository:
+        checks = [interceptor("github", **SECRET), interceptor("git-head", url=repository.url)]
+        post, first = await listen(cluster, triggers=[{"interceptors": checks, **TARGET}]), repository.commit({})
+        assert await push(first) == (500, 0, False)
+        await warns(cluster, "which the egress policy denies")
+        await allow(cluster.client(), repository.address)
+        await becomes(lambda: push(first), (202, 1, False))
+        late, newest = repository.commit({}), repository.commit({})
+        assert [await push(commit) for commit in (newest, late, first)] == [(202, 1, False), *[(202, 0, True)] * 2]
+        git(repository.directory, "reset", "--hard", first)
+        assert [await push(commit) for commit in (first, newest)] == [(202, 1, False), (202, 0, True)]
+    assert await commits(cluster) == sorted([first, newest, first])
 
 
 async def test_objects_are_created_with_the_rights_of_the_service_account(cluster):
@@ -149,6 +171,7 @@ async def test_mistakes_are_refused_when_they_are_written(cluster):
         (TRIGGERS, TARGET | {"interceptors": [interceptor("github", secretref={})]}, "unknown field `secretref`"),
         (TRIGGERS, TARGET | {"interceptors": [interceptor("cel", filter="bdy.ref")]}, "undeclared reference"),
         (TRIGGERS, TARGET | {"interceptors": [interceptor("slack")]}, "is not supported"),
+        (TRIGGERS, TARGET | {"interceptors": [interceptor("git-head", url="/srv/r")]}, "is not https://"),
         (TRIGGERS, {}, "exactly one of ref, spec"),
         (TEMPLATES, {"resourcetemplates": [RUN]}, "is not declared"),
         (BINDINGS, {"params": as_pairs({"a": "$(body.a[)"})}, "is not a JSONPath"),
@@ -206,6 +229,8 @@ EVENT = Event(
         ("body.ref.split('/')[2]", "a"),
         ("body.ref.truncate(4) + body.ref.translate('[^a-b]+', '')", "refsaab"),
         ("body.n == 3 && body.n > 2.5", True),
+        ("[body.n + 1.0, int(body.n) + 2, body.n / 2.0, body.items[body.n - 2.0].id]", [4, 5, 1.5, "y"]),
+        ("""{'b': body.n, 'a': '{"m": 2}'.parseJSON().m * 2.0}.marshalJSON()""", '{"a":4,"b":3}'),
         ("body.items.last().id + body.items.first().marshalJSON().parseJSON().id", "yx"),
     ],
 )
@@ -222,3 +247,10 @@ def test_bindings():
     assert values == {"a": "push 3", "b": '{"id":"y"}', "c": '["x","y"]', "d": "none", "e": "true"}
     with pytest.raises(TriggerError, match=r"the event has no \$\(body.absent\)"):
         templates.bind(as_pairs({"a": "$(body.absent)"}), template, EVENT, {})
+
+
+def test_values_are_written_as_tekton_writes_them():
+    event = Event(b"", {"o": {"b": 2.0, "a": 1e-7}, "message": "use $(TOKEN)"})
+    values = templates.bind(as_pairs({"o": "$(body.o)", "m": "$(body.message)", "k": "team"}), {}, event, {})
+    template = {"resourcetemplates": [{"x/$(tt.params.k)": ["$(tt.params.o)", "$(tt.params.m) $(params.own)"]}]}
+    assert templates.render(template, values) == [{"x/team": ['{"a":1e-7,"b":2}', "use $$(TOKEN) $(params.own)"]}]

@@ -95,18 +95,23 @@ def _review(foresee: _Foresee, variables: Mapping[str, Any], budget: Budget, lim
 
 
 def compile_expression(
-    source: str, variables: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]] = KUBERNETES
+    source: str,
+    variables: Mapping[str, Type],
+    functions: Mapping[str, Sequence[Overload]] = KUBERNETES,
+    *,
+    mixed_literals: bool = False,
 ) -> Program:
     """Parse, type-check and compile the CEL expression ``source``.
 
     ``variables`` maps the available variables to their types, and ``functions`` maps function names to their overloads.
+    ``mixed_literals`` allows lists and maps such as ``[1, 'a']``, which CEL has and Kubernetes refuses.
 
     Raises:
         CompileError: it is invalid; the message shows every problem with its position.
 
     """
     tree = parse(source)
-    checker = Checker(source, variables, functions)
+    checker = Checker(source, variables, functions, mixed_literals=mixed_literals)
     try:
         found = checker.check(tree)
         compiler = Compiler(checker.chosen, unescape)

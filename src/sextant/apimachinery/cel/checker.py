@@ -48,11 +48,19 @@ _CHOICE: Final = "_?_:_"
 class Checker:
     """Type-checks one expression against declared variables and functions. ``chosen`` holds the resolved overloads."""
 
-    def __init__(self, source: str, variables: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]]) -> None:
+    def __init__(
+        self,
+        source: str,
+        variables: Mapping[str, Type],
+        functions: Mapping[str, Sequence[Overload]],
+        *,
+        mixed_literals: bool = False,
+    ) -> None:
         self._source = source
         self._variables = dict(variables)
         self._functions = functions
         self._may_mix = False
+        self._mixed_literals = mixed_literals
         self._problems: list[tuple[int, str]] = []
         self.used: set[str] = set()
         """The variables that the expression references."""
@@ -242,11 +250,11 @@ class Checker:
     def _common(self, nodes: Sequence[Node], types: Sequence[Type]) -> Type:
         """Return the common type of the elements ``nodes`` of a list or map literal, given their ``types``.
 
-        Mixed types are an error, since Kubernetes requires homogeneous literals.
+        Without ``mixed_literals``, mixed types are an error, since Kubernetes requires homogeneous literals.
         """
         found = DYN if self._may_mix and len(set(types)) > 1 else common(types)
-        if found is not None:
-            return found
+        if found is not None or self._mixed_literals:
+            return found or DYN
         wrong = next(place for place, one in enumerate(types) if common([types[0], one]) is None)
         return self._fail(nodes[wrong], f"expected type '{types[0]}' but found '{types[wrong]}'")
 

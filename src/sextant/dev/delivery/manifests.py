@@ -8,7 +8,7 @@ from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.pruner import KEEP
-from sextant.addons.pipelines.triggers.interceptors import FORGES
+from sextant.addons.pipelines.triggers.interceptors import FORGES, GIT_HEAD
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS, TEMPLATES
 from sextant.client import resources
 from sextant.client.resources import ResourceType
@@ -153,6 +153,7 @@ class Flow:
                     "params": [secret, *as_pairs({"eventTypes": [FORGES[self.trigger].push_event]})],
                 },
                 {"ref": {"name": "cel"}, "params": as_pairs({"filter": wanted})},
+                {"ref": {"name": GIT_HEAD}, "params": as_pairs({"url": self.repository.url})},
             ]
             source = manifest(
                 EVENTLISTENERS, name, namespace, spec=account | {"triggers": [trigger | {"interceptors": interceptors}]}

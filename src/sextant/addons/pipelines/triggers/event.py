@@ -1,9 +1,16 @@
 """An event on its way through a trigger, and the reasons for which it creates nothing."""
 
+import math
 import uuid
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any
+
+import orjson
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.floats import format_json
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Headers
 
@@ -20,7 +27,7 @@ class UnauthenticatedError(TriggerError):
     """The event's signature or token is missing or wrong."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Event:
     """A webhook request, or a change that a poller has seen. ``body`` is the parsed form of ``payload``."""
 
@@ -30,6 +37,11 @@ class Event:
     url: str = ""
     id: str = field(default_factory=lambda: str(uuid.uuid4()))
 
+    @cached_property
+    def body_with_doubles(self) -> JSONObject:
+        """The body as Go decodes it, where every number is a float."""
+        return dict(with_numbers(self.body, float))
+
     @property
     def header_lists(self) -> dict[str, list[str]]:
         """The headers as Go has them: lists of values, by canonical name."""
@@ -37,6 +49,24 @@ class Event:
         for name, value in self.headers:
             found.setdefault(canonical(name), []).append(value)
         return found
+
+
+def with_numbers(value: Any, convert: Callable[[float], object]) -> Any:
+    """Return a copy of a JSON value with each number converted."""
+    if isinstance(value, dict):
+        return {key: with_numbers(item, convert) for key, item in value.items()}
+    if isinstance(value, list):
+        return [with_numbers(item, convert) for item in value]
+    return convert(value) if type(value) in (int, float) else value
+
+
+def marshal_json(value: Any) -> str:
+    """Return a value in JSON as Go writes it: with sorted keys, and ``2`` for 2.0."""
+
+    def number(one: float) -> object:
+        return orjson.Fragment(format_json(one)) if isinstance(one, float) and math.isfinite(one) else one
+
+    return orjson.dumps(with_numbers(value, number), option=orjson.OPT_SORT_KEYS).decode()
 
 
 def canonical(header: str) -> str:

@@ -5,7 +5,7 @@ from typing import Any
 
 import orjson
 
-from sextant.addons.pipelines.triggers.event import Event, TriggerError, canonical
+from sextant.addons.pipelines.triggers.event import Event, TriggerError, canonical, marshal_json, with_numbers
 from sextant.apimachinery import cel
 from sextant.apimachinery.cel.functions import Library, joined
 from sextant.apimachinery.cel.library.lists import LISTS
@@ -53,7 +53,7 @@ def _translate(text: str, pattern: str, replacement: str) -> str:
 @_TRIGGERS.define("(string).parseJSON() map<string, dyn>", cost=_by_length)
 def _parse_json(text: str) -> Any:
     try:
-        return orjson.loads(text)
+        return with_numbers(orjson.loads(text), float)
     except orjson.JSONDecodeError as problem:
         raise cel.EvaluationError(f"failed to decode in parseJSON: {problem}") from problem
 
@@ -61,7 +61,7 @@ def _parse_json(text: str) -> Any:
 @_TRIGGERS.define("(map<string, dyn>).marshalJSON() string", "(list<dyn>).marshalJSON() string", cost=_by_length)
 def _marshal_json(value: Any) -> str:
     try:
-        return orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
+        return marshal_json(value)
     except TypeError as problem:
         raise cel.EvaluationError(f"the value has no JSON form: {problem}") from problem
 
@@ -83,14 +83,18 @@ _FUNCTIONS = joined((STANDARD, STRINGS, LISTS, OPTIONALS)) | _TRIGGERS.overloads
 @lru_cache(maxsize=256)
 def compiled(source: str) -> cel.Program:
     try:
-        return cel.compile_expression(source, _VARIABLES, _FUNCTIONS)
+        return cel.compile_expression(source, _VARIABLES, _FUNCTIONS, mixed_literals=True)
     except cel.CompileError as problem:
         raise TriggerError(f"CEL: {problem}") from problem
 
 
 def evaluate(source: str, event: Event, extensions: JSONObject) -> Any:
-    """Evaluate a filter or an overlay, and return its result as a JSON value. The cost is bounded."""
-    variables = {"body": event.body, "header": event.header_lists, "extensions": extensions, "requestURL": event.url}
+    """Evaluate a filter or an overlay, and return its result as a JSON value. The cost is bounded.
+
+    As in Tekton, every number of the event is a double.
+    """
+    variables = {"body": event.body_with_doubles, "extensions": with_numbers(extensions, float)}
+    variables |= {"header": event.header_lists, "requestURL": event.url}
     try:
         return orjson.loads(_marshal_json(compiled(source).evaluate(variables)))
     except cel.EvaluationError as problem:

@@ -1,4 +1,7 @@
-"""Interceptors: ``github``, ``gitlab`` and ``gitea`` authenticate an event, and ``cel`` filters and extends it."""
+"""Interceptors: ``github``, ``gitlab`` and ``gitea`` authenticate an event, and ``cel`` filters and extends it.
+
+Sextant's own ``git-head`` drops a push whose commit is no longer the head of its branch.
+"""
 
 import hmac
 from collections.abc import Awaitable, Callable
@@ -6,12 +9,16 @@ from dataclasses import dataclass
 
 import msgspec
 
+from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.triggers import expressions
 from sextant.addons.pipelines.triggers.event import Event, FilteredError, TriggerError, UnauthenticatedError
 from sextant.foundation.jsonio import JSONObject
 
 SecretReader = Callable[[str, str], Awaitable[bytes]]
 """Returns a value of a Secret in the trigger's namespace, by the Secret's name and the key."""
+ReferenceLister = Callable[[str], Awaitable[dict[str, str]]]
+"""Returns the commit of each branch and tag of a repository, by the repository's URL."""
+GIT_HEAD = "git-head"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +68,26 @@ class _CELParams(_Params, frozen=True):
     overlays: tuple[_Overlay, ...] = ()
 
 
-def parse_interceptor(interceptor: JSONObject) -> _ForgeParams | _CELParams:
+class _HeadParams(_Params, frozen=True):
+    url: str
+
+
+def parse_interceptor(interceptor: JSONObject) -> _ForgeParams | _CELParams | _HeadParams:
     """Return an interceptor's parameters, with its expressions checked."""
     reference = interceptor.get("ref", {})
     name = reference.get("name", "")
-    if name not in (*FORGES, "cel") or reference.get("kind", "ClusterInterceptor") != "ClusterInterceptor":
-        raise TriggerError(f"the interceptor {name!r} is not supported (valid values: cel, gitea, github, gitlab)")
+    known = sorted((*FORGES, "cel", GIT_HEAD))
+    if name not in known or reference.get("kind", "ClusterInterceptor") != "ClusterInterceptor":
+        raise TriggerError(f"the interceptor {name!r} is not supported (valid values: {', '.join(known)})")
     given = {param["name"]: param["value"] for param in interceptor.get("params", ())}
     try:
+        if name == GIT_HEAD:
+            parse_url((head := msgspec.convert(given, _HeadParams)).url)
+            return head
         if name != "cel":
             return msgspec.convert(given, _ForgeParams)
         params = msgspec.convert(given, _CELParams)
-    except msgspec.ValidationError as problem:
+    except (msgspec.ValidationError, GitError) as problem:
         raise TriggerError(f"the params of the interceptor {name!r}: {problem}") from problem
     for source in (*filter(None, [params.filter]), *(overlay.expression for overlay in params.overlays)):
         expressions.compiled(source)
@@ -85,13 +100,17 @@ def is_authenticated(trigger: JSONObject) -> bool:
     return any(isinstance(params, _ForgeParams) and params.secret_ref for params in parsed)
 
 
-async def intercept(trigger: JSONObject, event: Event, read_secret: SecretReader) -> JSONObject:
+async def intercept(
+    trigger: JSONObject, event: Event, read_secret: SecretReader, list_references: ReferenceLister
+) -> JSONObject:
     """Pass an event through a trigger's interceptors in order, and return the extensions that they have added."""
     extensions: JSONObject = {}
     for interceptor in trigger.get("interceptors", ()):
         params = parse_interceptor(interceptor)
         if isinstance(params, _CELParams):
             extensions |= _apply_cel(params, event, extensions)
+        elif isinstance(params, _HeadParams):
+            await _check_head(params.url, event, list_references)
         else:
             await _check_delivery(FORGES[interceptor["ref"]["name"]], params, event, read_secret)
     return extensions
@@ -106,6 +125,15 @@ async def _check_delivery(forge: Forge, params: _ForgeParams, event: Event, read
             raise UnauthenticatedError(f"{forge.proof_header} does not match the webhook's secret")
     if params.event_types is not None and (kind := event.headers.get(forge.event_header)) not in params.event_types:
         raise FilteredError(f"event type {kind!r:.100} is not allowed")
+
+
+async def _check_head(url: str, event: Event, list_references: ReferenceLister) -> None:
+    """Ask the repository itself. A record of deliveries would not know a late one, and would end with the process."""
+    ref, commit = event.body.get("ref"), event.body.get("after")
+    if not (isinstance(ref, str) and ref.startswith("refs/heads/") and isinstance(commit, str)):
+        raise FilteredError("the event is not a push to a branch")
+    if (await list_references(url)).get(ref) != commit:
+        raise FilteredError(f"{commit!r:.80} is no longer the head of {ref!r:.200}")
 
 
 def _apply_cel(params: _CELParams, event: Event, extensions: JSONObject) -> JSONObject:

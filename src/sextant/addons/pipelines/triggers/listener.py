@@ -80,9 +80,10 @@ class Listeners:
         try:
             payload = await request.body(MAX_PAYLOAD_BYTES)
             body = orjson.loads(payload)
+            orjson.dumps(body)  # refuses more than 255 levels, which triggers could not walk
         except BodyTooLargeError:
             return _answer(413, errorMessage=f"an event may have {MAX_PAYLOAD_BYTES} bytes")
-        except orjson.JSONDecodeError:
+        except (orjson.JSONDecodeError, orjson.JSONEncodeError):
             body = None
         if not isinstance(body, dict):
             return _answer(400, errorMessage="the body must be a JSON object: set the hook's type to application/json")

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from sextant.addons.pipelines.cluster import OBJECT_NAME, Cluster
+from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.model.runs import RunError, child_name
 from sextant.addons.pipelines.triggers import templates
 from sextant.addons.pipelines.triggers.event import Event, FilteredError, TriggerError, UnauthenticatedError
@@ -53,7 +54,7 @@ class Sink:
                 outcome.filtered.append(f"trigger {name}: {reason}")
             except UnauthenticatedError as reason:
                 outcome.unauthenticated.append(f"trigger {name}: {reason}")
-            except (TriggerError, RunError, StatusError, UnknownResourceError) as problem:
+            except (TriggerError, GitError, RunError, StatusError, UnknownResourceError) as problem:
                 outcome.failed.append(f"trigger {name}: {problem}")
         if outcome.created:
             events.normal(source, "Triggered", f"event {event.id} created {', '.join(outcome.created)}")
@@ -73,7 +74,8 @@ class Sink:
     async def _fire(self, source: JSONObject, entry: JSONObject, event: Event, created: list[str]) -> None:
         namespace = source["metadata"]["namespace"]
         trigger = await self._spec(TRIGGERS, entry["triggerRef"], namespace) if "triggerRef" in entry else entry
-        extensions = await intercept(trigger, event, partial(self._cluster.secret_value, namespace))
+        read_secret = partial(self._cluster.secret_value, namespace)
+        extensions = await intercept(trigger, event, read_secret, partial(self._references, source))
         template = trigger["template"].get("spec") or await self._spec(TEMPLATES, trigger["template"]["ref"], namespace)
         params = []
         for binding in trigger.get("bindings", ()):
@@ -98,6 +100,10 @@ class Sink:
                 raise TriggerError(f"{target!r:.100} is not a namespace")
             made = await client.create(resource, obj, target if resource.namespaced else "", options=_STRICT)
             created.append(f"{resource.kind.lower()}/{made['metadata']['name']}")
+
+    async def _references(self, source: JSONObject, url: str) -> dict[str, str]:
+        async with self._cluster.fetches.turn(parse_url(url).netloc):
+            return await (await self._cluster.remote_of(source, url)).references()
 
     async def _spec(self, resource: ResourceType, name: str, namespace: str) -> JSONObject:
         if not OBJECT_NAME.fullmatch(name) or (found := await self._cluster.find(resource, name, namespace)) is None:

@@ -1,6 +1,6 @@
 """Bindings, which take parameters from an event, and templates, which make objects of them.
 
-A value only ever becomes part of a string, and is not expanded again, so an event cannot add fields to an object.
+A value only ever becomes part of a string, and is not expanded again, so an event cannot change an object's structure.
 """
 
 import re
@@ -8,9 +8,7 @@ import uuid
 from collections import Counter
 from typing import Any
 
-import orjson
-
-from sextant.addons.pipelines.triggers.event import Event, TriggerError, canonical
+from sextant.addons.pipelines.triggers.event import Event, TriggerError, canonical, marshal_json
 from sextant.apimachinery import jsonpath
 from sextant.foundation.jsonio import JSONObject
 
@@ -54,7 +52,7 @@ def bind(params: list[JSONObject], template: JSONObject, event: Event, extension
                 if param["name"] in defaults:
                     return str(defaults[param["name"]])
                 raise TriggerError(f"param {param['name']!r}: the event has no {use[0]}: {problem}") from problem
-            return jsonpath.to_text(found[0]) if len(found) == 1 else orjson.dumps(found).decode()
+            return _text(found[0] if len(found) == 1 else found)
 
         return _EXPRESSION.sub(text, param["value"])
 
@@ -62,22 +60,30 @@ def bind(params: list[JSONObject], template: JSONObject, event: Event, extension
 
 
 def render(template: JSONObject, values: dict[str, str]) -> list[JSONObject]:
-    """Return a template's objects, with ``$(tt.params.NAME)`` and ``$(uid)`` replaced."""
+    """Return a template's objects, with ``$(tt.params.NAME)`` and ``$(uid)`` replaced.
+
+    As in Tekton, ``$(`` in a value is written as ``$$(``, which Kubernetes does not expand in a container's arguments.
+    """
     uid = str(uuid.uuid4())
 
     def text(use: re.Match[str]) -> str:
         if use[1] and use[1] not in values:
             raise TriggerError(f"{use[0]} is not declared, or has neither a binding nor a default")
-        return values[use[1]] if use[1] else uid
+        return values[use[1]].replace("$(", "$$(") if use[1] else uid
 
     def fill(node: Any) -> Any:
         if isinstance(node, dict):
-            return {key: fill(value) for key, value in node.items()}
+            return {fill(key): fill(value) for key, value in node.items()}
         if isinstance(node, list):
             return [*map(fill, node)]
         return _VARIABLE.sub(text, node) if isinstance(node, str) else node
 
     return [*map(fill, template.get("resourcetemplates", ()))]
+
+
+def _text(value: Any) -> str:
+    """Return a string as it is, and any other value in JSON, with sorted keys as Go writes it."""
+    return value if isinstance(value, str) else marshal_json(value)
 
 
 def _path(expression: str) -> jsonpath.Template:
