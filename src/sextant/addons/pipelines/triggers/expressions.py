@@ -93,7 +93,7 @@ def evaluate(source: str, event: Event, extensions: JSONObject) -> Any:
 
     As in Tekton, every number of the event is a double.
     """
-    variables = {"body": event.body_with_doubles, "extensions": with_numbers(extensions, float)}
+    variables: JSONObject = {"body": event.body_with_doubles, "extensions": with_numbers(extensions, float)}
     variables |= {"header": event.header_lists, "requestURL": event.url}
     try:
         return orjson.loads(_marshal_json(compiled(source).evaluate(variables)))
