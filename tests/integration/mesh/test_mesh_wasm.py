@@ -13,6 +13,7 @@ import pytest_asyncio
 
 from sextant.addons.imagepolicy.definition import POLICIES, manifests
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.images.artifacts import push_artifact
 from sextant.images.content import ContentStore
@@ -25,7 +26,7 @@ from sextant.mesh.model.config import Config
 from sextant.mesh.model.wasm_modules import WASM_MODULE, Module, module_of, module_request
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.sources.files import apply, configs_of
-from sextant.mesh.sources.wasm import MAX_MODULE_BYTES, WasmFetcher, unpack
+from sextant.mesh.sources.wasm import FETCH_SECONDS, MAX_MODULE_BYTES, WasmFetcher, unpack
 from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
 from sextant.mesh.xds.resources import EXTENSION
@@ -251,6 +252,46 @@ async def test_the_modules_of_a_namespace_are_limited_together(site, monkeypatch
         WasmFetcher(world, lambda _: None, host).review()
         await becomes(lambda: all(module_of(world, one) for one in world.all("WasmPlugin")))
     assert [one.namespace for one in world.all("WasmPlugin") if module_of(world, one).error] == ["default"]
+
+
+async def test_fetches_take_turns_and_a_queue_holds_no_proxy_beyond_the_time_limit(monkeypatch):
+    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_FETCHES", 3)
+    monkeypatch.setattr("sextant.mesh.sources.wasm.MAX_NAMESPACE_FETCHES", 2)
+    asked, released, clock = [], asyncio.Event(), VirtualClock()
+
+    async def serve(request):
+        asked.append(request.path[1])
+        await released.wait()
+        return Response(200, [], STAMP)
+
+    def add(*names):
+        for name in names:
+            world.put(Config("WasmPlugin", name[0], name, {"url": f"http://127.0.0.1:{server.addresses[0][1]}/{name}"}))
+        fetcher.review()
+
+    def errors():
+        return {found and found.error for found in (module_of(world, one) for one in world.all("WasmPlugin"))}
+
+    server, world = HttpServer(serve, [TCPListener("127.0.0.1", 0)]), world_of()
+    async with running({"site": server}), StandaloneHost("mesh", clock=clock) as host:
+        fetcher = WasmFetcher(world, lambda _: None, host)
+        add("a1", "a2", "a3", "a4", "a5", "a6")
+        await becomes(lambda: len(asked) >= 2)
+        add("b1")
+        await becomes(lambda: asked, ["a", "a", "b"])
+        add("c1")
+        world.put(local := Config("WasmPlugin", "a", "local", {"url": "file:///a.wasm"}))
+        fetcher.review()
+        await becomes(lambda: module_of(world, local), Module(path="/a.wasm"))
+        assert asked == ["a", "a", "b"]
+        world.remove(local.key)
+        world.remove(("WasmPlugin", "b", "b1"))
+        fetcher.review()
+        await becomes(lambda: asked, ["a", "a", "b", "c"])
+        await clock.advance(FETCH_SECONDS)
+        await becomes(errors, {"no answer within 60 s"})
+        released.set()
+        await becomes(lambda: sum(not module_of(world, one).error for one in world.all("WasmPlugin")), 4)
 
 
 async def test_damaged_and_oversized_archives_are_refused():

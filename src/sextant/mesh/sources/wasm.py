@@ -6,17 +6,20 @@ import gzip
 import io
 import tarfile
 import zlib
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from functools import partial
 from hashlib import sha256
 from typing import Final
 from urllib.parse import unquote
+from weakref import WeakValueDictionary
 
 from sextant.client.egress import shared_egress_policy
 from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import timeout
+from sextant.foundation.clock import call_later, timeout
 from sextant.foundation.component import Host
 from sextant.images.artifacts import WASM_TYPES
 from sextant.images.errors import ImageError, VerificationError
@@ -35,7 +38,10 @@ from sextant.wire.egress import EgressPolicy
 MAX_MODULE_BYTES: Final = 32 << 20
 MAX_NAMESPACE_BYTES: Final = 128 << 20
 """The most that one namespace's modules may take together, as they are held in memory."""
+MAX_FETCHES: Final = 16
+MAX_NAMESPACE_FETCHES: Final = 4
 FETCH_SECONDS: Final = 60.0
+_NO_ANSWER: Final = Module(error=f"no answer within {FETCH_SECONDS:.0f} s")
 _POLICIES: Final = ResourceType("policy.sigstore.dev", "v1beta1", "clusterimagepolicies", KIND, namespaced=False)
 _STRICT_LABEL: Final = "policy.sigstore.dev/include"
 _MAGIC: Final = b"\0asm"
@@ -55,6 +61,9 @@ class WasmFetcher:
         self._changed = changed
         self._host = host
         self._followed: dict[Key, ModuleRequest] = {}
+        self._tasks: WeakValueDictionary[Key, asyncio.Task[None]] = WeakValueDictionary()
+        self._turns = asyncio.Semaphore(MAX_FETCHES)
+        self._namespace_turns: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
         world.put(FETCHER)
 
     def review(self) -> None:
@@ -62,35 +71,63 @@ class WasmFetcher:
         wanted = {plugin.key: module_request(plugin) for plugin in self._world.all("WasmPlugin")}
         for key in [key for key, request in self._followed.items() if wanted.get(key) != request]:
             del self._followed[key]
+            if task := self._tasks.pop(key, None):
+                task.cancel()  # frees its turn
             self._world.remove((WASM_MODULE, *key[1:]))
         for key in wanted.keys() - self._followed.keys():
             self._followed[key] = wanted[key]
             self._host.spawn(self._follow(key, wanted[key]), name="wasm module")
 
     async def _follow(self, key: Key, request: ModuleRequest) -> None:
-        backoff, before = Backoff(initial=1, maximum=60), None
+        backoff = Backoff(initial=1, maximum=60)
         while self._followed.get(key) is request:
             if (plugin := self._world.peek(*key)) is None:
                 del self._followed[key]
                 return
+            if task := asyncio.current_task():
+                self._tasks[key] = task
+            # proxies wait for a first outcome, so one is due in time however long the queue is
+            overdue = call_later(self._host.clock, FETCH_SECONDS, partial(self._give_up_waiting, plugin, request))
             try:
-                async with timeout(self._host.clock, FETCH_SECONDS):
-                    module = await self._fetch(plugin, request)
-            except TimeoutError:
-                module = Module(error=f"no answer within {FETCH_SECONDS:.0f} s")
-            except Exception as error:  # noqa: BLE001 - a tenant's URL and bytes must not end the control plane
-                module = Module(error=str(error) or repr(error))
-            if self._followed.get(key) is not request:
-                return
-            if module != before:
-                if module.error:
-                    self._host.logger.warning("%s: cannot use %s: %s", plugin.origin, request.url, module.error)
-                self._world.put(Config(WASM_MODULE, *key[1:], {"request": request, "module": module}))
-                self._changed(WASM_MODULE)
+                module = await self._attempt(plugin, request)
+            finally:
+                overdue.cancel()
+            self._publish(plugin, request, module)
             if not module.error:
                 return
-            before = module
             await self._host.clock.sleep(backoff.next())
+
+    async def _attempt(self, plugin: Config, request: ModuleRequest) -> Module:
+        try:
+            async with self._turn(plugin.namespace, request), timeout(self._host.clock, FETCH_SECONDS):
+                return await self._fetch(plugin, request)
+        except TimeoutError:
+            return _NO_ANSWER
+        except Exception as error:  # noqa: BLE001 - a tenant's URL and bytes must not end the control plane
+            return Module(error=str(error) or repr(error))
+
+    @asynccontextmanager
+    async def _turn(self, namespace: str, request: ModuleRequest) -> AsyncIterator[None]:
+        """Wait until a fetch may start. Turns go in order of arrival, and no namespace can take them all."""
+        if request.url.startswith("file://"):
+            yield
+            return
+        async with self._namespace_turns.setdefault(namespace, asyncio.Semaphore(MAX_NAMESPACE_FETCHES)), self._turns:
+            yield
+
+    def _give_up_waiting(self, plugin: Config, request: ModuleRequest) -> None:
+        if self._world.peek(WASM_MODULE, plugin.namespace, plugin.name) is None:
+            self._publish(plugin, request, _NO_ANSWER)
+
+    def _publish(self, plugin: Config, request: ModuleRequest, module: Module) -> None:
+        """Put an outcome into the model, unless it is there already or the plugin now asks for something else."""
+        held = self._world.peek(WASM_MODULE, plugin.namespace, plugin.name)
+        if self._followed.get(plugin.key) is not request or (held and held.spec["module"] == module):
+            return
+        if module.error:
+            self._host.logger.warning("%s: cannot use %s: %s", plugin.origin, request.url, module.error)
+        self._world.put(Config(WASM_MODULE, plugin.namespace, plugin.name, {"request": request, "module": module}))
+        self._changed(WASM_MODULE)
 
     async def _fetch(self, plugin: Config, request: ModuleRequest) -> Module:
         scheme, _, location = request.url.partition("://")
