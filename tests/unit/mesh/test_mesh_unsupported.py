@@ -7,10 +7,12 @@ import pytest
 
 import sextant.mesh
 from sextant.mesh.debug.explain import RequestToExplain, explain
+from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.kinds import definitions
+from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
-from sextant.mesh.model.workloads import Workload
+from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.validation.checks import problems
 from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
@@ -147,6 +149,25 @@ def test_a_policy_with_another_fault_fails_closed_at_its_other_targets():
     spec = f"targetRefs: [{SERVICE_TARGET}, {GATEWAY_TARGET}], action: DENY, rules: [{{when: [{{key: a}}]}}]"
     [kept] = with_invalid(obj("AuthorizationPolicy", spec)).all("AuthorizationPolicy")
     assert ([target["name"] for target in kept.targets], kept.spec["rules"]) == (["door"], [{}])
+
+
+@pytest.mark.parametrize("form", ["targetRef: %s", "targetRefs: [%s]"])
+@pytest.mark.parametrize(
+    ("kind", "rest", "closed"),
+    [
+        ("AuthorizationPolicy", "rules: [{}]", {"rules": []}),
+        ("AuthorizationPolicy", "action: DENY, rules: [{to: [{operation: {paths: [/a]}}]}]", {"rules": [{}]}),
+        ("RequestAuthentication", "jwtRules: [{issuer: a.test}]", {"jwtRules": [{"jwks": NOBODYS_KEY}]}),
+        ("WasmPlugin", "url: 'oci://a.test/b'", {"url": "file://"}),
+    ],
+)
+def test_a_target_of_the_wrong_group_closes_only_the_gateway_of_that_name(form, kind, rest, closed):
+    world = with_invalid(obj(kind, f"{form % '{group: networking.istio.io, kind: Gateway, name: door}'}, {rest}"))
+    door, other = (Workload("router", label_items=frozenset({(GATEWAY_NAME, name)})) for name in ("door", "other"))
+    [kept] = applying_to(world, kind, door)
+    assert closed.items() <= kept.spec.items()
+    assert not applying_to(world, kind, other)
+    assert not applying_to(world, kind, Workload())
 
 
 @pytest.mark.parametrize("targets", ["a", "[a]", "[{kind: [Service]}]", "{kind: Service}"])

@@ -6,6 +6,7 @@ from typing import Any, Final
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.model.config import walk
+from sextant.mesh.model.kinds import GATEWAY_API
 from sextant.mesh.validation.unsupported import without_ignored
 
 _SCOPE: Final = ("selector", "targetRef", "targetRefs")
@@ -37,8 +38,18 @@ def _closed(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | Non
         return _destination_rule(spec, is_valid)
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
-    scope = {key: spec[key] for key in _SCOPE if key in spec}
+    scope = {key: spec[key] if key == "selector" else _regrouped(spec[key]) for key in _SCOPE if key in spec}
     return (scope if is_valid(scope | _REQUIRED.get(kind, {})) else {}) | _STRICT[kind](spec, is_valid)
+
+
+def _regrouped(targets: object) -> object:
+    """Return one target or a list of them in Gateway API's group, the only one that a valid target can have.
+
+    Istio attaches a policy to nothing through a target of another group, so closing the named gateway is enough.
+    """
+    if isinstance(targets, list):
+        return [_regrouped(target) for target in targets]
+    return targets | {"group": GATEWAY_API} if isinstance(targets, dict) else targets
 
 
 def _rules(spec: JSONMapping, key: str) -> list[Any]:
