@@ -110,6 +110,21 @@ def test_a_gateway_class_adds_no_grants_to_those_of_the_gateway():
     assert grants(of_class, allowing("Gateway", "it")) == {"ns[default]-policy[gateway]-rule[0]"}
 
 
+@pytest.mark.parametrize("namespace", ["default", "istio-system"])
+def test_a_gateway_class_adds_no_issuers_and_says_so(namespace):
+    def trusting(kind, name, where):
+        target = f"{{group: gateway.networking.k8s.io, kind: {kind}, name: {name}}}"
+        rule = f"{{issuer: {kind}, jwksUri: 'https://a.test/keys'}}"
+        return obj("RequestAuthentication", f"targetRefs: [{target}], jwtRules: [{rule}]", f"{where}/{name}")
+
+    gateway = obj(KUBERNETES_GATEWAY, "gatewayClassName: istio, listeners: [{name: a, port: 81, protocol: HTTP}]")
+    of_class, own = trusting("GatewayClass", "istio", namespace), trusting("Gateway", "it", "default")
+    assert not values(served(LISTENER, SERVER, gateway, of_class, proxy=GATEWAY), "issuer")
+    assert set(values(served(LISTENER, SERVER, gateway, of_class, own, proxy=GATEWAY), "issuer")) == {"Gateway"}
+    findings = analyze(world_of(gateway, of_class, own))
+    assert [config.name for config, found in findings if "has no effect" in found.message] == ["istio"]
+
+
 def test_a_merge_into_every_filter_does_not_replace_a_wasm_plugin():
     router = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"
     merge = patch("HTTP_FILTER", "", "MERGE", f"typed_config: {{'@type': {router}, suppress_envoy_headers: true}}")

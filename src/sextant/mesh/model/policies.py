@@ -25,6 +25,8 @@ def _applies(world: World, config: Config, workload: Workload) -> bool:
         return config.selects(workload.labels)
     if targets_gateway(config, workload):
         return True
+    if config.kind == "RequestAuthentication":  # Istio's gateways trust no issuer of their class
+        return False
     gateway = world.get(KUBERNETES_GATEWAY, workload.namespace, workload.labels.get(GATEWAY_NAME, ""))
     return gateway is not None and _has_target(config, "GatewayClass", gateway.spec["gatewayClassName"])
 

@@ -98,6 +98,8 @@ def _idle(kind: str, path: str, name: str, value: Any) -> Iterator[str]:
     is_listed = name in names or ".".join(qualified) in names
     if is_listed or (name == "cipherSuites" and not CIPHER_SUITE.fullmatch(value)):
         yield path
+    elif kind == "RequestAuthentication" and name.startswith("targetRef") and value["kind"] == "GatewayClass":
+        yield f"{path} of the kind GatewayClass"
     elif name == "options":
         yield from (f"{path}[{key}]" for key in value if key not in _TLS_OPTIONS)
     elif name == "tls" and kind in ("Gateway", "Sidecar") and "MUTUAL" not in value.get("mode", ""):
