@@ -5,6 +5,7 @@ import hashlib
 import hmac
 import json
 import sys
+from importlib import metadata
 
 import pytest
 
@@ -94,3 +95,25 @@ def test_from_a_push_to_staging(tmp_path):
         refused = delivery.sextant("apply", "-n", "staging", "-f", project / ".tekton/app/staging.yaml")
         assert "failed policy default.hello-" in refused.err
         assert deployed() == image
+
+
+def test_a_dockerfile_is_built_on_the_nodes_base_image_and_sees_the_proxy(tmp_path):
+    peer("buildah")
+    index, project = PackageIndex(tmp_path / "upstream"), tmp_path / "hello"
+    for tool in ("ruff", "pytest"):  # stand-ins that pass everything, in the version that init pins
+        index.add_wheel(tool, metadata.version(tool))
+    git(tmp_path, "init", "--initial-branch=main", project)
+    (tmp_path / "image.yaml").write_text("host: {programs: [busybox], python: []}")
+    (project / "requirements.txt").touch()
+    (project / "Dockerfile").write_text(
+        "FROM base.invalid/python:3\nRUN echo $PIP_INDEX_URL > /index\nEXPOSE 81\n"
+        'CMD ["sh", "-c", "cat /index; exec python3 -m http.server 81"]\n'
+    )
+    with delivering(tmp_path / "cluster", index.root, **index.settings(UPSTREAM_PORT)) as delivery:
+        delivery.publish(project)
+        assert delivery.sextant("image", "build", "--load", "-t", "base.invalid/python:3", tmp_path).code == 0
+        done = delivery.sextant("pipeline", "init", project, "--dockerfile", "--interval=2s")
+        assert done.code == 0, done.out + done.err
+        done = delivery.push_and_follow(project)
+        assert done.code == 0, done.out + done.err
+        until(lambda: "/pypi/simple" in delivery.sextant("logs", "-n", "staging", "deployment/hello").out)

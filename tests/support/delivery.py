@@ -20,7 +20,12 @@ class Delivery:
     cluster: Cluster
 
     def sextant(self, *arguments, stdin=None, timeout=900) -> Result:
-        return self.cluster.run([sys.executable, "-m", "sextant", *map(str, arguments)], stdin=stdin, timeout=timeout)
+        command, env = (
+            [sys.executable, "-m", "sextant", *map(str, arguments)],
+            {"GOMODCACHE": str(self.cluster.root / "go")},
+        )
+        env["SEXTANT_DATA_DIR"] = str(self.cluster.data_dir)
+        return self.cluster.run(command, stdin=stdin, timeout=timeout, env=env)
 
     def publish(self, checkout: Path) -> None:
         """Mirror a checkout on the Git server, and make that its origin."""

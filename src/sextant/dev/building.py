@@ -34,7 +34,15 @@ _APP = "/app"
 _NOBODY = 65534
 _HOST_PYTHON = "/usr/local/bin/python3"
 _BUILD_FILES = (*FILE_NAMES, ".dockerignore", ".containerignore", "Dockerfile.dockerignore", "image.yaml")
-_PYTHON_BUILD_FILES = ("pyproject.toml", "requirements.txt", "uv.lock", "poetry.lock", "Procfile")
+_PYTHON_BUILD_FILES: tuple[str, ...] = (
+    "pyproject.toml",
+    "requirements.txt",
+    "uv.lock",
+    "poetry.lock",
+    "Procfile",
+    ".flaskenv",
+)
+_PYTHON_BUILD_FILES += ("Pipfile", "Pipfile.lock", "setup.cfg", "setup.py")
 _CREDENTIALS = re.compile(r"\.env(\.(?!example$|sample$|template$).+)?|\.(env|net|pypi)rc|id_(rsa|ed25519)|.+\.key")
 
 Destinations = Callable[[str], list[str] | None]
@@ -43,10 +51,11 @@ Destinations = Callable[[str], list[str] | None]
 
 @dataclass(frozen=True, slots=True)
 class BuildOptions:
-    """The ``sextant dev`` flags that apply to Dockerfile builds."""
+    """The ``sextant dev`` flags that apply to Dockerfile builds, and the ``command`` of a Python project's image."""
 
     build_args: Mapping[str, str] = field(default_factory=dict)
     target: str = ""
+    command: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +106,7 @@ async def build_artifact(source: Source, options: BuildOptions, cache: BuildCach
     """Build a source folder's container image into the build cache, which the caller must have locked."""
     snapshot = await asyncio.to_thread(source_snapshot, source)
     if source.kind is BuildKind.PYTHON:
-        image, destinations = await _build_python(PythonProject(source.directory), snapshot, cache)
+        image, destinations = await _build_python(PythonProject(source.directory, options.command), snapshot, cache)
     elif source.kind is BuildKind.DOCKERFILE:
         image, destinations = await _build_dockerfile(source, options, cache)
     else:
@@ -143,7 +152,11 @@ async def _build_python(project: PythonProject, files: Snapshot, cache: BuildCac
 
 def credential_files(directory: Path, files: Snapshot) -> list[str]:
     """Return those of a folder's files whose names suggest that they hold secrets."""
-    return sorted(str(file.relative_to(directory)) for file in files if _CREDENTIALS.fullmatch(file.name))
+    return sorted(str(file.relative_to(directory)) for file in files if is_credential_file(file.name))
+
+
+def is_credential_file(name: str) -> bool:
+    return _CREDENTIALS.fullmatch(name) is not None
 
 
 def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
@@ -183,7 +196,7 @@ async def _with_dependencies(base: LocalImage, project: PythonProject, cache: Bu
     if not project.local_requirements() and (image := cache.image(key)):
         return image
     with tempfile.TemporaryDirectory(dir=cache.root, prefix=WORK_PREFIX) as name:
-        work, arguments = Path(name), ["--requirement=requirements.txt"]
+        work, arguments = Path(name), [f"--requirement={project.requirements_file()}"]
         if "requirements" in texts:
             await asyncio.to_thread(lambda: [(work / file).write_text(text) for file, text in texts.items()])
             arguments = [f"--requirement={work}/requirements", f"--constraint={work}/constraints"]

@@ -5,6 +5,7 @@ import platform
 import re
 import shlex
 from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -13,8 +14,9 @@ from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.utils import canonicalize_name
 
 from sextant.dev.errors import DevError
+from sextant.dev.python_metadata import lines_of, project_table, text_of
+from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.recipe import read_toml
-from sextant.images.oci.documents import as_utf8
 
 PORT = 8000
 """The value of ``$PORT``, and the port that Flask, Django and uvicorn are told to use."""
@@ -24,6 +26,12 @@ NO_COMMAND = (
 )
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - inside the pod
 _MAIN_FILES = ("app.py", "main.py", "server.py", "wsgi.py", "asgi.py", "__main__.py")
+_MARKERS = ("pyproject.toml", "Pipfile", "setup.py")
+_REQUIREMENTS = (
+    "requirements.txt",
+    *(f"requirements/{name}.txt" for name in ("production", "prod", "main", "base", "common", "requirements")),
+)
+_NOT_APPLICATIONS = re.compile(r"\..*|tests?|test_.*|.*_test|conftest|docs?|examples?|.*env|node_modules|build|dist")
 _APPLICATION = re.compile(
     r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:\w+\.)?(Flask|FastAPI|Starlette|Litestar|Quart)\(", re.MULTILINE
 )
@@ -35,21 +43,50 @@ _PYPI = "https://pypi.org/simple"
 
 
 class PythonProject:
-    """A Python project with a ``pyproject.toml`` or ``requirements.txt``.
+    """A Python project with a ``pyproject.toml``, a requirements file, a ``Pipfile`` or a ``setup.py``.
 
-    It is run from source, without building a wheel.
+    It is run from source, without building a wheel, by ``command`` if that is given.
     """
 
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
+    def __init__(self, directory: Path, command: Sequence[str] = ()) -> None:
+        self.directory, self._command = directory, list(command)
         pyproject = read_toml(directory / "pyproject.toml")
         self._project: dict[str, Any] = pyproject.get("project", {})
         self._poetry: dict[str, Any] = pyproject.get("tool", {}).get("poetry", {})
         self._uv: dict[str, Any] = pyproject.get("tool", {}).get("uv", {})
+        self._setuptools: dict[str, Any] = pyproject.get("tool", {}).get("setuptools", {})
+        if not (self._project.get("dependencies") or self._poetry or self.requirements_file()):
+            self._project = project_table(directory) | self._project
 
     @staticmethod
     def is_at(directory: Path) -> bool:
-        return (directory / "pyproject.toml").is_file() or (directory / "requirements.txt").is_file()
+        return any((directory / name).is_file() for name in (*_MARKERS, *_REQUIREMENTS))
+
+    @property
+    def metadata(self) -> dict[str, Any]:
+        """The table ``[project]``, or what the project's other files say in its place."""
+        return self._project
+
+    def requirements_file(self) -> str:
+        """Return the name of the project's requirements file for production; "" if it has none."""
+        return next((name for name in _REQUIREMENTS if (self.directory / name).is_file()), "")
+
+    def django_script(self) -> str:
+        """Return the path of Django's ``manage.py``, at the top or one level below; "" if there is none."""
+        if (self.directory / "manage.py").is_file():
+            return "" if re.search(r"import Manager|FlaskGroup", self._text("manage.py")) else "manage.py"
+        below = (str(folder / "manage.py") for folder in self._folders(Path(), 1))
+        return next((name for name in below if "django" in self._text(name)), "")
+
+    def _folders(self, parent: Path, depth: int) -> Iterator[Path]:
+        """Yield the folders that may hold the application: not those of tests, nor projects of their own."""
+        for folder in sorted((self.directory / parent).iterdir()):
+            is_readable = folder.is_dir() and os.access(folder, os.R_OK | os.X_OK)
+            if is_readable and not (
+                _NOT_APPLICATIONS.fullmatch(folder.name) or self.is_at(folder) or find_dockerfile(folder)
+            ):
+                yield parent / folder.name
+                yield from self._folders(parent / folder.name, depth - 1) if depth > 1 else ()
 
     @property
     def name(self) -> str:
@@ -75,20 +112,34 @@ class PythonProject:
     def command(self) -> list[str]:
         """Detect the command that starts the project; empty if there is none.
 
-        It is the Procfile's ``web`` process, else the project's only script, else a command that runs its main file.
+        It is the Procfile's ``web`` process, else the project's only script, else a command that runs its main file,
+        else one that serves the application of any other module.
         """
+        if self._command:
+            return self._command
         if web := re.search(r"^web:\s*(\S.*)", self._text("Procfile"), re.MULTILINE):
             return self._procfile_command(web[1].strip())
         scripts = list((self._project.get("scripts") or self._poetry.get("scripts") or {}).values())
         if len(scripts) == 1 and isinstance(scripts[0], str):
             module, _, function = scripts[0].partition("[")[0].replace(" ", "").partition(":")
             return ["python3", "-c", f"import sys, {module}; sys.exit(sys.modules[{module!r}].{function}())"]
-        if (self.directory / "manage.py").is_file():
-            return ["python3", "manage.py", "runserver", "--noreload", f"{_ALL_ADDRESSES}:{PORT}"]
+        if (manage := self.django_script()) == "manage.py":
+            return ["python3", manage, "runserver", "--noreload", f"{_ALL_ADDRESSES}:{PORT}"]
         package = self.name.replace("-", "_").lower()
         folders = dict.fromkeys(["", "app", "src", package, f"src/{package}"])
         names = [Path(folder, name) for folder in folders for name in _MAIN_FILES]
-        return next((self._file_command(name) for name in names if (self.directory / name).is_file()), [])
+        if main := next((name for name in names if (self.directory / name).is_file()), None):
+            return self._file_command(main)
+        if manage:
+            return ["python3", manage, "runserver", "--noreload", f"{_ALL_ADDRESSES}:{PORT}"]
+        if app := re.search(r"""^(?:export )?FLASK_APP=["']?([^\s"']+)""", self._text(".flaskenv"), re.MULTILINE):
+            return ["python3", "-m", "flask", "--app", app[1], "run", "--host", _ALL_ADDRESSES, "--port", str(PORT)]
+        return next(filter(None, map(self._server_command, self._modules())), [])
+
+    def _modules(self) -> Iterator[Path]:
+        for folder in sorted([Path(), *self._folders(Path(), 2)], key=lambda folder: len(folder.parts)):
+            files = sorted((self.directory / folder).glob("*.py"))
+            yield from (folder / file.name for file in files if not _NOT_APPLICATIONS.fullmatch(file.stem))
 
     def _procfile_command(self, line: str) -> list[str]:
         text = re.sub(r"\$PORT\b|\$\{PORT(?::-\d+)?\}", str(PORT), line)
@@ -101,34 +152,42 @@ class PythonProject:
         return words
 
     def _file_command(self, file: Path) -> list[str]:
-        text, module = self._text(str(file)), ".".join(file.with_suffix("").parts).removeprefix("src.")
+        module = _module_name(file)
+        return self._server_command(file) or (["python3", "-m", module] if "." in module else ["python3", str(file)])
+
+    def _server_command(self, file: Path) -> list[str]:
+        """Return the command that serves the web application in a file; empty if it has none."""
+        text, module = self._text(str(file)), _module_name(file)
         address = ["--host", _ALL_ADDRESSES, "--port", str(PORT)]
         application = _APPLICATION.search(text)
         if application and application[2] != "Flask":
             return ["python3", "-m", "uvicorn", f"{module}:{application[1]}", *address]
         if application := application or _FLASK_FACTORY.search(text) or self._flask_instance(text):
             return ["python3", "-m", "flask", "--app", f"{module}:{application[1]}", "run", *address]
-        return ["python3", "-m", module] if "." in module else ["python3", str(file)]
+        return []
 
     def _flask_instance(self, text: str) -> re.Match[str] | None:
         """Find the application that an imported factory makes, in a Flask project's file that does not run itself."""
-        uses_flask = re.search(
-            r"\bflask\b", self._text("requirements.txt") + self._text("pyproject.toml"), re.IGNORECASE
-        )
+        uses_flask = re.search(r"\bflask\b", "\n".join(map(self._text, (*_MARKERS, *_REQUIREMENTS))), re.IGNORECASE)
         return _FACTORY_CALL.search(text) if uses_flask and "__main__" not in text else None
 
     def requirement_files(self) -> dict[str, str]:
         """Return the contents of the files that determine the installed dependencies, by file name.
 
         The entries ``requirements`` and ``constraints`` are pip inputs generated from ``pyproject.toml`` and its lock
-        file. Without them, the project's own ``requirements.txt`` is installed.
+        file. Without them, the project's own requirements file is installed.
         """
-        requirements = [*self._project.get("dependencies", ()), *self._poetry_requirements()]
+        of_poetry = {} if "dependencies" in self._project else self._poetry.get("dependencies", {})
+        requirements = [*self._project.get("dependencies", ()), *self._poetry_requirements(of_poetry)]
         has_lock = any((self.directory / name).exists() for name in ("uv.lock", "poetry.lock"))
-        if (self.directory / "requirements.txt").is_file() and not (has_lock and requirements):
-            return self._with_includes("requirements.txt", {})
-        if "dependencies" in self._project.get("dynamic", ()) and not self._poetry:
-            raise self._unsupported("pyproject.toml has dynamic dependencies")
+        file = self.requirements_file()
+        if file and not (requirements and (has_lock or file != "requirements.txt")):
+            return self._with_includes(file, {})
+        if not requirements and "dependencies" in self._project.get("dynamic", ()) and not self._poetry:
+            if not (files := lines_of(self._setuptools.get("dynamic", {}).get("dependencies", {}).get("file"))):
+                cause = "has dynamic dependencies, or a Pipfile with several indexes"
+                raise DevError(f"{self.directory} {cause}: add a Dockerfile or a requirements.txt")
+            requirements = [line for name in files for line in lines_of(self._text(name))]
         if self._uv.get("sources") and not (self.directory / "uv.lock").exists():
             raise self._unsupported("pyproject.toml has [tool.uv.sources] but there is no uv.lock")
         return {"requirements": "\n".join(requirements), "constraints": "\n".join(self._pins())} if requirements else {}
@@ -145,10 +204,15 @@ class PythonProject:
         paths = (path for text in self.requirement_files().values() for path in _LOCAL_PATH.findall(text))
         return [os.path.normpath(path.removeprefix("file:")) for path in paths]
 
-    def _poetry_requirements(self) -> list[str]:
-        """Translate ``[tool.poetry.dependencies]``. Versions come from the lock where there is one."""
+    def poetry_group(self, name: str) -> list[str]:
+        """Return the requirements of one of Poetry's dependency groups."""
+        table = self._poetry.get("group", {}).get(name, {}).get("dependencies")
+        return self._poetry_requirements(table or self._poetry.get(f"{name}-dependencies", {}))
+
+    def _poetry_requirements(self, dependencies: dict[str, Any]) -> list[str]:
+        """Translate a table of Poetry's dependencies. Versions come from the lock where there is one."""
         requirements, is_locked = [], (self.directory / "poetry.lock").exists()
-        for name, entries in ({} if "dependencies" in self._project else self._poetry.get("dependencies", {})).items():
+        for name, entries in dependencies.items():
             for entry in entries if isinstance(entries, list) else [entries]:
                 table = entry if isinstance(entry, dict) else {"version": entry}
                 if name == "python" or table.get("optional"):
@@ -198,8 +262,11 @@ class PythonProject:
         return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
 
     def _text(self, name: str) -> str:
-        file = self.directory / name
-        return as_utf8(file.read_bytes()).decode(errors="replace") if file.is_file() else ""
+        return text_of(self.directory / name)
+
+
+def _module_name(file: Path) -> str:
+    return ".".join(file.with_suffix("").parts).removeprefix("src.").removesuffix(".__init__")
 
 
 def _git_url(source: dict[str, str]) -> str:

@@ -80,6 +80,14 @@ def test_a_folder_with_nothing_to_run_says_what_is_missing(tmp_path):
         ({"app.py": "web = flask.Flask(__name__)"}, "python3 -m flask --app app:web run --host 0.0.0.0 --port 8000"),
         ({"app/main.py": "api: FastAPI = FastAPI()"}, "python3 -m uvicorn app.main:api --host 0.0.0.0 --port 8000"),
         ({"manage.py": "", "app.py": ""}, "python3 manage.py runserver --noreload 0.0.0.0:8000"),
+        ({"shop/manage.py": "import django"}, "python3 shop/manage.py runserver --noreload 0.0.0.0:8000"),
+        ({"src/api/web.py": "a = FastAPI()"}, "python3 -m uvicorn api.web:a --host 0.0.0.0 --port 8000"),
+        ({"tests/web.py": "a = FastAPI()", "b/web.py": "a = FastAPI()", "b/Dockerfile": ""}, ""),
+        ({".flaskenv": "FLASK_APP=blog.py\r\n"}, "python3 -m flask --app blog.py run --host 0.0.0.0 --port 8000"),
+        (
+            {"blog/__init__.py": "def create_app():\n    return Flask(__name__)"},
+            "python3 -m flask --app blog:create_app run --host 0.0.0.0 --port 8000",
+        ),
         ({"Procfile": "\ufeffweb: gunicorn -b :$PORT a:b\r\n", "app.py": ""}, "gunicorn -b :8000 a:b"),
         ({"pyproject.toml": "project.name = 'My-Pkg'", "src/my_pkg/__main__.py": ""}, "python3 -m my_pkg.__main__"),
         (
@@ -90,6 +98,32 @@ def test_a_folder_with_nothing_to_run_says_what_is_missing(tmp_path):
 )
 def test_the_command_of_a_python_project(tmp_path, files, command):
     assert " ".join(PythonProject(fill(tmp_path, files)).command()) == command
+
+
+@pytest.mark.parametrize(
+    ("files", "requirements"),
+    [
+        ({"setup.py": "NEEDS = ['a>1', 'b']\r\nsetuptools.setup(version=read(), install_requires=NEEDS)"}, "a>1\nb"),
+        ({"setup.py": "setup()", "setup.cfg": "[options]\ninstall_requires =\n  a>1  # why\n  b\n"}, "a>1\nb"),
+        (
+            {"Pipfile": "packages = {a = '*', b = {version = '>1', os_name = '== \"nt\"'}}"},
+            'a\nb>1 ; (os_name == "nt")',
+        ),
+        ({"Pipfile": "packages.a = '*'", "Pipfile.lock": '{"default": {"a": {"version": "==2"}}}'}, "a==2"),
+        ({"requirements/prod.txt": "-r base.txt", "requirements/base.txt": "a"}, "-r base.txt\na"),
+        (
+            {
+                "pyproject.toml": "project.dynamic = ['dependencies']\n"
+                "tool.setuptools.dynamic.dependencies.file = ['r.in']",
+                "r.in": "a",
+            },
+            "a",
+        ),
+    ],
+)
+def test_the_requirements_of_other_layouts(tmp_path, files, requirements):
+    assert PythonProject.is_at(fill(tmp_path, files))
+    assert "\n".join(PythonProject(tmp_path).requirement_files().values()).strip() == requirements
 
 
 def test_a_uv_lock_pins_versions_forks_and_commits(tmp_path):

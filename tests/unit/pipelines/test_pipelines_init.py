@@ -1,5 +1,7 @@
 """``sextant pipeline init``: what it makes of a project, and that the cluster accepts it."""
 
+import hashlib
+
 import pytest
 
 from sextant.addons.imagepolicy.definition import POLICIES
@@ -10,6 +12,7 @@ from sextant.addons.pipelines.triggers.templates import render
 from sextant.client.resources import SECRETS
 from sextant.dev.delivery.dependencies import install_dependencies, requirements_for_tests
 from sextant.dev.delivery.initialization import Options, initialize
+from sextant.dev.delivery.planning import project_directory
 from sextant.dev.delivery.repository import fetch_url
 from sextant.dev.errors import DevError
 from sextant.dev.python_project import PythonProject
@@ -41,14 +44,15 @@ async def tasks_of(directory, **options):
 
 async def test_a_go_project_in_a_directory_of_its_repository(tmp_path):
     project(tmp_path, {f"server/{name}": text for name, text in GO.items()})
-    with pytest.raises(DevError, match=r"name the project's directory, such as .*server"):
-        await tasks_of(tmp_path)
+    assert project_directory(tmp_path) == tmp_path / "server"
     tasks = await tasks_of(server := tmp_path / "server")
     assert " ".join(tasks) == "fetch dependencies format vet test build image sbom sign verify deploy"
     assert (tasks["fetch"]["url"], tasks["build"]["package"]) == ("https://git.example/team/My_App.git", "./cmd/a")
     assert tasks["image"]["image"] == "localhost:5000/default/my-app"
     assert tasks["deploy"]["manifest"] == "server/.tekton/app/staging.yaml"
-    project(tmp_path, {"server/cmd/b/main.go": "package main\n"})
+    project(tmp_path, {"server/cmd/b/main.go": "package main\n", "worker/go.mod": ""})
+    with pytest.raises(DevError, match=r"several projects: name one of .*server, .*worker"):
+        await tasks_of(tmp_path)
     with pytest.raises(DevError, match="name the program with --package"):
         await tasks_of(server)
     (server / "Dockerfile").write_text("FROM scratch\nEXPOSE 81\n")
@@ -59,7 +63,7 @@ async def test_a_go_project_in_a_directory_of_its_repository(tmp_path):
 async def test_a_python_check_that_fails_today_only_reports(tmp_path):
     tasks = await tasks_of(project(tmp_path, PYTHON))
     assert ([name for name, task in tasks.items() if "onError" in task], tasks["test"]["exitCodes"]) == ([], "0 5")
-    tasks = await tasks_of(project(tmp_path, {"tests.py": "x=1\n"}))
+    tasks = await tasks_of(project(tmp_path, {"tests.py": "def test(): x=1\n"}))
     assert ([name for name, task in tasks.items() if "onError" in task], tasks["test"]["command"][-1]) == (
         ["format"],
         "tests.py",
@@ -79,6 +83,97 @@ def test_an_application_from_an_imported_flask_factory_is_served(tmp_path):
     assert PythonProject(tmp_path).command()[2:6] == ["flask", "--app", "app:app", "run"]
 
 
+def staging(directory):
+    deployment = next(iter(yamlio.load_all((directory / ".tekton/app/staging.yaml").read_text())))["spec"]
+    ports = deployment["template"]["spec"]["containers"][0].get("ports", [{}])
+    return ports[0].get("containerPort"), deployment.get("replicas", 1)
+
+
+@pytest.mark.parametrize(
+    ("files", "port", "replicas"),
+    [
+        ({"cmd/a/main.go": 'package main\r\nfunc main() { http.ListenAndServe(":3000", nil) }\r\n'}, 3000, 1),
+        ({"cmd/a/main.go": 'package main\nvar _ = flag.String("port", "80", "")\nvar _ = http.Serve'}, 80, 1),
+        ({"cmd/a/main.go": 'package main\nvar _ = r.Run(os.Getenv("PORT"), ":1234")'}, 8080, 1),
+        ({"cmd/a/main.go": 'package main\nvar _ = r.Run("localhost:8080")'}, None, 1),
+        ({"db.go": 'package m\nvar addr, port = "localhost:7000", ":5432"\nvar _ = http.Serve'}, 8080, 1),
+        ({}, None, 0),
+        ({"Dockerfile": "FROM scratch AS a\nEXPOSE 1\nFROM scratch\nENV P=82\nEXPOSE 53/udp $P/tcp 9\n"}, 82, 1),
+        ({"Dockerfile": 'FROM scratch\nCMD ["a", "--port", "83"]\n'}, 83, 1),
+        ({"app.py": 'HTTPServer(("", 9000), Handler).serve_forever()'}, 9000, 1),
+        ({"Procfile": "web: gunicorn a:b", "app.py": "app.run(port=5000)"}, 8000, 1),
+        ({"Procfile": "web: gunicorn a:b", "gunicorn.conf.py": 'bind = "0.0.0.0:3100"'}, 3100, 1),
+    ],
+)
+async def test_the_port_is_the_one_that_the_program_listens_on(tmp_path, files, port, replicas):
+    await tasks_of(project(tmp_path, (PYTHON if any(name.endswith(".py") for name in files) else GO) | files))
+    assert staging(tmp_path) == (port, replicas)
+    await tasks_of(tmp_path, port=7)
+    assert staging(tmp_path) == (7, 1)
+
+
+async def test_a_go_server_is_chosen_and_gets_the_files_that_it_names(tmp_path):
+    main = 'package main\n\nvar _ = []string{"templates/*", "./static", ".env", "tls", "cmd"}\n'
+    data = dict.fromkeys(("templates/a.html", "static/a.css", ".env", "tls/a.key", "README.md"), "")
+    tasks = await tasks_of(project(tmp_path, GO | data | {"cmd/server/main.go": main}))
+    files = yamlio.load((tmp_path / ".tekton/app/image.yaml").read_text())["files"]
+    assert [file["to"] for file in files[2:]] == ["/srv/static", "/srv/templates"]
+    assert (tasks["build"]["package"], "onError" in tasks["format"]) == ("./cmd/server", False)
+    assert "onError" in (await tasks_of(project(tmp_path, {"examples/b/main.go": "package  main\n"})))["format"]
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        (GO | {"db.go": 'package m\nimport _ "github.com/mattn/go-sqlite3"\n'}, "db.go needs cgo"),
+        (PYTHON | {"pyproject.toml": "project.requires-python = '>=4'"}, "requires Python >=4"),
+        ({"setup.py": "setup(name='a', install_requires=read())", "app.py": ""}, "dynamic dependencies"),
+    ],
+)
+async def test_what_the_steps_cannot_run_needs_a_dockerfile(tmp_path, files, reason):
+    with pytest.raises(DevError, match=f"{reason}.*add a Dockerfile"):
+        await tasks_of(project(tmp_path, files))
+    tasks = await tasks_of(project(tmp_path, {"Dockerfile": "FROM base\nCOPY . /\n"}))
+    assert ("test" in tasks, tasks["image"]["taskRef"]["name"]) == (False, "build-dockerfile")
+    assert "pipelineTaskName: test" not in (tmp_path / ".tekton/triggers.yaml").read_text()
+
+
+async def test_a_dockerfile_that_copies_what_is_not_in_git_is_passed_over(tmp_path):
+    dockerfile = "FROM scratch\nARG TARGETOS\nCOPY go.* cmd /\nCOPY dist/$TARGETOS /\n"
+    project(tmp_path, GO | {"Dockerfile": dockerfile, "dist/linux": "", ".gitignore": "dist"})
+    assert (await tasks_of(tmp_path))["image"]["taskRef"]["name"] == "build-image"
+    with pytest.raises(DevError, match="copies dist/linux, which is not in Git"):
+        await tasks_of(tmp_path, uses_dockerfile=True)
+
+
+async def test_a_given_command_replaces_a_procfile_that_needs_a_shell(tmp_path):
+    with pytest.raises(DevError, match=r"needs a shell.*--command"):
+        await tasks_of(project(tmp_path, PYTHON | {"Procfile": "web: a && b"}))
+    assert (await tasks_of(tmp_path, command="python app.py"))["image"]["command"] == "python app.py"
+
+
+async def test_django_in_a_folder_and_undeclared_test_tools(tmp_path):
+    tasks = await tasks_of(project(tmp_path, {"requirements.txt": "", "site/manage.py": "import django\n"}))
+    assert (tasks["test"]["workingDir"], tasks["test"]["command"]) == ("site", ["python", "manage.py", "test"])
+    tasks = await tasks_of(project(tmp_path, {"pytest.ini": "addopts = --cov\nDJANGO_SETTINGS_MODULE = s\n"}))
+    assert tasks["dependencies"]["tools"][1:] == ["pytest", "pytest-cov", "pytest-django"]
+
+
+async def test_the_runs_of_a_concurrency_group_take_turns_in_the_order_of_their_creation():
+    async with Cluster(ClusterOptions((), scheduler=False)) as cluster, controller(cluster):
+        spec = {"pipelineSpec": {"tasks": [{"name": "t", "taskSpec": TASK}]}}
+        for name, group in (("c", "one"), ("b", "one"), ("a", "one"), ("other", "two")):
+            metadata = {"name": name, "annotations": {"sextant.dev/concurrency-group": group}}
+            await create(cluster, PIPELINERUNS, name, metadata=metadata, spec=spec)
+        await reaches(cluster, PIPELINERUNS, "other", "Running")
+        for first, second in ("cb", "ba"):
+            await reaches(cluster, PIPELINERUNS, first, "Running")
+            waiting = await reaches(cluster, PIPELINERUNS, second, f"Queued: waiting for {first}")
+            assert "startTime" not in waiting["status"]
+            await cluster.client().patch(PIPELINERUNS, first, {"spec": {"status": "Cancelled"}}, "default")
+        await reaches(cluster, PIPELINERUNS, "a", "Running")
+
+
 @pytest.mark.parametrize("remote", ["git@h:a/b.git", "ssh://git@h:22/a/b.git", "https://user:token@h/a/b.git"])
 def test_a_remote_is_fetched_over_https_without_its_login(remote):
     assert fetch_url(remote) == "https://h/a/b.git"
@@ -89,6 +184,8 @@ async def test_the_cluster_accepts_all_that_is_written_and_keeps_keys_and_edits(
         (tmp_path / name).mkdir(exist_ok=True)
         places = {"registry": "localhost:1", "dependency_proxy": "http://localhost:1", "tools_image": "localhost:1/t"}
         options = Options(directory=project(tmp_path / name, files), name=name, trigger="gitlab", **places)
+        if name == "b":  # with its files written, the dependencies are not tried
+            await initialize(options, "default", None, said.append)
         await initialize(options, "default", client, said.append)
         return (await client.get(SECRETS, "release-key", "default"))["data"]
 
@@ -120,6 +217,13 @@ def test_requirements_for_tests(tmp_path):
     assert requirements_for_tests(tmp_path)[0] == ["c>1", "b"]
     (tmp_path / "pyproject.toml").write_text(extras + 'dependency-groups = {test = [{include-group = "a"}], a = ["d"]}')
     assert requirements_for_tests(tmp_path)[0] == ["d"]
+    for text in (
+        "poetry.group.test.dependencies.e = '*'",
+        "poetry.dev-dependencies.e = '*'",
+        "uv.dev-dependencies = ['e']",
+    ):
+        (tmp_path / "pyproject.toml").write_text(f"tool.{text}")
+        assert requirements_for_tests(tmp_path)[0] == ["e"]
 
 
 async def test_dependencies_are_installed_and_a_denied_one_names_its_rule(tmp_path, monkeypatch):
@@ -134,4 +238,8 @@ async def test_dependencies_are_installed_and_a_denied_one_names_its_rule(tmp_pa
             await install_dependencies(tmp_path, tmp_path / "site", ["tool==2"], [].append)
             with pytest.raises(DevError, match="evil is denied by the registry's rule 'pypi:evil'"):
                 await install_dependencies(tmp_path, tmp_path / "site", ["evil"], [].append)
-    assert sorted(path.stem for path in tmp_path.glob("site/*.dist-info")) == ["greet-1", "tool-1"]
+            digest = hashlib.sha256((index.root / "files/greet-1-py3-none-any.whl").read_bytes()).hexdigest()
+            (tmp_path / "requirements.txt").write_text(f"greet==1 --hash=sha256:{digest}")
+            await install_dependencies(tmp_path, tmp_path / "hashed", [], None)
+    for site in ("site", "hashed"):
+        assert sorted(path.stem for path in tmp_path.glob(f"{site}/*.dist-info")) == ["greet-1", "tool-1"]

@@ -244,6 +244,7 @@ spec:
     - {name: image}
     - {name: directory, default: .}
     - {name: index, default: "https://pypi.org/simple"}
+    - {name: command, default: "", description: What the image runs if the project does not tell.}
   workspaces: [{name: source}]
   results: [{name: IMAGES, description: NAME@DIGEST}]
   steps:
@@ -251,9 +252,9 @@ spec:
       image: TOOLS
       workingDir: $(workspaces.source.path)
       env: [{name: PIP_INDEX_URL, value: $(params.index)}]
-      args: [$(params.image), $(params.directory)]
+      args: [$(params.image), $(params.directory), $(params.command)]
       script: |
-        built=$(sextant image build --python-sources --data-dir /workspace/data --push --tag "$1" -- "$2")
+        built=$(sextant image build --python-sources --command="$3" --data-dir /workspace/data --push --tag "$1" -- "$2")
         printf %s "$built" | tee $(results.IMAGES.path)
 ---
 apiVersion: tekton.dev/v1
@@ -337,7 +338,7 @@ apiVersion: tekton.dev/v1
 kind: Task
 metadata: {name: go-test}
 spec:
-  description: Run the tests. They cannot change the sources that are built afterwards.
+  description: Run the tests, in a copy of the sources.
   params:
     - {name: directory, default: .}
     - {name: arguments, default: [./...]}
@@ -348,18 +349,23 @@ spec:
   steps:
     - name: test
       image: TOOLS
-      workingDir: $(workspaces.source.path)/$(params.directory)
+      workingDir: /workspace
       env:
         - {name: GOPROXY, value: "off"}
         - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
         - {name: GOCACHE, value: /cache/go}
-      command: [go, test, "$(params.arguments[*])"]
+      args: [$(params.directory), "$(params.arguments[*])"]
+      script: |
+        cp -a "$(workspaces.source.path)" copy
+        cd "copy/$1"
+        shift
+        go test "$@"
 ---
 apiVersion: tekton.dev/v1
 kind: Task
 metadata: {name: go-build}
 spec:
-  description: Build a program into the sources, for a recipe to copy.
+  description: Build a program, with the time zones in it, into the sources, for a recipe to copy.
   params:
     - {name: directory, default: .}
     - {name: package, default: .}
@@ -376,4 +382,4 @@ spec:
         - {name: GOPROXY, value: "off"}
         - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
         - {name: GOCACHE, value: /cache/go}
-      command: [go, build, -o, $(params.output), --, $(params.package)]
+      command: [go, build, -tags=timetzdata, -o, $(params.output), --, $(params.package)]

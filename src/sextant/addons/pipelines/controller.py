@@ -13,6 +13,7 @@ from sextant.addons.pipelines.chains.signer import Signer
 from sextant.addons.pipelines.cluster import BY_OWNER, Cluster, ResolverNamespaces
 from sextant.addons.pipelines.model.kinds import KINDS, MANAGED_BY, MANAGER, PIPELINERUNS, TASKRUNS, definition
 from sextant.addons.pipelines.model.runs import owner_of
+from sextant.addons.pipelines.pipelinerun.queue import BY_GROUP, groups_of
 from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRunReconciler
 from sextant.addons.pipelines.pruner import prune
 from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
@@ -91,6 +92,7 @@ class Pipelines:
             resource_type: SharedInformer(client, resource_type, indexers=by_owner)
             for resource_type in (TASKRUNS, PIPELINERUNS)
         }
+        caches[PIPELINERUNS].store.add_index(BY_GROUP, groups_of)
         caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
         lists = (text.replace(",", " ").split() for text in (config.allowed_namespaces, config.blocked_namespaces))
         self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER), ResolverNamespaces(*lists))

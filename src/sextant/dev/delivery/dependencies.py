@@ -3,7 +3,7 @@
 import os
 import re
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from packaging.utils import canonicalize_name
 
 from sextant.dev.errors import DevError
+from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import PythonProject
 from sextant.images.building.python import pip_command
 from sextant.images.building.recipe import read_toml
@@ -18,54 +19,77 @@ from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 
-_GROUPS = ("test", "tests", "testing", "dev")
+_GROUPS = ("test", "tests", "testing", "dev", "development", "local")
 _FILES = ("requirements-{}.txt", "requirements_{}.txt", "{}-requirements.txt", "requirements/{}.txt")
 _NAME = re.compile(r"^\s*([A-Za-z0-9][\w.-]*)", re.MULTILINE)
 _NOT_FOUND = re.compile(r"No matching distribution found for ([\w.-]+)")
 
 
-async def install_dependencies(directory: Path, target: Path, tools: Sequence[str], progress: Progress) -> None:
-    """Install into ``target`` with pip. The project's own requirement for one of the ``tools`` takes precedence."""
+async def install_dependencies(
+    directory: Path, target: Path, tools: Sequence[str], progress: Progress | None, env: Mapping[str, str] | None = None
+) -> None:
+    """Install into ``target`` with pip, which also gets ``env``. The project's own version of a tool comes first."""
     project, texts = PythonProject(directory), PythonProject(directory).requirement_files()
     project.require_python()
-    arguments, named = requirements_for_tests(directory)
+    for_tests, named = requirements_for_tests(directory)
     pinned = {
         _name_of(line)
         for text in (named, *texts.values())
         for line in text.splitlines()
         if re.search("[<>=~]", line.partition("#")[0])
     }
-    arguments += [tool for tool in tools if _name_of(tool) not in pinned]
+    wanted = [_name_of(tool) if _name_of(tool) in pinned else tool for tool in tools]
     with tempfile.TemporaryDirectory() as work:
+        own = [f"--requirement={project.requirements_file()}"] if texts else []
         if "requirements" in texts:
             _write(Path(work), texts)
-            arguments += [f"--requirement={work}/requirements", f"--constraint={work}/constraints"]
-        elif texts:
-            arguments.append("--requirement=requirements.txt")
-        command = [*pip_command(), "install", f"--target={target}", "--no-input", "--progress-bar=off", *arguments]
-        env = {"PIP_NO_WARN_CONFLICTS": "1", "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
-        try:
-            if arguments:
-                await run_step("installing the dependencies", command, progress, directory=directory, env=env)
-        except BuildError as problem:
-            if (missing := _NOT_FOUND.search(str(problem))) and (refusal := await _refusal_of(missing[1])):
-                raise DevError(refusal) from problem
-            raise
+            own = [f"--requirement={work}/requirements", f"--constraint={work}/constraints"]
+        # With one hash, pip wants one for every requirement. It keeps what an earlier call has put into the target.
+        has_hashes = any("--hash" in text for text in (named, *texts.values()))
+        for arguments in filter(None, [own, for_tests, wanted] if has_hashes else [own + for_tests + wanted]):
+            await _pip_install([f"--target={target}", *arguments], directory, progress, {**os.environ, **(env or {})})
     if project.name:  # for importlib.metadata.version(), as in the image
         metadata = f"Metadata-Version: 2.1\nName: {project.name}\nVersion: {project.version}\n"
         _write(target / f"{canonicalize_name(project.name).replace('-', '_')}.dist-info", {"METADATA": metadata})
 
 
+async def _pip_install(arguments: list[str], directory: Path, progress: Progress | None, env: dict[str, str]) -> None:
+    command, lines = [*pip_command(), "install", "--no-input", "--progress-bar=off", *arguments], list[str]()
+    env = env | {"PIP_NO_WARN_CONFLICTS": "1", "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
+
+    def show(line: str) -> None:
+        lines.extend([line] * line.startswith(("ERROR: ", "Failed to build ")))
+        if progress:
+            progress(line)
+
+    try:
+        await run_step("installing the dependencies", command, show, directory=directory, env=env)
+    except BuildError as problem:
+        missing = _NOT_FOUND.search(str(problem))
+        if missing and (refusal := await _refusal_of(missing[1], env.get("PIP_INDEX_URL", ""))):
+            raise DevError(refusal) from problem
+        if missing or not lines:
+            raise
+        raise BuildError(f"installing the dependencies failed: {lines[0]}") from problem  # its last line is only advice
+
+
 def requirements_for_tests(directory: Path) -> tuple[list[str], str]:
-    """Return pip's arguments for the first requirements file, dependency group or extra for tests, and its text."""
-    pyproject = read_toml(directory / "pyproject.toml")
-    groups, project = pyproject.get("dependency-groups", {}), pyproject.get("project", {})
-    for group in _GROUPS:
-        for file in (directory / pattern.format(group) for pattern in _FILES):
-            if file.is_file():
-                return [f"--requirement={file.absolute()}"], file.read_text(errors="replace")
-        if listed := [*_members(groups, group, ())] or [*_extra(project, group, ())]:
-            return listed, "\n".join(listed)
+    """Return pip's arguments for the first requirements file, dependency group or extra for tests, and its text.
+
+    Such a file may also lie in the folder above, within the repository.
+    """
+    pyproject, project = read_toml(directory / "pyproject.toml"), PythonProject(directory)
+    groups = {"dev": pyproject.get("tool", {}).get("uv", {}).get("dev-dependencies", ())}
+    groups |= pyproject.get("dependency-groups", {})
+    above = directory.resolve().parent
+    for folder in (directory, *[above] * (above / ".git").exists()):
+        for group in _GROUPS:
+            for file in (folder / pattern.format(group) for pattern in _FILES):
+                if file.is_file():
+                    return [f"--requirement={file.absolute()}"], text_of(file)
+            listed = [*_members(groups, group, ())] or [*_extra(project.metadata, group, ())]
+            if listed := listed or project.poetry_group(group):
+                return listed, "\n".join(listed)
     return [], ""
 
 
@@ -94,9 +118,9 @@ def _write(directory: Path, texts: dict[str, str]) -> None:
         (directory / name).write_text(text)
 
 
-async def _refusal_of(package: str) -> str:
+async def _refusal_of(package: str, url: str) -> str:
     """Return why the index refuses a package, which pip reports only as missing; "" if it does not."""
-    index = urlsplit(os.environ.get("PIP_INDEX_URL", ""))
+    index = urlsplit(url)
     if index.scheme not in ("http", "https"):
         return ""
     client = HttpClient(f"{index.scheme}://{index.netloc.rpartition('@')[2]}")

@@ -1,17 +1,25 @@
 """What ``sextant pipeline init`` does, in order: look at the project, write its files, and install them."""
 
+import os
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from sextant.client.rest import RestClient
+from sextant.cluster.images import open_build_cache
+from sextant.cluster.layout import Layout
+from sextant.dev.delivery.base_images import copy_base_image
 from sextant.dev.delivery.installation import Installation
-from sextant.dev.delivery.manifests import Flow
+from sextant.dev.delivery.manifests import PIPELINE, Flow
+from sextant.dev.delivery.planning import is_go, project_directory, stages_of
 from sextant.dev.delivery.repository import find_repository, unignore
-from sextant.dev.delivery.stages import GO, Choices, language_of, stages_of
+from sextant.dev.delivery.stages import Choices
 from sextant.dev.delivery.tools import ToolImages
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
+from sextant.foundation.programs import find_program, run_program
+from sextant.images.building.python import pip_command
 from sextant.images.building.steps import Progress
 from sextant.images.registry.dependencies import rules
 from sextant.images.registry.dependencies.proxy import PREFIXES
@@ -21,6 +29,7 @@ from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import is_loopback
 
 _DEFAULT_REGISTRY = "localhost:5000"
+_PUBLIC_INDEXES = {rules.GO: "https://proxy.golang.org", rules.PYPI: "https://pypi.org/simple"}
 _MAX_NAME_LENGTH = 40  # a run's name adds a suffix, and its TaskRuns' another
 
 
@@ -38,17 +47,21 @@ class Options:
     registry: str = ""
     dependency_proxy: str = ""
     tools_image: str = ""
-    uses_dockerfile: bool = True
+    uses_dockerfile: bool | None = None
     package: str = ""
     command: str = ""
     port: int | None = None
     force: bool = False
+    data_dir: Path | None = None
+    """That of the node whose images and mirrors provide a Dockerfile's bases. Without it, runs pull them."""
 
 
 async def initialize(options: Options, namespace: str, client: RestClient | None, say: Progress) -> None:
     """Write the project's files, except those that exist. With a ``client``, install them in its cluster."""
     installation = Installation(client) if client else None
-    language_of(options.directory)
+    if (directory := project_directory(options.directory)) != options.directory:
+        say(f"the project is in {directory}")
+        options = replace(options, directory=directory)
     if installation:
         await installation.require_controller()
     registry = options.registry or (await installation.local_registry() if installation else _DEFAULT_REGISTRY)
@@ -86,15 +99,42 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         command = tuple(shlex.split(options.command))
     except ValueError as problem:
         raise DevError(f"--command: {problem}") from problem
-    ecosystem = rules.GO if language_of(options.directory) == GO else rules.PYPI
+    ecosystem = rules.GO if is_go(options.directory) else rules.PYPI
     proxy = options.dependency_proxy or (await _proxy_of(registry, ecosystem) if asks_registry else "")
     if not proxy:
-        say("note: dependencies come straight from the internet: give the registry an upstream, or --dependency-proxy")
+        proxy = await _configured_index(ecosystem) if asks_registry else _PUBLIC_INDEXES[ecosystem]
+        say(f"note: dependencies come straight from {proxy}: give the registry an upstream, or --dependency-proxy")
     image = f"{registry}/{namespace}/{name}"
-    choices = Choices(image, repository.directory, proxy, options.uses_dockerfile, options.package, bool(command))
-    stages = await stages_of(options.directory, choices)
-    stages.port = stages.port if options.port is None else options.port
+    is_new = options.force or not (options.directory / PIPELINE).exists()
+    rehearsal, copy_image = say if asks_registry and is_new else None, None
+    if asks_registry and options.data_dir:
+        cache = open_build_cache(Layout(options.data_dir), Access(user_credentials()), say)
+        copy_image = partial(copy_base_image, cache, registry)
+    choices = Choices(
+        image=image,
+        proxy=proxy,
+        package=options.package,
+        command=options.command,
+        port=options.port,
+        rehearsal=rehearsal,
+    )
+    stages = await stages_of(repository, choices, options.uses_dockerfile, copy_image)
+    if ".gitmodules" in repository.files:
+        stages.notes.append("the task fetch does not check submodules out")
+    if not is_new:
+        stages.notes.clear()  # they are about files that are not written
     return Flow(name, namespace, options.staging, image, repository, stages, options.trigger, options.interval, command)
+
+
+async def _configured_index(ecosystem: str) -> str:
+    """Return the index that this machine's go or pip uses, unless its URL holds a login; else the public one."""
+    if ecosystem == rules.GO:
+        listed = (await run_program(go, "env", "GOPROXY")).out.decode() if (go := find_program("go")) else ""
+        url = listed.replace("|", ",").partition(",")[0].strip()
+    else:
+        asked = await run_program(*pip_command(), "config", "get", "global.index-url")
+        url = os.environ.get("PIP_INDEX_URL") or asked.out.decode().strip()
+    return url if url.startswith(("https://", "http://")) and "@" not in url else _PUBLIC_INDEXES[ecosystem]
 
 
 async def _proxy_of(registry: str, ecosystem: str) -> str:

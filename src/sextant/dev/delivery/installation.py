@@ -81,10 +81,18 @@ class Installation:
         source: JSONObject = {}
         for obj in (*roles, *flow.policies(*keys), *documents):
             resource = (await self._discovery.resource_of(obj)).type
+            if resource.kind == GITPOLLERS.kind:
+                await self._delete_failed_poller(obj["metadata"]["name"], flow.namespace)
             applied = await self._client.apply(resource, obj, field_manager=_APPLY_MANAGER)
             if resource.kind in (EVENTLISTENERS.kind, GITPOLLERS.kind):
                 source = await self._ready(resource, applied["metadata"])
         return source
+
+    async def _delete_failed_poller(self, name: str, namespace: str) -> None:
+        """Delete a poller that has never reached its repository, so that its successor tries at once."""
+        found = await self._find(GITPOLLERS, name, namespace)
+        if found and "watched" not in found.get("status", {}):
+            await self._client.delete(GITPOLLERS, name, namespace)
 
     async def _install_tasks(
         self, documents: list[JSONObject], namespace: str, image_of: Callable[[str], Awaitable[str]]

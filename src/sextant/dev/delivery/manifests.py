@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
 from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.pipelinerun.queue import CONCURRENCY_GROUP
 from sextant.addons.pipelines.pruner import KEEP
 from sextant.addons.pipelines.triggers.interceptors import FORGES, GIT_HEAD
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS, TEMPLATES
@@ -123,8 +124,9 @@ class Flow:
         settings: JSONObject = {"workspaces": workspaces, "taskRunSpecs": overrides}
         if is_loopback(parse_reference(self.image).host):  # the checks, at least, stay off the machine's network
             settings["taskRunTemplate"] = {"podTemplate": {"hostNetwork": True}}
-            overrides += [{"pipelineTaskName": task, "podTemplate": {"hostNetwork": False}} for task in CHECKS]
-        metadata = {"generateName": f"{self.name}-", "annotations": {KEEP: "5"}}
+            checks = (task["name"] for task in self.stages.tasks if task["name"] in CHECKS)
+            overrides += [{"pipelineTaskName": task, "podTemplate": {"hostNetwork": False}} for task in checks]
+        metadata = {"generateName": f"{self.name}-", "annotations": {KEEP: "5", CONCURRENCY_GROUP: self.name}}
         return {
             "apiVersion": PIPELINERUNS.api_version,
             "kind": PIPELINERUNS.kind,
@@ -199,10 +201,11 @@ class Flow:
             container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 2}
         pod = {"automountServiceAccountToken": False, "enableServiceLinks": False, "containers": [container]}
         spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+        replicas = {} if self.stages.replicas else {"replicas": 0}
         service = manifest(
             resources.SERVICES, self.name, "", spec={"selector": labels, "ports": [{"port": 80, "targetPort": port}]}
         )
-        return [manifest(resources.DEPLOYMENTS, self.name, "", spec=spec), *[service] * bool(port)]
+        return [manifest(resources.DEPLOYMENTS, self.name, "", spec=replicas | spec), *[service] * bool(port)]
 
 
 def manifest(resource: ResourceType, name: str, namespace: str, **fields: object) -> JSONObject:

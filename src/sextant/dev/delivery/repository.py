@@ -18,6 +18,10 @@ class Repository:
     branch: str
     directory: str
     """The project's directory, relative to the repository's root."""
+    checkout: Path
+    """That directory on this machine."""
+    files: tuple[str, ...]
+    """The paths below it of the files that are in Git, or that ``git add`` would add."""
 
     @property
     def name(self) -> str:
@@ -40,7 +44,9 @@ async def find_repository(directory: Path, url: str, branch: str) -> Repository:
         parse_url(url)
     except GitError as problem:
         raise DevError(f"{problem}: say with --url where the cluster can fetch the repository") from problem
-    return Repository(url, branch, prefix.rstrip("/") or ".")
+    listed = await git("ls-files", "-z", "--cached", "--others", "--exclude-standard", remedy="repair the checkout")
+    files = tuple(sorted(name for name in listed.split("\0") if (directory / name).is_file()))
+    return Repository(url, branch, prefix.rstrip("/") or ".", directory, files)
 
 
 async def unignore(directory: Path, files: Iterable[str]) -> bool:

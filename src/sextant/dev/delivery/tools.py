@@ -73,9 +73,11 @@ class ToolImages:
         if kind == "go":
             tree = await _go_toolchain()
             settings.env = {"PATH": f"{_GOROOT}/bin:/usr/bin", "GOROOT": _GOROOT, "CGO_ENABLED": 0}
+            settings.env["GOTOOLCHAIN"] = "local"  # a toolchain line only suggests a version
         elif kind == "buildah":
             tree = {"/etc/containers/policy.json": Entry(_CONTAINERS_POLICY, 0o644), "/var/tmp": Entry(mode=0o1777)}  # noqa: S108 - in the image
         else:
+            settings.env = {"PIP_CERT": CA_BUNDLE} if ca_bundle() else {}  # pip's own list lacks a company's authority
             location = (await output_of(*pip_command(), "--version")).decode().partition(" from ")[2]
             tree = await asyncio.to_thread(_pip, Path(location.rpartition(" (python")[0]), work / "site/pip")
         return await asyncio.to_thread(extend_image, base, {kind: tree}, settings)

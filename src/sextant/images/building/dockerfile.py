@@ -9,7 +9,7 @@ import json
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -22,6 +22,7 @@ _KEYWORDS = frozenset(
     "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER "  # noqa: SIM905
     "VOLUME WORKDIR".split()
 )
+_INDEX_ARGUMENTS = ("GOPROXY", "PIP_INDEX_URL")
 _DIRECTIVE = re.compile(r"#\s*(syntax|escape|check)\s*=\s*(\S.*?)\s*", re.IGNORECASE)
 _FLAG = re.compile(r"(--\S+)\s*")
 _WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
@@ -62,10 +63,20 @@ class Stage:
 
 
 class Dockerfile:
-    """A parsed Dockerfile, for one target stage and one set of build arguments."""
+    """A parsed Dockerfile, for one target stage and one set of build arguments.
 
-    def __init__(self, path: Path, build_args: Mapping[str, str] | None = None, target: str = "") -> None:
+    ``substitutes`` maps the names of base images to those of images that are to be used in their place.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        build_args: Mapping[str, str] | None = None,
+        target: str = "",
+        substitutes: Mapping[str, str] | None = None,
+    ) -> None:
         self.path, self.build_args, self.target = path, dict(build_args or {}), target
+        self.substitutes = dict(substitutes or {})
         lines = as_utf8(path.read_bytes()).decode(errors="surrogateescape").replace("\r\n", "\n").split("\n")
         self._escape = _escape_character(lines)
         self._globals = _platform_arguments()
@@ -133,17 +144,47 @@ class Dockerfile:
         references = ((name, stage) for stage in self._needed_stages() for name in self._references(stage))
         return sorted({name for name, stage in references if name != "scratch" and not self._stage(name, stage)})
 
+    def _expanded(self, stage: Stage) -> Iterator[Instruction]:
+        """Yield the instructions of a stage and its ancestors, with the variables expanded that the file sets."""
+        variables: dict[str, str] = {}
+        for instruction in (step for ancestor in self._ancestry(stage) for step in ancestor.instructions):
+            if instruction.keyword in ("ARG", "ENV"):
+                variables |= self._assignments(instruction, variables)
+            yield replace(instruction, arguments=expand(instruction.arguments, variables, keep=True))
+
+    def exposed_port(self) -> int:
+        """Return the first TCP port that the target stage exposes, or 0."""
+        exposing = (step for step in self._expanded(self._final) if step.keyword == "EXPOSE")
+        ports = (word.strip('"').removesuffix("/tcp") for step in exposing for word in step.arguments.split())
+        return next((int(port) for port in ports if port.isdecimal()), 0)
+
+    def command(self) -> str:
+        """Return the words of the target stage's ``ENTRYPOINT`` and ``CMD``."""
+        last = {step.keyword: step.arguments for step in self._expanded(self._final)}
+        return " ".join(" ".join(_json_form(one)) or one for key in ("ENTRYPOINT", "CMD") if (one := last.get(key)))
+
+    def missing_source(self, files: Collection[str]) -> str:
+        """Return a path that a ``COPY`` needs and that a context of these ``files`` lacks; "" if there is none."""
+        for step in (step for stage in self._needed_stages() for step in self._expanded(stage)):
+            if step.keyword == "COPY" and not step.sources and not step.heredocs:
+                for source in _paths(step)[:-1]:
+                    if not set(source) & set("$*?[") and all(_below(source, name) is None for name in files):
+                        return source
+        return ""
+
     def for_buildah(self, image_ids: Mapping[str, str]) -> str:
         """Return an equivalent Dockerfile that names images by id and avoids syntax that older buildah rejects.
 
         ``image_ids`` maps each image name to its id. Stages that the target does not need are emptied, ``--link`` is
-        dropped, and a ``RUN`` with here-documents becomes the shell command that BuildKit would run.
+        dropped, and a ``RUN`` with here-documents becomes the shell command that BuildKit would run. Build arguments
+        that name a package index are declared in every stage.
         """
         lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
         for stage in self.stages[: self.stages.index(self._final) + 1]:
             base = stage.base if self._stage(stage.base, stage) else image_ids.get(stage.base, "scratch")
             base = base.lower() if stage in needed else "scratch"
             lines.append(" ".join(["FROM", *stage.flags, base, *(["AS", stage.name] if stage.name else [])]))
+            lines += [f"ARG {name}" for name in _INDEX_ARGUMENTS if name in self.build_args and stage in needed]
             shell = ["/bin/sh", "-c"]
             for ancestor in self._ancestry(stage) if stage in needed else ():
                 for instruction in ancestor.instructions:
@@ -289,6 +330,10 @@ def _json_form(arguments: str) -> list[str]:
     return words if all(isinstance(word, str) for word in words) else []
 
 
+def _paths(instruction: Instruction) -> list[str]:
+    return _json_form(instruction.arguments) or [word.strip("\"'") for word in _WORD.findall(instruction.arguments)]
+
+
 def _copied_to(instruction: Instruction, name: str, variables: Mapping[str, str], workdir: str) -> list[str] | None:
     """Return where one instruction puts the context's file ``name``; None if it may use the file in another way."""
     if instruction.keyword == "RUN":
@@ -298,8 +343,7 @@ def _copied_to(instruction: Instruction, name: str, variables: Mapping[str, str]
         return None if any("$" in source or _below(source, name) is not None for source in bound) else []
     if instruction.keyword not in ("COPY", "ADD") or instruction.sources:
         return []
-    words = _json_form(instruction.arguments) or [word.strip("\"'") for word in _WORD.findall(instruction.arguments)]
-    *sources, target = [expand(word, variables, keep=True) for word in words] or [""]
+    *sources, target = [expand(word, variables, keep=True) for word in _paths(instruction)] or [""]
     if any("$" in source for source in sources) or any(flag.startswith("--parents") for flag in instruction.flags):
         return None
     is_directory = target.endswith("/") or posixpath.basename(target) == "."

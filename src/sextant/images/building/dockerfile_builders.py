@@ -136,7 +136,7 @@ class _Buildah:
     async def _import(self, name: str, dockerfile: Dockerfile, work: Path) -> str:
         """Put a base image into buildah's storage unless it is there, and return its id."""
         try:
-            image = await self._cache.base_image(name)
+            image = await self._cache.base_image(dockerfile.substitutes.get(name, name))
         except CodedError as error:
             remedy = "where no registry can be reached, load it with 'sextant image load'"
             raise BuildError(f"{dockerfile.path} needs the image {name}: {error}; {remedy}") from error
@@ -226,6 +226,7 @@ async def _build_with_engine(
     tag = f"localhost/sextant-build:{uuid.uuid5(uuid.NAMESPACE_URL, str(context)).hex}"
     options = [f"--file={dockerfile.path.absolute()}", f"--tag={tag}", "--force-rm", *_build_arguments(dockerfile)]
     options += [f"--target={dockerfile.target}"] if dockerfile.target else []
+    options += [f"--build-context={base}=docker-image://{other}" for base, other in dockerfile.substitutes.items()]
     await run_step(f"building {dockerfile.path}", [program, "build", *options, str(context)], cache.progress)
     await run_step(f"{name} save", [program, "save", f"--output={archive}", tag])
     return await asyncio.to_thread(load_image, archive, cache.content)

@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import sys
 import sysconfig
+import zoneinfo
 from pathlib import Path
 
 from sextant.images.building.layers import Entry, Tree, tree_of, with_parents
@@ -54,12 +55,18 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
         stdlib = Path(sysconfig.get_path("stdlib"))
         tree |= {_PYTHON: Entry(Path(sys.executable)), "/usr/local/bin/python": Entry(link="python3")}
         tree |= tree_of(stdlib, f"/usr/local/{sys.platlibdir}/{stdlib.name}", _NOT_OF_STDLIB)
-        tree |= installed_tree(wanted.python, _PYTHON)
+        tree |= installed_tree(wanted.python, _PYTHON) | _time_zones()
         tree |= bytecode_of(tree)
         env["PYTHON_VERSION"] = platform.python_version()
         if bundle := ca_bundle():
             tree[CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), CA_BUNDLE
     return with_parents(tree | shared_libraries(tree)), env
+
+
+def _time_zones() -> Tree:
+    """Return this machine's time zone database, without which ``zoneinfo`` does not even know UTC."""
+    found = next((Path(place) for place in zoneinfo.TZPATH if Path(place).is_dir()), None)
+    return tree_of(found, "/usr/share/zoneinfo", ("posix", "right", "localtime")) if found else {}
 
 
 def _portable_ldd() -> Entry:

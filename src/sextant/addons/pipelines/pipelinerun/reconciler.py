@@ -4,7 +4,7 @@ import math
 import re
 
 from sextant.addons.pipelines.cluster import Cluster
-from sextant.addons.pipelines.model.kinds import KINDS, PIPELINES, TASKRUNS, TASKS
+from sextant.addons.pipelines.model.kinds import KINDS, PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.addons.pipelines.model.runs import RunError, by_name, is_done, mark, with_claims
 from sextant.addons.pipelines.model.validation import (
     check_pipeline,
@@ -15,11 +15,13 @@ from sextant.addons.pipelines.model.validation import (
 )
 from sextant.addons.pipelines.model.variables import Variables, substitute
 from sextant.addons.pipelines.pipelinerun.plan import BY_CANCELLATION, Plan, pipeline_variables
+from sextant.addons.pipelines.pipelinerun.queue import BY_GROUP, groups_of, run_ahead, take_position
 from sextant.addons.pipelines.resolution import resolve
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.foundation.jsonio import JSONObject
 
 _RESULT = re.compile(r"tasks\.[^.]+\.results\.")
+_QUEUE_POLL_SECONDS = 1.0
 
 
 class PipelineRunReconciler:
@@ -40,6 +42,10 @@ class PipelineRunReconciler:
         if "pipelineSpec" not in status:
             if run["spec"].get("status") == "Cancelled":
                 raise RunError(f'PipelineRun "{run["metadata"]["name"]}" was cancelled', "Cancelled")
+            if ahead := self._run_ahead(run):
+                del status["startTime"]  # waiting does not count towards the timeout
+                mark(run, None, "Queued", f"waiting for {ahead}, an earlier run of its concurrency group", now)
+                return now + _QUEUE_POLL_SECONDS
             status["pipelineSpec"] = await self._resolve(run)
             mark(run, None, "Started", "", now)
             return now
@@ -54,6 +60,12 @@ class PipelineRunReconciler:
         for child in plan.create:
             await self._cluster.create(KINDS[child["kind"]], child, "CreateRunFailed")
         return plan.wake
+
+    def _run_ahead(self, run: JSONObject) -> str:
+        if run["spec"].get("status") or not (groups := groups_of(run)):
+            return ""
+        take_position(run)
+        return run_ahead(run, self._cluster.caches[PIPELINERUNS].store.by_index(BY_GROUP, groups[0]))
 
     async def _cancel(self, child: JSONObject, cause: str) -> None:
         resource = KINDS[child["kind"]]

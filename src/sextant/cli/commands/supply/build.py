@@ -1,6 +1,7 @@
 """``sextant image build``, ``push`` and ``sbom``."""
 
 import json
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,16 +17,39 @@ if TYPE_CHECKING:
     from sextant.images.remote.access import Access
 
 
+def _substitutes(_context: click.Context, _option: click.Parameter, words: tuple[str, ...]) -> dict[str, str]:
+    pairs = dict(word.partition("=docker-image://")[::2] for word in words)
+    if wrong := [name for name, image in pairs.items() if not (name and image)]:
+        raise click.BadParameter(f"{wrong[0]!r} is not NAME=docker-image://IMAGE")
+    return pairs
+
+
+def _words(_context: click.Context, _option: click.Parameter, text: str) -> tuple[str, ...]:
+    try:
+        return tuple(shlex.split(text))
+    except ValueError as problem:
+        raise click.BadParameter(str(problem)) from problem
+
+
 @click.command()
 @click.argument("recipe", metavar="[PATH]", type=click.Path(path_type=Path, exists=True), default=".")
 @click.option("-t", "--tag", required=True, metavar="NAME", help="The image's name.")
 @click.option("-f", "--file", type=FILE, help="The Dockerfile; PATH is its build context.")
 @build_arg_option
+@click.option(
+    "--build-context",
+    "substitutes",
+    multiple=True,
+    callback=_substitutes,
+    metavar="NAME=docker-image://IMAGE",
+    help="Use IMAGE where the Dockerfile names the image NAME; repeatable.",
+)
 @click.option("--target", default="", metavar="STAGE", help="Build this stage of the Dockerfile.")
 @click.option("--base", metavar="NAME", help="Override the recipe's base image.")
 @click.option(
     "--python-sources", is_flag=True, help="Run the Python project PATH from its sources, as 'sextant dev' does."
 )
+@click.option("--command", default="", callback=_words, help="With --python-sources, what the image runs.")
 @click.option("--load", "is_loaded", is_flag=True, help="Load the image into this machine's node.")
 @click.option("--push", "is_pushed", is_flag=True, help="Push the image to its registry.")
 @click.option("-o", "--output", type=NEW_FILE, help="Write an OCI archive, for 'sextant image load'.")
@@ -68,6 +92,8 @@ async def _built(
     target: str,
     base: str | None,
     python_sources: bool = False,
+    substitutes: dict[str, str] | None = None,
+    command: tuple[str, ...] = (),
 ) -> AsyncIterator["LocalImage"]:
     """Build the image that the options of ``sextant image build`` describe, and yield it.
 
@@ -85,22 +111,25 @@ async def _built(
         from sextant.dev.project import BuildKind, Source
         from sextant.dev.python_project import PythonProject
 
-        if file or build_args or target or base or not PythonProject.is_at(recipe):
+        if file or build_args or substitutes or target or base or not PythonProject.is_at(recipe):
             raise click.UsageError(
                 "--python-sources takes a folder with a pyproject.toml or a requirements.txt, and no Dockerfile or base"
             )
         async with cache.locked():
-            yield (await build_artifact(Source("", recipe.absolute(), BuildKind.PYTHON), BuildOptions(), cache)).image
+            source = Source("", recipe.absolute(), BuildKind.PYTHON)
+            yield (await build_artifact(source, BuildOptions(command=command), cache)).image
         return
+    if command:
+        raise click.UsageError("--command is for --python-sources")
     if dockerfile := file or dockerfile_of(recipe):
         if base:
             raise click.UsageError(f"--base is for recipes, and {dockerfile} is a Dockerfile: use --build-arg")
-        parsed = Dockerfile(dockerfile, build_args, target)
+        parsed = Dockerfile(dockerfile, build_args, target, substitutes)
         async with cache.locked():
             yield await build_dockerfile(parsed, recipe if recipe.is_dir() else recipe.parent, cache)
         return
-    if build_args or target:
-        raise click.UsageError("--build-arg and --target are for Dockerfiles: name one with --file")
+    if build_args or target or substitutes:
+        raise click.UsageError("--build-arg, --build-context and --target are for Dockerfiles: name one with --file")
     wanted, directory = load_recipe(recipe)
     wanted.base = base or wanted.base
     with scratch_content() as content:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant.cli.options import Connection, connection_options
+from sextant.cluster.layout import data_dir_option
 from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
@@ -61,14 +62,15 @@ def catalogue(image: str) -> None:
 @click.option(
     "--dockerfile/--no-dockerfile",
     "uses_dockerfile",
-    default=True,
-    help="Build the project's Dockerfile if it has one.",
+    default=None,
+    help="Insist on the project's Dockerfile, or ignore it. By default it is used if its files and bases are there.",
 )
 @click.option("--package", default="", help="The Go program, such as ./cmd/server, if there are several.")
 @click.option("--command", default="", help="What the container runs, if the project does not tell.")
 @click.option("--port", type=click.IntRange(0, 65535), help="The application's port, also set as $PORT; 0 for none.")
 @click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
 @click.option("--install/--no-install", default=True, help="Set the cluster up too, or only write the files.")
+@data_dir_option
 @connection_options
 def init(connection: Connection, install: bool, **options: Any) -> int:
     """Write and install the pipeline of a Python or Go project, so that each push ends in staging.

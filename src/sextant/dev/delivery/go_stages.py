@@ -1,0 +1,126 @@
+"""The checks and the build of a Go module."""
+
+import posixpath
+import re
+from pathlib import PurePosixPath
+
+from sextant.dev.building import is_credential_file
+from sextant.dev.delivery.listening import expect_port
+from sextant.dev.delivery.repository import Repository
+from sextant.dev.delivery.stages import RECIPE, Choices, Stages
+from sextant.dev.errors import DevError
+from sextant.dev.python_metadata import text_of
+from sextant.foundation.programs import Outcome, find_program, run_program
+from sextant.images.building.host import CA_BUNDLE
+
+_PORT = 8080
+_PROGRAM, _WORKDIR = ".tekton/app/program", "/srv"
+_WORKSPACES = "source dependencies cache"
+_REHEARSAL_SECONDS = 1800
+_NOT_CHECKED = re.compile(r"(^|/)(vendor|testdata)/")
+_NOT_BUILT = re.compile(r"(^|/)([._][^/]*|vendor|testdata|examples?|hack|tools)/|_test\.go$")
+_BUILD_IGNORED = re.compile(r"^//(go:| \+)build (ignore|tools|mage)\b", re.MULTILINE)
+_MAIN = re.compile(r"^package main\b", re.MULTILINE)
+_CGO = re.compile(r'^import "C"|"github.com/mattn/go-sqlite3"|"gorm.io/driver/sqlite"', re.MULTILINE)
+_PATH_LITERAL = re.compile(r"""["`](?:\./)?([\w.-]+)[/"`]""")
+_SERVER_NAMES = ("server", "api", "web", "app")
+
+
+def sources(repository: Repository) -> dict[str, str]:
+    """Return the texts of the files that programs are built from, by their names; those of main packages first."""
+    names = (name for name in repository.files if name.endswith(".go") and not _NOT_BUILT.search(name))
+    texts = [(name, text) for name in names if not _BUILD_IGNORED.search(text := text_of(repository.checkout / name))]
+    return dict(sorted(texts, key=lambda pair: not _MAIN.search(pair[1])))
+
+
+async def checks(repository: Repository, choices: Choices, *, has_own_build: bool) -> Stages:
+    stages, place = Stages.begin(choices, _PORT), repository.directory
+    obstacle = await _obstacle(repository)
+    if obstacle and not has_own_build:
+        raise DevError(f"{repository.checkout}: {obstacle}: add a Dockerfile")
+    if not obstacle:
+        stages.add("dependencies", "go-dependencies", "source dependencies", directory=place, proxy=choices.proxy)
+    stages.add("format", "go-format", "source", directory=place)
+    names = (name for name in repository.files if name.endswith(".go") and not _NOT_CHECKED.search(name))
+    if (gofmt := find_program("gofmt")) and (files := [str(repository.checkout.absolute() / name) for name in names]):
+        listed = await run_program(gofmt, "-l", *files)
+        if listed.out or listed.code:
+            stages.tolerate("gofmt would change the sources today")
+    if obstacle:
+        stages.notes.append(f"the pipeline runs neither vet nor the tests, since {obstacle}")
+        return stages
+    stages.add("vet", "go-vet", _WORKSPACES, directory=place)
+    if is_unvetted := not await _passes_vet(repository, choices):
+        stages.tolerate("'go vet' fails on the sources today")
+    stages.add("test", "go-test", _WORKSPACES, directory=place, arguments=[*["-vet=off"] * is_unvetted, "./..."])
+    return stages
+
+
+async def _obstacle(repository: Repository) -> str:
+    """Return why the steps' image, which has this machine's Go and no C compiler, cannot compile the module; or ""."""
+    wanted = re.search(r"^go\s+([0-9.]+)", text_of(repository.checkout / "go.mod"), re.MULTILINE)
+    if wanted and (go := find_program("go")):
+        own = re.search(rb"[0-9.]+", (await run_program(go, "env", "GOVERSION", env={"GOTOOLCHAIN": "local"})).out)
+        if own and _version(wanted[1]) > _version(own[0].decode()):
+            return f"go.mod requires Go {wanted[1]}, and this machine has {own[0].decode()}"
+    users = (name for name, text in sources(repository).items() if _CGO.search(text) and "//go:build" not in text)
+    return next((f"{name} needs cgo, and the steps have no C compiler" for name in users), "")
+
+
+def _version(text: str) -> list[int]:
+    return [int(number) for number in text.split(".") if number]
+
+
+async def _passes_vet(repository: Repository, choices: Choices) -> bool:
+    """In a rehearsal, run ``go vet``. Raise if the dependencies cannot be fetched."""
+
+    async def run(*arguments: str) -> Outcome:
+        env = {"GOPROXY": choices.proxy, "GOTOOLCHAIN": "local", "GOFLAGS": "", "CGO_ENABLED": "0"}
+        command = [go, "-C", str(repository.checkout), *arguments, "./..."]
+        return await run_program(*command, env=env, timeout_seconds=_REHEARSAL_SECONDS)
+
+    if not choices.rehearsal or not (go := find_program("go")):
+        return True
+    choices.rehearsal("trying the dependencies and go vet")
+    if (listed := await run("list", "-deps", "-test")).code:
+        lines = [line for line in listed.err.decode(errors="replace").splitlines() if "go: downloading" not in line]
+        raise DevError("\n".join(["the task dependencies would fail:", *lines[:10]]))
+    return not (await run("vet")).code
+
+
+def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
+    texts, place = sources(repository), repository.directory
+    programs = {posixpath.dirname(name) or "." for name, text in texts.items() if _MAIN.search(text)}
+    package = choices.package or _main_package(programs, repository, stages.notes)
+    others = programs - {posixpath.normpath(package)}
+    texts = {name: text for name, text in texts.items() if (posixpath.dirname(name) or ".") not in others}
+    stages.add("build", "go-build", _WORKSPACES, directory=place, package=package, output=_PROGRAM)
+    stages.add("image", "build-image", "source", image=choices.image, recipe=posixpath.join(place, RECIPE))
+    files = [{"from": posixpath.basename(_PROGRAM), "to": "/app"}, {"from": CA_BUNDLE, "to": CA_BUNDLE}]
+    stages.recipe = {"host": {}, "files": files, "entrypoint": ["/app"], "user": 65534, "workdir": "/tmp"}  # noqa: S108 - in the image
+    if data := _data_files(repository, texts):
+        stages.recipe["files"] += [{"from": f"../../{name}", "to": f"{_WORKDIR}/{name}"} for name in data]
+        stages.recipe["workdir"] = _WORKDIR
+        stages.notes.append(f"the image also gets {', '.join(data)}, which the sources name: see {RECIPE}")
+    expect_port(stages, texts)
+
+
+def _main_package(programs: set[str], repository: Repository, notes: list[str]) -> str:
+    if not programs:
+        raise DevError(f"{repository.checkout} has no main package, so nothing to deploy: or name one with --package")
+    named = [one for name in (repository.name, *_SERVER_NAMES) for one in programs if posixpath.basename(one) == name]
+    chosen = "." if "." in programs else min(programs) if len(programs) == 1 else next(iter(named), "")
+    if not chosen:
+        listed = ", ".join(f"./{one}" for one in sorted(programs))
+        raise DevError(f"{repository.checkout} has the main packages {listed}: name the program with --package")
+    package = chosen if chosen == "." else f"./{chosen}"
+    notes += [f"of {len(programs)} programs, {package} is deployed; --package names another"] * (len(programs) > 1)
+    return package
+
+
+def _data_files(repository: Repository, texts: dict[str, str]) -> list[str]:
+    """Return the top-level files and folders, such as templates, that hold no code and that a string literal names."""
+    named = {name for text in texts.values() for name in _PATH_LITERAL.findall(text)}
+    paths = [PurePosixPath(name) for name in repository.files]
+    unfit = {path.parts[0] for path in paths if path.suffix == ".go" or is_credential_file(path.name)}
+    return sorted(name for name in (named & {path.parts[0] for path in paths}) - unfit if not name.startswith("."))

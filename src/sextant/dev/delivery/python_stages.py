@@ -1,0 +1,177 @@
+"""The checks and the build of a Python project."""
+
+import os
+import posixpath
+import re
+import shlex
+import sysconfig
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.addons.pipelines.model.variables import Value
+from sextant.dev.delivery.dependencies import install_dependencies
+from sextant.dev.delivery.listening import expect_port
+from sextant.dev.delivery.repository import Repository
+from sextant.dev.delivery.stages import Choices, Stages
+from sextant.dev.errors import DevError
+from sextant.dev.python_metadata import text_of
+from sextant.dev.python_project import NO_COMMAND, PORT, PythonProject
+from sextant.foundation.programs import Outcome, find_program, run_program
+from sextant.images.building.recipe import read_toml
+from sextant.images.building.steps import BuildError
+
+_WORKSPACES = "source dependencies"
+_FATAL_RULES = "--select=E9,F63,F7,F82"
+_TEST_FILE = re.compile(r"(.*/)?(test_[^/]*|[^/]*_test|tests?)\.py")
+_NOT_SOURCES = re.compile(r"(^|/)(\.[^/]*|node_modules|site-packages|examples?)/")
+_HAS_TESTS = re.compile(r"^\s*(async )?def test", re.MULTILINE)
+_PYTEST_SETTINGS = ("pyproject.toml", "pytest.ini", "tox.ini", "setup.cfg")
+_TEST_TOOLS = {
+    "pytest-cov": r"addopts[^\]]*--cov",
+    "pytest-django": r"(?m)^DJANGO_SETTINGS_MODULE",
+    "pytest-asyncio": r"pytest\.mark\.asyncio|asyncio_mode",
+    "httpx": r"(fastapi|starlette)\.testclient",
+}
+"""What tests often use without declaring it, by the sign of its use in them or in pytest's settings."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Tools:
+    """The formatter and the linter: those that a rehearsal has installed into ``site``, else this machine's."""
+
+    site: Path
+
+    async def run(self, name: str, *arguments: str) -> Outcome | None:
+        places = (self.site / "bin" / name, Path(sysconfig.get_path("scripts"), name))
+        program = next((str(place) for place in places if place.exists()), "") or find_program(name)
+        return await run_program(program, *arguments, env={"PYTHONPATH": str(self.site)}) if program else None
+
+    async def pinned(self, name: str) -> str:
+        """Return the requirement for this version of a tool, so that runs judge the sources as it does."""
+        done = await self.run(name, "--version")
+        found = re.search(rb"[0-9]+(\.[0-9]+)+", done.out) if done else None
+        return f"{name}=={found[0].decode()}" if found else name
+
+
+def sources(repository: Repository) -> dict[str, str]:
+    """Return the texts of the application's modules by their names: gunicorn's settings, then from the top down."""
+    names = (name for name in _modules(repository) if not _TEST_FILE.fullmatch(name))
+    ordered = sorted(names, key=lambda name: ("gunicorn" not in name, name.count("/")))
+    return {name: text_of(repository.checkout / name) for name in ordered}
+
+
+def _modules(repository: Repository) -> list[str]:
+    return [name for name in repository.files if name.endswith(".py") and not _NOT_SOURCES.search(name)]
+
+
+async def checks(repository: Repository, choices: Choices, *, has_own_build: bool) -> Stages:
+    stages, directory, place = Stages.begin(choices, PORT), repository.checkout, repository.directory
+    settings = read_toml(directory / "pyproject.toml").get("tool", {})
+    has_ruff = "ruff" in settings or any((directory / name).exists() for name in ("ruff.toml", ".ruff.toml"))
+    formatter = ["black", "--check", "--diff"] if "black" in settings else ["ruff", "format", "--no-cache", "--diff"]
+    vet = ["ruff", "check", "--no-cache", *([] if has_ruff else [_FATAL_RULES])]
+    linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository, stages.notes)
+    start = [] if has_own_build else _command(directory, choices)
+    with tempfile.TemporaryDirectory(prefix="sextant-pipeline-") as site:
+        tools = _Tools(Path(site))
+        obstacle = await _rehearse(directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build)
+        if start and choices.rehearsal:
+            _require_program(start, tools.site, directory)
+        wanted = [await tools.pinned(name) for name in linters] + ([] if obstacle else for_tests)
+        installed = posixpath.join(place, ".tekton/app") if obstacle else place  # no project: only the tools
+        stages.add(
+            "dependencies", "python-dependencies", _WORKSPACES, directory=installed, index=choices.proxy, tools=wanted
+        )
+        for name, command, is_adopted in (("format", formatter, has_ruff or "black" in settings), ("vet", vet, True)):
+            stages.add(name, "python-run", _WORKSPACES, directory=place, command=["python", "-m", *command, "."])
+            if (done := await tools.run(*command, str(directory))) and done.code:
+                stages.tolerate(f"'{' '.join(command[:2])}' fails on the sources today")
+            elif not done and not is_adopted:
+                stages.tolerate("the project configures no formatter")
+    if obstacle:
+        stages.notes.append(f"the pipeline runs no tests, as its steps have only Sextant's own Python: {obstacle}")
+    else:
+        stages.add("test", "python-run", _WORKSPACES, directory=place, **testing)
+    return stages
+
+
+async def _rehearse(directory: Path, choices: Choices, site: Path, tools: list[str], *, has_own_build: bool) -> str:
+    """Return why the project cannot run on the steps' Python, or "". That is an error unless it has its own build."""
+
+    async def install(project: Path) -> None:
+        if choices.rehearsal:
+            choices.rehearsal("trying the dependencies")
+            env = {"PIP_INDEX_URL": choices.proxy, "PIP_NO_CACHE_DIR": "1", "CC": "false", "CXX": "false"}
+            env |= {"PIP_CONFIG_FILE": os.devnull, "PIP_EXTRA_INDEX_URL": "", "PIP_FIND_LINKS": ""}
+            await install_dependencies(project, site, tools, None, env)  # as in a step: one index, and no compiler
+
+    try:
+        PythonProject(directory).require_python()
+        PythonProject(directory).requirement_files()
+    except DevError as problem:
+        if not has_own_build:
+            raise
+        obstacle = str(problem).partition(": add a Dockerfile")[0]
+    else:
+        try:
+            await install(directory)
+        except BuildError as problem:
+            if not has_own_build:
+                remedy = "for another Python or a compiler, add a Dockerfile"
+                raise DevError(f"the task dependencies would fail: {problem}; {remedy}") from problem
+            obstacle = str(problem)
+        else:
+            return ""
+    await install(site)  # fails too if the fault was the index's
+    return obstacle
+
+
+def _tests(repository: Repository, notes: list[str]) -> tuple[dict[str, Value], list[str]]:
+    """Return the parameters of the task that runs the tests, and the tools that it needs."""
+    directory, pytest = repository.checkout, ["python", "-m", "pytest", "-q"]
+    texts = {name: text_of(directory / name) for name in _modules(repository) if _TEST_FILE.fullmatch(name)}
+    files = [name for name, text in texts.items() if _HAS_TESTS.search(text)]
+    evidence = "\n".join([*texts.values(), *(text_of(directory / name) for name in _PYTEST_SETTINGS)])
+    tools = ["pytest", *(tool for tool, sign in _TEST_TOOLS.items() if re.search(sign, evidence))]
+    manage = PythonProject(directory).django_script()
+    if manage and "pytest-django" not in tools and not (directory / "conftest.py").exists():
+        return {"workingDir": posixpath.dirname(manage) or ".", "command": ["python", "manage.py", "test"]}, []
+    if files:  # pytest does not find tests.py by itself
+        is_found = any("_" in posixpath.basename(name) for name in files)
+        return {"command": [*pytest, *(() if is_found else files)]}, tools
+    if repository.directory != "." and (directory.resolve().parent / "tests").is_dir():
+        return {"workingDir": "..", "command": [*pytest, "tests"]}, tools
+    notes.append("no tests were found, so the task test passes until there are some")
+    return {"command": pytest, "exitCodes": "0 5"}, tools
+
+
+def _command(directory: Path, choices: Choices) -> list[str]:
+    try:
+        if command := shlex.split(choices.command) or PythonProject(directory).command():
+            return command
+    except DevError as problem:
+        raise DevError(f"{problem}; or give --command") from problem
+    raise DevError(f"{NO_COMMAND}; or give --command")
+
+
+def _require_program(command: list[str], site: Path, directory: Path) -> None:
+    """Raise unless the image will have what the command starts: Python, or a program of a dependency."""
+    program = "uvicorn" if command[1:3] == ["-m", "uvicorn"] else command[0]
+    is_script = "/" in program and "python" in text_of(directory / program).partition("\n")[0]
+    if program not in ("python", "python3") and not is_script and not (site / "bin" / Path(program).name).exists():
+        raise DevError(
+            f"the project is started by {program}, which no dependency installs, and the image has no shell: "
+            "add that dependency or a Dockerfile, or give --command"
+        )
+
+
+def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
+    command, given = _command(repository.checkout, choices), {"command": choices.command} if choices.command else {}
+    place = repository.directory
+    stages.add("image", "python-build", "source", image=choices.image, directory=place, index=choices.proxy, **given)
+    if not any(word.endswith(str(PORT)) for word in command):
+        texts = sources(repository)
+        if "gunicorn" in command:  # it listens on $PORT unless its own settings say otherwise
+            texts = {name: text for name, text in texts.items() if "gunicorn" in name}
+        expect_port(stages, {"the command": " ".join(command)} | texts)
