@@ -39,6 +39,8 @@ _FLASK_FACTORY = re.compile(r"^def (create_app|make_app)\(.*Flask\(", re.MULTILI
 _FACTORY_CALL = re.compile(r"^(\w+)\s*=\s*(?:create_app|make_app)\(", re.MULTILINE)
 _INCLUDE = re.compile(r"^\s*(?:-[rc]|--requirement|--constraint)[\s=]*(\S+)", re.MULTILINE)
 _LOCAL_PATH = re.compile(r"^\s*(?:-e\s*|--editable[\s=]*|\S+\s*@\s*)?((?:\.|/|file:)[^\s\[;]*)", re.MULTILINE)
+_QUOTED = re.compile(r""""[^"]*"|'[^']*'|\\.""")
+_SHELL_SYNTAX = re.compile(r"[;&|<>`]|^\w+=")
 _PYPI = "https://pypi.org/simple"
 
 
@@ -147,7 +149,7 @@ class PythonProject:
             words = shlex.split(text)
         except ValueError as error:
             raise DevError(f"{self.directory}/Procfile: {error}") from error
-        if "$" in text or {"&&", "||", "|", ";"} & set(words):
+        if "$" in text or _SHELL_SYNTAX.search(_QUOTED.sub("", text)):
             raise DevError(f"{self.directory}/Procfile needs a shell, and the image has none: add a Dockerfile")
         return words
 

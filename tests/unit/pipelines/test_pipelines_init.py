@@ -93,11 +93,12 @@ def staging(directory):
     ("files", "port", "replicas"),
     [
         ({"cmd/a/main.go": 'package main\r\nfunc main() { http.ListenAndServe(":3000", nil) }\r\n'}, 3000, 1),
-        ({"cmd/a/main.go": 'package main\nvar _ = flag.String("port", "80", "")\nvar _ = http.Serve'}, 80, 1),
+        ({"cmd/a/main.go": 'package main\nvar _ = flag.String("port", env("P", "80"), "")\nvar _ = http.Serve'}, 80, 1),
         ({"cmd/a/main.go": 'package main\nvar _ = r.Run(os.Getenv("PORT"), ":1234")'}, 8080, 1),
         ({"cmd/a/main.go": 'package main\nvar _ = r.Run("localhost:8080")'}, None, 1),
         ({"db.go": 'package m\nvar addr, port = "localhost:7000", ":5432"\nvar _ = http.Serve'}, 8080, 1),
         ({}, None, 0),
+        ({"Dockerfile": "FROM scratch\nCOPY missing /\nEXPOSE 84\n"}, 84, 1),
         ({"Dockerfile": "FROM scratch AS a\nEXPOSE 1\nFROM scratch\nENV P=82\nEXPOSE 53/udp $P/tcp 9\n"}, 82, 1),
         ({"Dockerfile": 'FROM scratch\nCMD ["a", "--port", "83"]\n'}, 83, 1),
         ({"app.py": 'HTTPServer(("", 9000), Handler).serve_forever()'}, 9000, 1),
@@ -148,7 +149,7 @@ async def test_a_dockerfile_that_copies_what_is_not_in_git_is_passed_over(tmp_pa
 
 async def test_a_given_command_replaces_a_procfile_that_needs_a_shell(tmp_path):
     with pytest.raises(DevError, match=r"needs a shell.*--command"):
-        await tasks_of(project(tmp_path, PYTHON | {"Procfile": "web: a && b"}))
+        await tasks_of(project(tmp_path, PYTHON | {"Procfile": "web: a x; b"}))
     assert (await tasks_of(tmp_path, command="python app.py"))["image"]["command"] == "python app.py"
 
 

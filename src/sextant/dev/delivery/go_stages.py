@@ -11,6 +11,7 @@ from sextant.dev.delivery.stages import RECIPE, Choices, Stages
 from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import text_of
 from sextant.foundation.programs import Outcome, find_program, run_program
+from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.host import CA_BUNDLE
 
 _PORT = 8080
@@ -23,6 +24,7 @@ _BUILD_IGNORED = re.compile(r"^//(go:| \+)build (ignore|tools|mage)\b", re.MULTI
 _MAIN = re.compile(r"^package main\b", re.MULTILINE)
 _CGO = re.compile(r'^import "C"|"github.com/mattn/go-sqlite3"|"gorm.io/driver/sqlite"', re.MULTILINE)
 _PATH_LITERAL = re.compile(r"""["`](?:\./)?([\w.-]+)[/"`]""")
+_EXPOSE = re.compile(r"^EXPOSE\s+([0-9]+)", re.MULTILINE)
 _SERVER_NAMES = ("server", "api", "web", "app")
 
 
@@ -102,6 +104,8 @@ def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
         stages.recipe["files"] += [{"from": f"../../{name}", "to": f"{_WORKDIR}/{name}"} for name in data]
         stages.recipe["workdir"] = _WORKDIR
         stages.notes.append(f"the image also gets {', '.join(data)}, which the sources name: see {RECIPE}")
+    if dockerfile := find_dockerfile(repository.checkout):  # even if it is not built, it knows the program
+        texts[dockerfile.name] = "\n".join(f"port {port}" for port in _EXPOSE.findall(text_of(dockerfile)))
     expect_port(stages, texts)
 
 

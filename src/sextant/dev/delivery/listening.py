@@ -14,6 +14,7 @@ _ADDRESS = re.compile(r"""["' =](|0\.0\.0\.0|localhost|127\.0\.0\.1)(?::|["'], ?
 _OF_ADDRESS = re.compile(r"listen|serve|run|start|addr|bind|port|icorn", re.IGNORECASE)
 _BINDS = re.compile(r"Listen\w*\(|\.(Run|Start)\(|bind\b|Server\(|icorn")
 _NUMBER = re.compile(r"""(?:\b|default_?|http_?|server_?)port(?: int)?["']?[ :=,]+["']?([0-9]{2,5})\b""", re.IGNORECASE)
+_FLAG = re.compile(r"""["']-{0,2}port["'],[^0-9]*?["' =]([0-9]{2,5})\b""")
 _OF_OTHER_SERVERS = frozenset({22, 25, 443, 465, 587, 1433, 3306, 5432, 5672, 6060, 6379, 9092, 11211, 27017})
 
 
@@ -50,6 +51,9 @@ def _addresses(text: str) -> Iterator[tuple[str, int]]:
         for host, port in _ADDRESS.findall(line)
         if (_OF_ADDRESS if host in ("", "0.0.0.0") else _BINDS).search(line)  # noqa: S104 - looked for, not bound
     ]
-    for host, port in (*found, *(("", port) for line in lines for port in _NUMBER.findall(line))):
+    for host, port in (
+        *found,
+        *(("", port) for line in lines for port in _FLAG.findall(line) or _NUMBER.findall(line)),
+    ):
         if 80 <= int(port) <= 65535 and int(port) not in _OF_OTHER_SERVERS:
             yield host, int(port)

@@ -71,7 +71,7 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
     has_ruff = "ruff" in settings or any((directory / name).exists() for name in ("ruff.toml", ".ruff.toml"))
     formatter = ["black", "--check", "--diff"] if "black" in settings else ["ruff", "format", "--no-cache", "--diff"]
     vet = ["ruff", "check", "--no-cache", *([] if has_ruff else [_FATAL_RULES])]
-    linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository, stages.notes)
+    linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository)
     start = [] if has_own_build else _command(directory, choices)
     with tempfile.TemporaryDirectory(prefix="sextant-pipeline-") as site:
         tools = _Tools(Path(site))
@@ -93,6 +93,8 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
         stages.notes.append(f"the pipeline runs no tests, as its steps have only Sextant's own Python: {obstacle}")
     else:
         stages.add("test", "python-run", _WORKSPACES, directory=place, **testing)
+        if "exitCodes" in testing:
+            stages.notes.append("no tests were found, so the task test passes until there are some")
     return stages
 
 
@@ -127,7 +129,7 @@ async def _rehearse(directory: Path, choices: Choices, site: Path, tools: list[s
     return obstacle
 
 
-def _tests(repository: Repository, notes: list[str]) -> tuple[dict[str, Value], list[str]]:
+def _tests(repository: Repository) -> tuple[dict[str, Value], list[str]]:
     """Return the parameters of the task that runs the tests, and the tools that it needs."""
     directory, pytest = repository.checkout, ["python", "-m", "pytest", "-q"]
     texts = {name: text_of(directory / name) for name in _modules(repository) if _TEST_FILE.fullmatch(name)}
@@ -142,7 +144,6 @@ def _tests(repository: Repository, notes: list[str]) -> tuple[dict[str, Value], 
         return {"command": [*pytest, *(() if is_found else files)]}, tools
     if repository.directory != "." and (directory.resolve().parent / "tests").is_dir():
         return {"workingDir": "..", "command": [*pytest, "tests"]}, tools
-    notes.append("no tests were found, so the task test passes until there are some")
     return {"command": pytest, "exitCodes": "0 5"}, tools
 
 
