@@ -20,7 +20,7 @@ from sextant.telemetry.pdata.shallow import count_items
 from sextant.telemetry.pdata.validation import MalformedError, received
 from sextant.telemetry.pdata.wire_reader import count_checked, is_compiled, read_key
 from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
-from sextant.telemetry.processors.tail_sampling.trace import Trace
+from sextant.telemetry.processors.tail_sampling.trace import EncodedTrace
 from sextant.telemetry.wireplan.compiler import UnplannedError
 from sextant.telemetry.wireplan.steps import run_steps
 from sextant.telemetry.wireplan.views import PayloadView
@@ -192,7 +192,7 @@ def test_traces_are_split_alike():
             )
         assert found[0] == found[1], seed
         for id_, arrival in split_encoded([data]).items():
-            traces = [Trace(id_, None, 0, 0, arrival.fragments) for _ in range(2)]
+            traces = [EncodedTrace(id_, arrival.fragments, 0, 0) for _ in range(2)]
             traces[0].is_encoded, traces[1].is_encoded = True, False
             read = [(t.status_codes(), t.extents(), [raw(t.attribute_values(key)) for key in KEYS]) for t in traces]
             assert read[0] == read[1], seed

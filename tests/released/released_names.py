@@ -1,10 +1,14 @@
 """Prints each module, name, class member and argument of a release's source that today's package lacks.
 
+A dataclass or a named tuple must still be one, with its fields in their places.
+
 Usage: released_names.py SRC. It runs in a process of its own because it imports every module.
 """
 
 import ast
+import dataclasses
 import inspect
+import re
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -37,6 +41,44 @@ def missing_arguments(path, node, function, renamed):
             yield f"{path}({name})"
 
 
+def released_fields(node):
+    """The names of the fields that a class statement declares."""
+    annotated = [one for one in node.body if isinstance(one, ast.AnnAssign)]
+    return [one.target.id for one in annotated if not re.match("ClassVar|InitVar|KW_ONLY", ast.unparse(one.annotation))]
+
+
+def missing_fields(path, node, kind, names):
+    """Yield the released fields that are not among today's ``names``, or that have changed their position."""
+    wanted = [getattr(inspect.getattr_static(kind, name, None), "_name", name) for name in released_fields(node)]
+    yield from (f"{path}:{name}" for name in wanted if name not in names)
+    kept = [name for name in wanted if name in names]
+    first = names.index(kept[0]) if kept and node.bases else 0  # inherited fields come before
+    if names[first : first + len(kept)] != kept and "kw_only=True" not in "".join(map(ast.unparse, node.decorator_list)):
+        yield f"{path}:order"
+
+
+def missing_protocol(path, node, kind):
+    """Yield what a released named tuple or dataclass has lost: its kind, a field, or a generated method."""
+    marks = [ast.unparse(mark) for mark in node.decorator_list]
+    options = next((mark for mark in marks if re.match(r"(dataclasses\.)?dataclass\b", mark)), None)
+    if any(ast.unparse(base).endswith("NamedTuple") for base in node.bases):
+        if issubclass(kind, tuple) and hasattr(kind, "_fields"):
+            yield from missing_fields(path, node, kind, list(kind._fields))
+            if len(kind._fields) > len(released_fields(node)):
+                yield f"{path}:length"  # it is unpacked
+        else:
+            yield f"{path}:NamedTuple"
+    elif options is not None and not dataclasses.is_dataclass(kind):
+        yield f"{path}:dataclass"
+    elif options is not None:
+        yield from missing_fields(path, node, kind, [field.name for field in dataclasses.fields(kind)])
+        today = kind.__dataclass_params__
+        promised = {"eq": "eq=False" not in options, "order": "order=True" in options, "frozen": "frozen=True" in options}
+        yield from (f"{path}:{name}=True" for name, was_set in promised.items() if was_set and not getattr(today, name))
+        if today.frozen and not promised["frozen"]:
+            yield f"{path}:frozen=False"
+
+
 def missing_members(path, body, owner, renamed):
     for name, node in definitions(body):
         value = getattr(owner, name, MISSING)
@@ -44,6 +86,7 @@ def missing_members(path, body, owner, renamed):
             if not any(name in vars(base).get("__annotations__", ()) for base in getattr(owner, "__mro__", [owner])):
                 yield f"{path}.{name}"
         elif isinstance(node, ast.ClassDef):
+            yield from missing_protocol(f"{path}.{name}", node, value)
             yield from missing_members(f"{path}.{name}", node.body, value, renamed)
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield from missing_arguments(f"{path}.{name}", node, value, renamed)

@@ -9,7 +9,7 @@ from sextant.telemetry.processors.tail_sampling.decision_cache import Decisions,
 from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment, encoded
 from sextant.telemetry.processors.tail_sampling.metrics import SamplerMetrics
 from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
-from sextant.telemetry.processors.tail_sampling.trace import Decision, Trace
+from sextant.telemetry.processors.tail_sampling.trace import Decision, EncodedTrace
 
 
 def _payload(fragments: list[Fragment], span_count: int) -> Payload:
@@ -79,7 +79,7 @@ class TraceBuffer:
             self._decisions.put(id_, self._now(), is_sampled=False)
         elif self._is_at_ingest:
             # Only the new spans are evaluated. Unless a policy samples or drops the trace, it stays buffered.
-            decision = self._decide(Trace(id_, None, trace.span_count, trace.size, arrival.fragments))
+            decision = self._decide(EncodedTrace(id_, arrival.fragments, trace.span_count, trace.size))
             if decision is not Decision.NOT_SAMPLED:
                 return self._conclude(id_, self.waiting.remove(id_), decision)
         return None
@@ -90,7 +90,7 @@ class TraceBuffer:
         for id_, trace in self.waiting.take_due(tick):
             decision = Decision.NOT_SAMPLED
             if not self._is_at_ingest:
-                decision = self._decide(Trace(id_, None, trace.span_count, trace.size, trace.fragments))
+                decision = self._decide(EncodedTrace(id_, trace.fragments, trace.span_count, trace.size))
             sampled = self._conclude(id_, trace, decision)
             if sampled is not None:
                 yield sampled
@@ -102,7 +102,7 @@ class TraceBuffer:
         self._decisions.put(id_, self._now(), is_sampled=is_sampled)
         return _payload(trace.fragments, trace.span_count) if is_sampled else None
 
-    def _decide(self, trace: Trace) -> Decision:
+    def _decide(self, trace: EncodedTrace) -> Decision:
         """Evaluate the policies. A drop by any policy wins; otherwise one sampling policy is enough."""
         is_sampled = False
         for policy in self._policies:
@@ -114,7 +114,7 @@ class TraceBuffer:
                 break
         return Decision.SAMPLED if is_sampled else Decision.NOT_SAMPLED
 
-    def _ask(self, policy: NamedPolicy, trace: Trace) -> Decision | None:
+    def _ask(self, policy: NamedPolicy, trace: EncodedTrace) -> Decision | None:
         started = self._now()
         try:
             decision = policy.decide(trace)

@@ -19,7 +19,7 @@ from sextant.telemetry.processors.tail_sampling.policy_config import (
     StringAttribute,
     TraceState,
 )
-from sextant.telemetry.processors.tail_sampling.trace import Decision, Policy, Trace, decision_if
+from sextant.telemetry.processors.tail_sampling.trace import AnyTrace, Decision, Policy, decision_if
 
 _CODES: Final = {"UNSET": 0, "OK": 1, "ERROR": 2}
 _CACHED_VALUES: Final = 128
@@ -33,7 +33,7 @@ def latency(config: Latency) -> Policy:
     least = (config.threshold_ms + 1) * _MILLISECOND
     beyond = (config.upper_threshold_ms + 1) * _MILLISECOND if config.upper_threshold_ms else 1 << 64
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         for extent in trace.extents():
             if least <= extent < beyond:
                 return Decision.SAMPLED
@@ -95,7 +95,7 @@ def _attribute(key: str, meets: Callable[[Any], bool], *, is_inverted: bool, of_
     With ``is_inverted``, it samples if none does.
     """
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         for value in trace.attribute_values(key):
             if isinstance(value, of_type) and meets(value):
                 return decision_if(not is_inverted)
@@ -120,7 +120,7 @@ def status_code(config: StatusCode) -> Policy:
     return lambda trace: decision_if(not codes.isdisjoint(trace.status_codes()))
 
 
-def trace_flags(trace: Trace) -> Decision:
+def trace_flags(trace: AnyTrace) -> Decision:
     """Sample a trace if any span has the sampled flag."""
     return decision_if(any(span.flags & 1 for span in trace.spans()))
 
@@ -129,7 +129,7 @@ def trace_state(config: TraceState) -> Policy:
     """Build the ``trace_state`` policy, which samples a trace if any span's trace state has a configured value."""
     wanted = {f"{config.key}={value}" for value in config.values if value and len(config.key + value) < _STATE_LIMIT}
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         return decision_if(
             any(member.strip() in wanted for span in trace.spans() for member in span.trace_state.split(","))
         )
@@ -151,7 +151,7 @@ def ottl_condition(config: OttlCondition, environment: Environment, logger: logg
         for context, texts in (("span", config.span), ("spanevent", config.spanevent))
     )
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         if of_spans and any(of_spans.matches(context) for context in spans(trace.message)):
             return Decision.SAMPLED
         return decision_if(

@@ -2,7 +2,8 @@
 
 from collections import OrderedDict
 from collections.abc import Iterator
-from typing import final
+from dataclasses import dataclass, field
+from typing import Any, final
 
 from mypy_extensions import mypyc_attr
 
@@ -12,14 +13,15 @@ from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragme
 
 @final
 @mypyc_attr(acyclic=True)
+@dataclass(init=False, slots=True)
 class PendingTrace:
     """A buffered trace, with the tick of the once-per-second timer at which its sampling decision is due."""
 
     due: int
     arrived_at: float
-    fragments: list[Fragment]
-    span_count: int
-    size: int
+    fragments: list[Fragment] = field(default_factory=list)
+    span_count: int = 0
+    size: int = 0
 
     def __init__(
         self, due: int, arrived_at: float, fragments: list[Fragment] | None = None, span_count: int = 0, size: int = 0
@@ -29,6 +31,9 @@ class PendingTrace:
         self.fragments = [] if fragments is None else fragments
         self.span_count = span_count
         self.size = size
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return PendingTrace, (self.due, self.arrived_at, self.fragments, self.span_count, self.size)
 
     def add(self, arrival: Arrival) -> None:
         self.fragments += arrival.fragments
@@ -88,17 +93,21 @@ class PendingTraces:
 
 @final
 @mypyc_attr(acyclic=True)
+@dataclass(init=False, frozen=True, slots=True)
 class CachedDecision:
     """A sampling decision, kept for late spans."""
 
     is_sampled: bool
     at: float
-    is_cached: bool
+    is_cached: bool = False
 
     def __init__(self, is_sampled: bool, at: float, is_cached: bool = False) -> None:
-        self.is_sampled = is_sampled
-        self.at = at
-        self.is_cached = is_cached
+        object.__setattr__(self, "is_sampled", is_sampled)
+        object.__setattr__(self, "at", at)
+        object.__setattr__(self, "is_cached", is_cached)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return CachedDecision, (self.is_sampled, self.at, self.is_cached)
 
 
 class Decisions:

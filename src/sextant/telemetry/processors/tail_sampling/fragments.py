@@ -1,6 +1,7 @@
 """Compact buffering of encoded spans by trace. Traces from one resource share its encoded form."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from librt.strings import BytesWriter
@@ -18,15 +19,19 @@ _TRACE_ID: Final = 0x0A
 
 @final
 @mypyc_attr(acyclic=True)
+@dataclass(init=False, slots=True)
 class Fragment:
     """The encoded spans of one trace from one resource, grouped by scope. Each span has its tag and length."""
 
     head: bytes
-    scopes: list[tuple[bytes, list[bytes]]]
+    scopes: list[tuple[bytes, list[bytes]]] = field(default_factory=list)
 
     def __init__(self, head: bytes, scopes: list[tuple[bytes, list[bytes]]] | None = None) -> None:
         self.head = head
         self.scopes = [] if scopes is None else scopes
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Fragment, (self.head, self.scopes)
 
     def encoded(self) -> bytes:
         """Return the fragment as an encoded ``ResourceSpans`` message."""
@@ -52,13 +57,14 @@ def _size(scope: bytes, spans: list[bytes]) -> i64:
 
 @final
 @mypyc_attr(acyclic=True)
+@dataclass(init=False, slots=True)
 class Arrival:
     """The spans of one trace that arrived in one payload."""
 
-    fragments: list[Fragment]
-    span_count: int
-    size: int
-    has_root: bool
+    fragments: list[Fragment] = field(default_factory=list)
+    span_count: int = 0
+    size: int = 0
+    has_root: bool = False
 
     def __init__(
         self, fragments: list[Fragment] | None = None, span_count: int = 0, size: int = 0, has_root: bool = False
@@ -67,6 +73,9 @@ class Arrival:
         self.span_count = span_count
         self.size = size
         self.has_root = has_root
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Arrival, (self.fragments, self.span_count, self.size, self.has_root)
 
 
 @final

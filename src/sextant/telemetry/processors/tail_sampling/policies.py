@@ -13,7 +13,7 @@ from sextant.telemetry.processors.tail_sampling.policy_config import (
     PlainPolicy,
     PolicyConfig,
 )
-from sextant.telemetry.processors.tail_sampling.trace import Decision, Policy, Trace, decision_if
+from sextant.telemetry.processors.tail_sampling.trace import AnyTrace, Decision, Policy, decision_if
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +115,7 @@ class PolicyReader:
 
 
 def _all(parts: Sequence[Policy], agreed: Decision) -> Policy:
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         return Decision.NOT_SAMPLED if any(part(trace) is Decision.NOT_SAMPLED for part in parts) else agreed
 
     return decide

@@ -4,14 +4,14 @@ from collections.abc import Callable
 from typing import Final
 
 from sextant.telemetry.processors.tail_sampling.policy_config import Composite, Probabilistic
-from sextant.telemetry.processors.tail_sampling.trace import Decision, Policy, Trace, decision_if
+from sextant.telemetry.processors.tail_sampling.trace import AnyTrace, Decision, Policy, decision_if
 
 _SALT: Final = "default-hash-seed"
 _UINT64: Final = (1 << 64) - 1
 
 
 def rate_limited(
-    per_second: int, capacity: int, cost: Callable[[Trace], int], monotonic: Callable[[], float]
+    per_second: int, capacity: int, cost: Callable[[AnyTrace], int], monotonic: Callable[[], float]
 ) -> Policy:
     """Build a token bucket policy, which samples a trace if there are ``cost(trace)`` tokens left.
 
@@ -20,7 +20,7 @@ def rate_limited(
     limit = capacity or 2 * per_second
     tokens, seen = float(limit), monotonic()
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         nonlocal tokens, seen
         now = monotonic()
         tokens, seen = min(float(limit), tokens + (now - seen) * per_second), now
@@ -57,7 +57,7 @@ def composite(config: Composite, parts: dict[str, Policy], now: Callable[[], flo
     }
     second, used = 0, dict.fromkeys(parts, 0)
 
-    def decide(trace: Trace) -> Decision:
+    def decide(trace: AnyTrace) -> Decision:
         nonlocal second, used
         if second != int(now()):
             second, used = int(now()), dict.fromkeys(parts, 0)

@@ -1,8 +1,11 @@
 """The trace and decision types of tail sampling policies."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, final
+
+from mypy_extensions import mypyc_attr
 
 from sextant.telemetry.ottl.values import Map, get_value
 from sextant.telemetry.pdata.wire_reader import is_compiled, next_field
@@ -27,69 +30,76 @@ class Decision(Enum):
     DROPPED = "dropped"
 
 
-@final
+@mypyc_attr(native_class=False)
+@dataclass(frozen=True)
 class Trace:
-    """A trace as policies see it: the spans received so far, as a ``TracesData`` or else as encoded ``fragments``.
-
-    ``size`` is in bytes. While ``is_encoded``, what most policies ask for is read without decoding the message.
-    """
+    """A decoded trace: the spans received so far, as a ``TracesData``. ``size`` is in bytes."""
 
     id: bytes
+    message: Any
     span_count: int
     size: int
-
-    def __init__(
-        self,
-        id: bytes,  # noqa: A002
-        message: Any,
-        span_count: int,
-        size: int,
-        fragments: list[Fragment] | None = None,
-    ) -> None:
-        self.id = id
-        self.span_count = span_count
-        self.size = size
-        self.is_encoded = message is None and _IS_COMPILED
-        self._message = message
-        self._fragments = [] if fragments is None else fragments
-        self._views: list[View] | None = None
-
-    @property
-    def message(self) -> Any:
-        if self._message is None:
-            self._message = joined(self._fragments)
-        return self._message
 
     def spans(self) -> Iterator[Any]:
         return iter([span for one in self.message.resource_spans for scope in one.scope_spans for span in scope.spans])
 
     def status_codes(self) -> list[int]:
         """Return the status code of each span."""
-        if self.is_encoded:
-            return [status_code(span) for span in self._span_views()]
         return [span.status.code for span in self.spans()]
 
     def extents(self) -> list[int]:
         """Return, after each span, the nanoseconds from the earliest start to the latest end so far."""
-        if self.is_encoded:
-            times = [(span.fixed64(SPAN_START_TIME), span.fixed64(SPAN_END_TIME)) for span in self._span_views()]
-        else:
-            times = [(span.start_time_unix_nano, span.end_time_unix_nano) for span in self.spans()]
-        extents: list[int] = []
-        first = last = 0
-        for start, end in times:
-            if not first or start < first:
-                first = start
-            last = max(last, end)
-            extents.append(last - first)
-        return extents
+        return _extents([(span.start_time_unix_nano, span.end_time_unix_nano) for span in self.spans()])
 
     def attribute_values(self, key: str) -> list[object]:
         """Return the OTTL values of the attribute ``key`` in the resources and spans that have it."""
+        owners = [one.resource for one in self.message.resource_spans] + list(self.spans())
+        found = [Map(owner.attributes).find(key) for owner in owners]
+        return [get_value(value) for value in found if value is not None]
+
+
+@final
+class EncodedTrace:
+    """A buffered trace, with the interface of ``Trace``.
+
+    While ``is_encoded``, what most policies ask for is read from the ``fragments`` without decoding them.
+    """
+
+    def __init__(self, id_: bytes, fragments: list[Fragment], span_count: int, size: int) -> None:
+        self.id = id_
+        self.span_count = span_count
+        self.size = size
+        self.is_encoded = _IS_COMPILED
+        self._fragments = fragments
+        self._decoded: Trace | None = None
+        self._views: list[View] | None = None
+
+    def decoded(self) -> Trace:
+        trace = self._decoded
+        if trace is None:
+            trace = self._decoded = Trace(self.id, joined(self._fragments), self.span_count, self.size)
+        return trace
+
+    @property
+    def message(self) -> Any:
+        return self.decoded().message
+
+    def spans(self) -> Iterator[Any]:
+        return self.decoded().spans()
+
+    def status_codes(self) -> list[int]:
         if not self.is_encoded:
-            owners = [one.resource for one in self.message.resource_spans] + list(self.spans())
-            found = [Map(owner.attributes).find(key) for owner in owners]
-            return [get_value(value) for value in found if value is not None]
+            return self.decoded().status_codes()
+        return [status_code(span) for span in self._span_views()]
+
+    def extents(self) -> list[int]:
+        if not self.is_encoded:
+            return self.decoded().extents()
+        return _extents([(span.fixed64(SPAN_START_TIME), span.fixed64(SPAN_END_TIME)) for span in self._span_views()])
+
+    def attribute_values(self, key: str) -> list[object]:
+        if not self.is_encoded:
+            return self.decoded().attribute_values(key)
         name = key.encode()
         resources = [View(RESOURCE_SPANS, one.head, 0, 0, len(one.head)).head() for one in self._fragments]
         pairs = [view.peek(key, name) for view in resources + self._span_views()]
@@ -107,7 +117,19 @@ class Trace:
         return views
 
 
-Policy = Callable[[Trace], Decision]
+def _extents(times: list[tuple[int, int]]) -> list[int]:
+    extents: list[int] = []
+    first = last = 0
+    for start, end in times:
+        if not first or start < first:
+            first = start
+        last = max(last, end)
+        extents.append(last - first)
+    return extents
+
+
+AnyTrace = Trace | EncodedTrace
+Policy = Callable[[AnyTrace], Decision]
 """A sampling policy: returns its decision for a trace, or raises ``OttlError`` if evaluation fails."""
 
 

@@ -4,6 +4,7 @@ import fcntl
 import gzip
 import os
 import zlib
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,15 +19,21 @@ _GZIP_WINDOW: Final = 31
 _GZIP: Final = b"\x1f\x8b"
 
 
+@dataclass(init=False, frozen=True, slots=True)
 class Record:
     """A record read from a log file, with its start offset and the offset of the next record."""
 
-    __slots__ = ("begin", "body", "next")
+    body: Any
+    begin: int
+    next: int
 
     def __init__(self, body: Any, begin: int, next: int) -> None:  # noqa: A002 - the field's name
-        self.body = body
-        self.begin = begin
-        self.next = next
+        object.__setattr__(self, "body", body)
+        object.__setattr__(self, "begin", begin)
+        object.__setattr__(self, "next", next)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Record, (self.body, self.begin, self.next)
 
 
 class LogFile:

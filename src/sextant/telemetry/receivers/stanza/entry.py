@@ -2,6 +2,7 @@
 
 import os
 from contextvars import ContextVar
+from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
 NAMES: Final = ("$", "body", "attributes", "resource", "timestamp", "severity", "env")
@@ -11,19 +12,25 @@ MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
 
 False applies to the task that sets it and the tasks that it starts.
 """
-_FIELDS: Final = (
-    *("body", "attributes", "resource", "time", "observed", "severity", "severity_text"),
-    *("trace_id", "span_id", "flags", "scope"),
-)
 _MAX_DEPTH: Final = 900
 """Compiled code has no recursion limit of its own."""
 
 
-class Entry:  # noqa: PLW1641 - it is mutable
+@dataclass(init=False, slots=True)
+class Entry:
     """A log entry. Times are Unix nanoseconds, and 0 means unset."""
 
-    # not a dataclass, whose constructor mypyc would leave interpreted
-    __slots__ = _FIELDS
+    body: Any = None
+    attributes: dict[str, Any] = field(default_factory=dict)
+    resource: dict[str, Any] = field(default_factory=dict)
+    time: int = 0
+    observed: int = 0
+    severity: int = 0
+    severity_text: str = ""
+    trace_id: bytes = b""
+    span_id: bytes = b""
+    flags: int = 0
+    scope: str = ""
 
     def __init__(
         self,
@@ -40,8 +47,8 @@ class Entry:  # noqa: PLW1641 - it is mutable
         scope: str = "",
     ) -> None:
         self.body = body
-        self.attributes: dict[str, Any] = {} if attributes is None else attributes
-        self.resource: dict[str, Any] = {} if resource is None else resource
+        self.attributes = {} if attributes is None else attributes
+        self.resource = {} if resource is None else resource
         self.time = time
         self.observed = observed
         self.severity = severity
@@ -51,14 +58,8 @@ class Entry:  # noqa: PLW1641 - it is mutable
         self.flags = flags
         self.scope = scope
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Entry) and self.__reduce__() == other.__reduce__()
-
     def __reduce__(self) -> tuple[Any, ...]:
-        return Entry, tuple([getattr(self, name) for name in _FIELDS])
-
-    def __repr__(self) -> str:
-        return f"Entry({', '.join([f'{name}={getattr(self, name)!r}' for name in _FIELDS])})"
+        return Entry, tuple([getattr(self, one.name) for one in fields(self)])
 
     def copied(self) -> "Entry":
         """Return an entry that can be changed without changing this one."""

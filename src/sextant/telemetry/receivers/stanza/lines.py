@@ -1,5 +1,6 @@
 """The steps of splitting that run for every line: finding its end, and decoding it."""
 
+from dataclasses import dataclass
 from typing import Any, Final
 
 from sextant.telemetry.pdata.charsets import Charset
@@ -7,21 +8,21 @@ from sextant.telemetry.pdata.charsets import Charset
 _WHITESPACE: Final = "\r\n\t "
 
 
+@dataclass(init=False, frozen=True, slots=True)
 class Piece:
     """The byte range of a log record, from ``begin`` to ``end``. The following record starts at ``next``."""
 
-    __slots__ = ("begin", "end", "next")
+    begin: int
+    end: int
+    next: int
 
     def __init__(self, begin: int, end: int, next: int) -> None:  # noqa: A002 - the field's name
-        self.begin = begin
-        self.end = end
-        self.next = next
+        object.__setattr__(self, "begin", begin)
+        object.__setattr__(self, "end", end)
+        object.__setattr__(self, "next", next)
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Piece) and (self.begin, self.end, self.next) == (other.begin, other.end, other.next)
-
-    def __hash__(self) -> int:
-        return hash((self.begin, self.end, self.next))
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Piece, (self.begin, self.end, self.next)
 
 
 def split_lines(data: bytes, newline: bytes, carriage_return: bytes) -> list[Piece]:

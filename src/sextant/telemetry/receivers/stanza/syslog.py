@@ -2,7 +2,9 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import dataclass, fields
 from datetime import tzinfo
+from functools import cached_property
 from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
@@ -36,33 +38,28 @@ class SyslogError(ValueError):
     """A syslog message is malformed."""
 
 
+@mypyc_attr(native_class=False)
+@dataclass(frozen=True)
 class Syslog:
     """A syslog message parser. ``zone`` is the time zone for RFC 3164 timestamps, which have none."""
 
     protocol: str
     zone: tzinfo
-    has_octet_counts: bool
-    may_lack_priority: bool
-    takes_rfc3339: bool
-    takes_fractions: bool
+    has_octet_counts: bool = False
+    may_lack_priority: bool = False
+    takes_rfc3339: bool = False
+    takes_fractions: bool = False
 
-    def __init__(
-        self,
-        protocol: str,
-        zone: tzinfo,
-        has_octet_counts: bool = False,
-        may_lack_priority: bool = False,
-        takes_rfc3339: bool = False,
-        takes_fractions: bool = False,
-    ) -> None:
-        self.protocol = protocol
-        self.zone = zone
-        self.has_octet_counts = has_octet_counts
-        self.may_lack_priority = may_lack_priority
-        self.takes_rfc3339 = takes_rfc3339
-        self.takes_fractions = takes_fractions
-        self._read_stamp = by_layout("%b %e %H:%M:%S", zone, {})
-        self._read_rfc3339 = by_layout("%Y-%m-%dT%H:%M:%S%j", zone, {})
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), tuple([getattr(self, one.name) for one in fields(self)])
+
+    @cached_property
+    def _read_stamp(self) -> ReadTime:
+        return by_layout("%b %e %H:%M:%S", self.zone, {})
+
+    @cached_property
+    def _read_rfc3339(self) -> ReadTime:
+        return by_layout("%Y-%m-%dT%H:%M:%S%j", self.zone, {})
 
     def read(self, text: str, now: int) -> tuple[dict[str, Any], int]:
         """Parse a syslog message. Return its fields, and its timestamp in nanoseconds or 0 if it has none.
