@@ -89,6 +89,21 @@ async def test_every_signal_and_encoding_arrives_as_it_was_sent(broker):
     await asyncio.gather(*(round_trip(one, way, codec) for one, codec in codecs for way in ("otlp_proto", "otlp_json")))
 
 
+async def test_a_fault_in_the_encoder_costs_one_record(broker, monkeypatch):
+    def encode(body, **_options):
+        if body == "bad":
+            raise KeyError("a fault")
+        return body
+
+    monkeypatch.setattr("sextant.telemetry.exporters.kafka.records.value_to_json", encode)
+    sink = Sink()
+    async with producing(broker, logs={"topic": "faults", "encoding": "raw"}) as stage:
+        await stage.consume(payload(Signal.LOGS, [{"body": body} for body in ("a", "bad", "b")]))
+    async with consuming(broker, sink, "faults"):
+        await eventually(lambda: len(bodies(sink)) >= 2)
+    assert sorted(bodies(sink)) == ["a", "b"]
+
+
 async def test_bodies_headers_and_malformed_records(broker, caplog):
     async def read(encoding: str, *values: bytes) -> Sink:
         sink, topic = Sink(), f"bodies-{encoding}"

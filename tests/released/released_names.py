@@ -53,7 +53,9 @@ def missing_fields(path, node, kind, names):
     yield from (f"{path}:{name}" for name in wanted if name not in names)
     kept = [name for name in wanted if name in names]
     first = names.index(kept[0]) if kept and node.bases else 0  # inherited fields come before
-    if names[first : first + len(kept)] != kept and "kw_only=True" not in "".join(map(ast.unparse, node.decorator_list)):
+    if names[first : first + len(kept)] != kept and "kw_only=True" not in "".join(
+        map(ast.unparse, node.decorator_list)
+    ):
         yield f"{path}:order"
 
 
@@ -73,7 +75,11 @@ def missing_protocol(path, node, kind):
     elif options is not None:
         yield from missing_fields(path, node, kind, [field.name for field in dataclasses.fields(kind)])
         today = kind.__dataclass_params__
-        promised = {"eq": "eq=False" not in options, "order": "order=True" in options, "frozen": "frozen=True" in options}
+        promised = {
+            "eq": "eq=False" not in options,
+            "order": "order=True" in options,
+            "frozen": "frozen=True" in options,
+        }
         yield from (f"{path}:{name}=True" for name, was_set in promised.items() if was_set and not getattr(today, name))
         if today.frozen and not promised["frozen"]:
             yield f"{path}:frozen=False"

@@ -46,7 +46,7 @@ def test_the_dataclass_protocol(kind, required, defaults, change):
     changed = dataclasses.replace(made, **change)
     assert changed != made
     assert dataclasses.astuple(changed) == tuple((values | change).values())
-    assert changed == copy.copy(changed) == copy.deepcopy(changed) == pickle.loads(pickle.dumps(changed))  # noqa: S301
+    assert changed == copy.copy(changed) == copy.deepcopy(changed) == pickle.loads(pickle.dumps(changed))
 
 
 @pytest.mark.parametrize(("kind", "required", "defaults", "change"), FROZEN)

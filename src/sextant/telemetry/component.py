@@ -31,7 +31,7 @@ also implement ``consume``::
 ``consume`` returns once the payload is accepted: sent, or safely queued. It raises ``RefusedError`` (retryable),
 ``ThrottledError`` (retryable after a delay) or ``PermanentError``, and errors of the next component propagate. To drop
 a payload, return without passing it on. The clock, logger, meter and extensions come from ``settings``. Start
-background work with ``host.spawn``. In a processor that is based on ``isolation.StatelessProcessor``, an unexpected
+background work with ``host.spawn``. With the helpers in ``isolation``, such as ``StatelessProcessor``, an unexpected
 exception costs only the item that caused it.
 """
 

@@ -50,6 +50,11 @@ def is_unexpected(error: BaseException) -> bool:
     return not isinstance(error, SextantError | OSError | MemoryError | TransportError | GrpcError)
 
 
+def fault_in(error: BaseException) -> BaseException | None:
+    """Return the first unexpected exception in an error or a group of errors. It deserves a traceback in the log."""
+    return next(filter(is_unexpected, flatten(error)), None)
+
+
 def is_retryable(error: BaseException) -> bool:
-    """Whether a receiver may offer the data again. An unexpected exception would only recur, so it is not."""
+    """Whether the data may be offered again. An unexpected exception would only recur, so it is not."""
     return any(not is_permanent(leaf) and not is_unexpected(leaf) for leaf in flatten(error))

@@ -1,18 +1,22 @@
-"""Fault isolation: an unexpected exception in a processor costs only the item that caused it.
+"""Fault isolation: an unexpected exception in a component costs only the item that caused it.
 
-The item is dropped rather than passed on, as it may still hold what the processor was to remove.
+The item is dropped rather than passed on, as it may still hold what a processor was to remove. Work without side
+effects is repeated on pieces of the payload: see ``StatelessProcessor`` and ``encoded``. Work that changes state is
+never repeated, and guards each item with ``Faults``.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, Self, TypeVar
 
-from sextant.foundation.errors import flatten, one_sentence
+from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import Consumer, Payload, Processor, Signal
-from sextant.telemetry.errors import is_unexpected
+from sextant.telemetry.errors import fault_in, is_unexpected
 from sextant.telemetry.pdata.batches import merged, split_items
 
+T = TypeVar("T")
+R = TypeVar("R")
 _FAILED: Final = "Failed to process items: they are dropped"
 _EFFORT: Final = 64
 """How many times a payload's size may be processed in search of its faulty items. Each piece repeats its resource."""
@@ -35,37 +39,57 @@ class StatelessProcessor(Processor):
     async def consume(self, payload: Payload) -> None:
         try:
             result = self.process(payload.retained())
-        except Exception as error:
-            if not is_unexpected(error) or payload.signal is Signal.PROFILES:
-                raise
-            result = await self._process_in_pieces(Payload(payload.signal, payload.parts, payload.client), error)
+        except Exception as error:  # noqa: BLE001 - the search raises what it cannot isolate
+            found = await _search(self.process, payload, error, self.fault_logger)
+            results = [result for result in found if result is not None]
+            result = merged(results, payload.client) if results else None
         if result is not None:
             await self.next.consume(result)
 
-    async def _process_in_pieces(self, payload: Payload, fault: Exception) -> Payload | None:
-        results: list[Payload] = []
-        dropped, effort = 0, _EFFORT * payload.size
-        pending = _halves(payload)
-        while pending:
-            await asyncio.sleep(0)  # noqa: TID251 - no time passes; other requests get a turn
-            piece = pending.pop()
-            effort -= piece.size
-            if effort < 0:
-                raise fault
-            try:
-                result = self.process(piece)
-            except Exception as error:
-                if not is_unexpected(error):
-                    raise
-                pending += _halves(piece)
-                dropped += piece.item_count == 1
-            else:
-                if result is not None:
-                    results.append(result)
-        if payload.item_count in {1, dropped}:
+
+async def encoded(encode: Callable[[Payload], R], payload: Payload, logger: logging.Logger) -> tuple[R, int]:
+    """Return what an exporter is to send for a payload, and how many items were left out because ``encode`` fails.
+
+    ``encode`` must send nothing and change nothing. If no item is left, or the search is too costly, its exception is
+    raised.
+    """
+
+    def checked(piece: Payload) -> Payload:
+        encode(piece)
+        return piece
+
+    try:
+        return encode(payload), 0
+    except Exception as error:  # noqa: BLE001 - the search raises what it cannot isolate
+        rest = merged(await _search(checked, payload, error, logger), payload.client)
+    return encode(rest), payload.item_count - rest.item_count
+
+
+async def _search(work: Callable[[Payload], R], failed: Payload, fault: Exception, logger: logging.Logger) -> list[R]:
+    """Bisect a payload on which ``work`` raised ``fault``, and return its results for the pieces where it succeeds."""
+    if not is_unexpected(fault) or failed.signal is Signal.PROFILES:
+        raise fault
+    payload = Payload(failed.signal, failed.parts, failed.client)
+    results: list[R] = []
+    dropped, effort = 0, _EFFORT * payload.size
+    pending = _halves(payload)
+    while pending:
+        await asyncio.sleep(0)  # noqa: TID251 - no time passes; other requests get a turn
+        piece = pending.pop()
+        effort -= piece.size
+        if effort < 0:
             raise fault
-        self.fault_logger.error(_FAILED, exc_info=fault, extra={"dropped_items": dropped})
-        return merged(results, payload.client) if results else None
+        try:
+            results.append(work(piece))
+        except Exception as error:
+            if not is_unexpected(error):
+                raise
+            pending += _halves(piece)
+            dropped += piece.item_count == 1
+    if not results:
+        raise fault
+    logger.error(_FAILED, exc_info=fault, extra={"dropped_items": dropped})
+    return results
 
 
 def _halves(payload: Payload) -> list[Payload]:
@@ -74,22 +98,55 @@ def _halves(payload: Payload) -> list[Payload]:
     return split_items(payload, (count + 1) // 2)[::-1] if count > 1 else []
 
 
-def or_faulty(is_removed: Callable[[Any], bool], logger: logging.Logger) -> Callable[[Any], bool]:
-    """Wrap the step of a stateful processor that handles an item and tells whether to remove it from its payload.
+class Faults:
+    """Guards the steps that handle one item each. As a context manager, it logs the first fault and their number.
 
-    An item on which the step raises an unexpected exception is removed too.
+    Errors that are not unexpected pass through. A fault in a whole resource or scope is counted as one item.
     """
 
-    def guarded(item: Any) -> bool:
-        try:
-            return is_removed(item)
-        except Exception as error:
-            if not is_unexpected(error):
-                raise
-            logger.exception(_FAILED, extra={"dropped_items": 1})
-            return True
+    def __init__(self, logger: logging.Logger) -> None:
+        self.count = 0
+        self._logger = logger
+        self._first: Exception | None = None
 
-    return guarded
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._first is not None:
+            self._logger.error(_FAILED, exc_info=self._first, extra={"dropped_items": self.count})
+
+    def add(self, error: Exception) -> None:
+        """Count an item that is dropped because of ``error``, or raise that if it is no fault."""
+        if not is_unexpected(error):
+            raise error
+        self._first = self._first or error
+        self.count += 1
+
+    def results(self, step: Callable[[T], R], items: Iterable[T]) -> Iterator[R]:
+        """Yield the result of ``step`` for each item on which it succeeds."""
+        for item in items:
+            try:
+                yield step(item)
+            except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
+                self.add(error)
+
+    def each(self, step: Callable[[T], object], items: Iterable[T]) -> None:
+        """Call ``step`` on each item."""
+        for _ in self.results(step, items):
+            pass
+
+    def or_faulty(self, is_removed: Callable[[T], bool]) -> Callable[[T], bool]:
+        """Wrap a step that tells whether to remove an item from its payload, so that a faulty one is removed too."""
+
+        def guarded(item: T) -> bool:
+            try:
+                return is_removed(item)
+            except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
+                self.add(error)
+                return True
+
+        return guarded
 
 
 async def send_detached(next_: Consumer, payload: Payload, logger: logging.Logger, failure: str) -> None:
@@ -97,5 +154,4 @@ async def send_detached(next_: Consumer, payload: Payload, logger: logging.Logge
     try:
         await next_.consume(payload)
     except Exception as error:
-        fault = next(filter(is_unexpected, flatten(error)), None)
-        logger.error("%s: %s", failure, one_sentence(error), exc_info=fault)  # noqa: TRY400 - a traceback only for a fault
+        logger.error("%s: %s", failure, one_sentence(error), exc_info=fault_in(error))  # noqa: TRY400 - a traceback only for a fault

@@ -25,8 +25,11 @@ class ExportClient(Protocol):
 
     async def stop(self) -> None: ...
 
-    async def push(self, payload: Payload) -> None:
+    async def push(self, payload: Payload) -> int | None:
         """Make one attempt to send the payload. The caller enforces the timeout.
+
+        Return the number of items that were left out, if any: see ``isolation.encoded``. An unexpected exception is
+        not retried, as the backend may have the data already.
 
         Raises:
             RefusedError: a retry may succeed, as after any ``OSError`` or ``TimeoutError``.

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import DONE, Payload, Signal
-from sextant.telemetry.errors import OversizedError, PermanentError, PoisonError
+from sextant.telemetry.errors import OversizedError, PoisonError, fault_in, is_retryable
 from sextant.telemetry.exporterhelper.config import QueueConfig
 from sextant.telemetry.exporterhelper.queue import Entry, Partition, Queue, entry_of
 from sextant.telemetry.exporterhelper.retry_sender import InterruptedSendError, RetrySender
@@ -219,7 +219,9 @@ class QueueSender:
 
     def _tell_lost(self, error: Exception, items: int) -> None:
         text = "Exporting failed. Dropping data."
-        self._host.logger.error(text, extra={"error": one_sentence(error), "dropped_items": items})
+        self._host.logger.error(
+            text, exc_info=fault_in(error), extra={"error": one_sentence(error), "dropped_items": items}
+        )
 
     def _client(self, payload: Payload) -> Client:
         """Return the payload's ``Client``; for a batch, with only the metadata keys that it is partitioned by."""
@@ -247,7 +249,7 @@ class QueueSender:
     async def _isolate(self, payload: Payload) -> int:
         """Send a payload, splitting it to isolate rejected parts. Return the number of items lost."""
         try:
-            await self._retry_sender.send(payload)
+            return await self._retry_sender.send(payload)
         except OversizedError:
             pieces = split_bytes(payload, payload.size // 2)
             if len(pieces) == 1:
@@ -256,16 +258,17 @@ class QueueSender:
             if len(payload.parts) == 1:
                 raise
             pieces = [*halves(payload)]
-        else:
-            return 0
         lost = 0
         for piece in pieces:
             try:
                 lost += await self._isolate(piece)
-            except PermanentError as error:
+            except Exception as error:
+                if is_retryable(error):
+                    raise
                 lost += piece.item_count
-                self._host.logger.error(  # noqa: TRY400 - told in one sentence
+                self._host.logger.error(  # noqa: TRY400 - a traceback only for a fault
                     "Exporting a part of a batch failed. Dropping that part alone.",
+                    exc_info=fault_in(error),
                     extra={"error": one_sentence(error), "dropped_items": piece.item_count},
                 )
         return lost

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
-from sextant.telemetry.errors import RefusedError, ThrottledError, is_permanent
+from sextant.telemetry.errors import RefusedError, ThrottledError, is_retryable
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.pdata.payload import Payload
 
@@ -21,7 +21,7 @@ class RetrySender:
 
     def __init__(
         self,
-        push: Callable[[Payload], Awaitable[None]],
+        push: Callable[[Payload], Awaitable[int | None]],
         config: RetryConfig,
         timeout_seconds: float,
         clock: Clock,
@@ -39,8 +39,8 @@ class RetrySender:
     def stop(self) -> None:
         self._stopping.set()
 
-    async def send(self, payload: Payload) -> None:
-        """Send a payload, retrying until it is accepted.
+    async def send(self, payload: Payload) -> int:
+        """Send a payload, retrying until it is accepted. Return the number of items that ``push`` left out.
 
         Raises:
             PermanentError: it was permanently rejected.
@@ -53,9 +53,9 @@ class RetrySender:
         began = self._clock.monotonic()
         while True:
             try:
-                await self._attempt(payload)
+                return await self._attempt(payload)
             except Exception as error:
-                if is_permanent(error) or not config.enabled:
+                if not is_retryable(error) or not config.enabled:
                     raise
                 delay = pause * (1 + config.randomization_factor * self._rng.uniform(-1, 1))
                 if isinstance(error, ThrottledError):
@@ -70,13 +70,11 @@ class RetrySender:
                 )
                 await self._wait(delay, error)
                 pause = min(pause * config.multiplier, config.max_interval) if config.multiplier else pause
-            else:
-                return
 
-    async def _attempt(self, payload: Payload) -> None:
+    async def _attempt(self, payload: Payload) -> int:
         try:
             async with timeout(self._clock, self._timeout):
-                await self._push(payload)
+                return await self._push(payload) or 0
         except TimeoutError as error:
             raise RefusedError(str(error) or f"no answer within {self._timeout} s") from error
 

@@ -1,6 +1,6 @@
 """Self-metrics for exporters without a sending queue, under the same names as for those with one."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from sextant.telemetry.component import Payload, Settings
@@ -14,12 +14,18 @@ class ExportCounters:
         self._by_signal = {signal: Counters(settings.meter, signal) for signal in settings.signals}
 
     @contextmanager
-    def exporting(self, payload: Payload) -> Iterator[None]:
-        """Count the payload's items as sent, or as failed if the block raises."""
+    def exporting(self, payload: Payload) -> Iterator[Callable[[int], None]]:
+        """Count the payload's items as sent, or as failed if the block raises.
+
+        The block gets a function with which it can report a number of items as left out.
+        """
         counters, items = self._by_signal[payload.signal], payload.item_count
+        left_out: list[int] = []
         try:
-            yield
+            yield left_out.append
         except Exception:
             counters.failed.add(items)
             raise
-        counters.sent.add(items)
+        counters.sent.add(items - sum(left_out))
+        if any(left_out):
+            counters.failed.add(sum(left_out))

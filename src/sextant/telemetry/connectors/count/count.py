@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, Metric, MetricsData
@@ -10,6 +11,7 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from sextant.telemetry.component import Outlets, Payload, PermanentError, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.count.config import CONTEXTS, CountConfig, MetricInfo
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
@@ -91,6 +93,7 @@ class Count(Connector):
         super().__init__(next_)
         self._signal = signal
         self._clock = settings.clock
+        self._logger = settings.logger
         surroundings = environment(settings.clock)
         self._definitions = {
             kind: [Definition(name, info, CONTEXTS[kind], surroundings) for name, info in getattr(config, kind).items()]
@@ -100,11 +103,13 @@ class Count(Connector):
     async def consume(self, payload: Payload) -> None:
         SENDER.set(payload.client)
         message = MetricsData()
-        for holder in getattr(payload.message(), RESOURCES[self._signal]):
-            try:
-                metrics = list(self._count(holder))
-            except OttlError as error:
-                raise PermanentError(str(error)) from error
+        holders = getattr(payload.message(), RESOURCES[self._signal])
+        try:
+            with Faults(self._logger) as faults:
+                counted = [(holder, list(self._count(holder, faults))) for holder in holders]
+        except OttlError as error:
+            raise PermanentError(str(error)) from error
+        for holder, metrics in counted:
             if metrics:
                 resource = message.resource_metrics.add(resource=Resource(attributes=holder.resource.attributes))
                 scope = resource.scope_metrics.add(metrics=metrics)
@@ -112,24 +117,26 @@ class Count(Connector):
         if message.resource_metrics:
             await self.next.consume(Payload.of(Signal.METRICS, message, payload.client))
 
-    def _count(self, holder: Any) -> Iterator[Metric]:
+    def _count(self, holder: Any, faults: Faults) -> Iterator[Metric]:
         """Count the items of one resource, and yield the resulting count metrics."""
         alone = MESSAGE_TYPES[self._signal](**{RESOURCES[self._signal]: [holder]})
         for kind, definitions in self._definitions.items():
             counts = Counts()
-            for context in contexts(self._signal, CONTEXTS[kind], alone):
-                item = getattr(context, _ITEMS[kind])
-                for name in _TIMES[kind]:
-                    counts.see(getattr(item, name))
-                for definition in definitions:
-                    attributes = definition.attributes(item, context)
-                    if attributes is not None:
-                        counts.add(definition.name, attributes)
+            faults.each(partial(self._count_item, kind, counts), contexts(self._signal, CONTEXTS[kind], alone))
             now = int(self._clock.now() * 1e9)
             for definition in definitions:
                 points = counts.points.get(definition.name)
                 if points:
                     yield _metric(definition, points, counts.first or now, counts.last or now)
+
+    def _count_item(self, kind: str, counts: Counts, context: Context) -> None:
+        item = getattr(context, _ITEMS[kind])
+        found = [(definition.name, definition.attributes(item, context)) for definition in self._definitions[kind]]
+        for name in _TIMES[kind]:
+            counts.see(getattr(item, name))
+        for name, attributes in found:
+            if attributes is not None:
+                counts.add(name, attributes)
 
 
 def _metric(definition: Definition, points: Mapping[bytes, Any], first: int, last: int) -> Metric:

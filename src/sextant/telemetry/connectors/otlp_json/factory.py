@@ -1,7 +1,10 @@
 """The factory of the connector ``otlp_json``."""
 
+from typing import Any
+
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Level, NoConfig, Payload, Settings, Signal, Stability, connector
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.values import get_value, to_text
 from sextant.telemetry.pdata.batches import merged
 from sextant.telemetry.pdata.json_lines import payload_of, records_of, signal_of
@@ -27,13 +30,17 @@ class OTLPJSON:
 
     async def consume(self, payload: Payload) -> None:
         requests, problems = [], []
-        for record in records_of(payload):
+
+        def read(record: Any) -> None:
             text = to_text(get_value(record.body))
             try:
                 if signal_of(text) is self._target:
                     requests.append(payload_of(self._target, text))
             except MalformedError as error:
                 problems.append(str(error))
+
+        with Faults(self._logger) as faults:
+            faults.each(read, records_of(payload))
         if problems:
             self._logger.warning("Invalid otlp payload", extra={"error": problems[0], "dropped_items": len(problems)})
         if requests:

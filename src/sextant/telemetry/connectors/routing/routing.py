@@ -9,6 +9,7 @@ from sextant.telemetry.component import Consumer, Outlets, Payload, PermanentErr
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.routing.config import RoutingConfig
 from sextant.telemetry.connectors.routing.splitter import MessageSplitter
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
@@ -43,7 +44,6 @@ class Routing(Connector):
         self._signal = signal
         self._mode = config.error_mode
         self._logger = settings.logger
-        self._sorter = MessageSplitter(signal)
         self._default = tuple(config.default_pipelines)
         self._ways: list[CompiledRoute] = []
         seen: set[tuple[str, str]] = set()
@@ -67,20 +67,8 @@ class Routing(Connector):
 
     async def consume(self, payload: Payload) -> None:
         SENDER.set(payload.client)
-        message = payload.editable()
-        name = RESOURCES[self._signal]
-        groups: dict[tuple[str, ...], Any] = {}
-        for way in self._ways:
-            if not getattr(message, name):
-                break
-            try:
-                found = self._taken(way, message)
-            except OttlError as error:
-                raise PermanentError(str(error)) from error
-            self._put(groups, way.target, found)
-            if found is message:
-                message = MESSAGE_TYPES[self._signal]()
-        self._put(groups, self._default, message)
+        with Faults(self._logger) as faults:
+            groups = self._grouped(payload.editable(), MessageSplitter(self._signal, faults))
         errors: list[Exception] = []
         for target, group in groups.items():
             try:
@@ -92,6 +80,22 @@ class Routing(Connector):
         if errors:
             raise ExceptionGroup("several routes refused", errors)
 
+    def _grouped(self, message: Any, splitter: MessageSplitter) -> dict[tuple[str, ...], Any]:
+        """Return the message for each set of pipelines."""
+        groups: dict[tuple[str, ...], Any] = {}
+        for way in self._ways:
+            if not getattr(message, RESOURCES[self._signal]):
+                break
+            try:
+                found = self._taken(way, message, splitter)
+            except OttlError as error:
+                raise PermanentError(str(error)) from error
+            self._put(groups, way.target, found)
+            if found is message:
+                message = MESSAGE_TYPES[self._signal]()
+        self._put(groups, self._default, message)
+        return groups
+
     def _put(self, groups: dict[tuple[str, ...], Any], target: tuple[str, ...], found: Any) -> None:
         name = RESOURCES[self._signal]
         if not target or not getattr(found, name):
@@ -101,10 +105,10 @@ class Routing(Connector):
         else:
             groups[target] = found
 
-    def _taken(self, way: CompiledRoute, message: Any) -> Any:
+    def _taken(self, way: CompiledRoute, message: Any, splitter: MessageSplitter) -> Any:
         """Return the data that matches the route ``way``: ``message`` itself, or a new message with parts of it."""
         if way.context != "otelcol":
-            return self._sorter.taken(
+            return splitter.taken(
                 message, way.context, lambda context: self._matches(way, context), is_copy=way.is_copy
             )
         if not self._matches(way, _NOTHING):

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from sextant.telemetry.component import Signal
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of, remove_if
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
@@ -14,10 +15,14 @@ _ROLES: Final = {Signal.TRACES: "span", Signal.METRICS: "metric", Signal.LOGS: "
 
 
 class MessageSplitter:
-    """Splits messages of one signal by a predicate."""
+    """Splits messages of one signal by a predicate. With ``faults``, an item on which that fails is dropped."""
 
-    def __init__(self, signal: Signal) -> None:
+    def __init__(self, signal: Signal, faults: Faults | None = None) -> None:
         self._signal = signal
+        self._faults = faults
+
+    def _remove_if(self, items: Any, is_removed: Callable[[Any], bool]) -> None:
+        remove_if(items, is_removed if self._faults is None else self._faults.or_faulty(is_removed))
 
     def taken(self, message: Any, context: str, test: Test, *, is_copy: bool) -> Any:
         """Return a new message with the items that match ``test``, removing them from ``message`` unless ``is_copy``.
@@ -31,7 +36,7 @@ class MessageSplitter:
             take = self._resource_taker(found, test, is_copy=is_copy)
         else:
             take = self._scopes_taker(found, context, test, is_copy=is_copy)
-        remove_if(holders, take)
+        self._remove_if(holders, take)
         return target
 
     def _resource_taker(self, found: Any, test: Test, *, is_copy: bool) -> Callable[[Any], bool]:
@@ -54,7 +59,7 @@ class MessageSplitter:
                 inner = type(scope)(scope=scope.scope, schema_url=scope.schema_url)
                 outer = Context(holder, scope)
                 kept = getattr(inner, items)
-                remove_if(
+                self._remove_if(
                     getattr(scope, items), lambda item: self._takes(outer, item, kept, context, test, is_copy=is_copy)
                 )
                 if kept:
@@ -86,7 +91,7 @@ class MessageSplitter:
             points.append(type(point).FromString(point.SerializeToString()))
             return not is_copy
 
-        remove_if(points_of(item), takes_point)
+        self._remove_if(points_of(item), takes_point)
         if points:
             points_of(add_empty_copy(kept, item)).extend(points)
         return not points_of(item)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
@@ -14,7 +15,7 @@ from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
 from sextant.telemetry.connectors.service_graph.config import ServiceGraphConfig
 from sextant.telemetry.connectors.service_graph.edges import Edge, EdgeKey, EdgeStore, FullError
-from sextant.telemetry.isolation import send_detached
+from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
@@ -65,13 +66,8 @@ class ServiceGraph(Connector):
             host.spawn(self._flush_on(), name="service graph")
 
     async def consume(self, payload: Payload) -> None:
-        for holder in payload.message().resource_spans:
-            service = _first(["service.name"], holder.resource.attributes)
-            if not service:
-                continue
-            for scope in holder.scope_spans:
-                for span in scope.spans:
-                    self._see(service, holder.resource.attributes, span)
+        with Faults(self._settings.logger) as faults:
+            faults.each(partial(self._see_resource, faults), payload.message().resource_spans)
         if self._config.metrics_flush_interval <= 0:
             await self._flush()
 
@@ -86,6 +82,11 @@ class ServiceGraph(Connector):
             await self._flush()
 
     # spans become edges
+
+    def _see_resource(self, faults: Faults, holder: Any) -> None:
+        if service := _first(["service.name"], holder.resource.attributes):
+            for scope in holder.scope_spans:
+                faults.each(partial(self._see, service, holder.resource.attributes), scope.spans)
 
     def _see(self, service: str, resource: Any, span: Any) -> None:
         if span.kind in _CLIENTS:

@@ -4,7 +4,8 @@ import math
 import random
 import uuid
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
@@ -23,7 +24,7 @@ from sextant.telemetry.connectors.span_metrics.signatures import (
     Signature,
     duration_of,
 )
-from sextant.telemetry.isolation import send_detached
+from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.pdata.wire_reader import is_compiled
@@ -100,21 +101,33 @@ class SpanMetrics(Connector):
 
     async def consume(self, payload: Payload) -> None:
         now = self._settings.clock.now()
-        if self.needs is Level.FULL:
-            self._count_decoded(payload.message(), now)
-            return
-        for group in PayloadView(Signal.TRACES.value, payload.parts).resources():
-            resource = group.head().decoded()
-            service = Map(resource.attributes).get("service.name")
-            if service is not None:
-                series = self._series(resource.attributes)
-                series.seen_at = now
-                for scope in group.children():
-                    around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
-                    self._count_encoded(series, around, self._signer.dimensions(group.head()), scope, now)
+        with Faults(self._settings.logger) as faults:
+            if self.needs is Level.FULL:
+                message = payload.message()
+                own_times = self_times(message) if self._config.histogram.self_time else {}
+                faults.each(partial(self._count_decoded, own_times, now, faults), message.resource_spans)
+            else:
+                groups = PayloadView(Signal.TRACES.value, payload.parts).resources()
+                faults.each(partial(self._count_encoded, now, faults), groups)
 
-    def _count_encoded(
-        self, series: ResourceSeries, around: "_Span", of_resource: list[object], scope: View, now: float
+    def _count_encoded(self, now: float, faults: Faults, group: View) -> None:
+        resource = group.head().decoded()
+        service = Map(resource.attributes).get("service.name")
+        if service is not None:
+            series = self._series(resource.attributes)
+            series.seen_at = now
+            for scope in group.children():
+                around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
+                self._count_scope(series, around, self._signer.dimensions(group.head()), scope, now, faults)
+
+    def _count_scope(
+        self,
+        series: ResourceSeries,
+        around: "_Span",
+        of_resource: list[object],
+        scope: View,
+        now: float,
+        faults: Faults,
     ) -> None:
         """Count the spans of a scope. Only those with a new signature are decoded."""
         config, signature_of = self._config, self._signer.of_span
@@ -124,18 +137,22 @@ class SpanMetrics(Connector):
         room = 2 * config.aggregation_cardinality_limit or math.inf  # overflowing spans have signatures without end
         unit = config.histogram.nanoseconds
         for span in scope.children():
-            signature = signature_of(span)
-            found = None if signature is None else shortcuts.get(signature)
-            if found is not None:
-                calls, duration = found
-                calls.value.value += 1
-                calls.seen_at = now
-                if duration is not None:
-                    duration.value.observe(duration_of(span) / unit)
-                    duration.seen_at = now
+            try:
+                signature = signature_of(span)
+                found = None if signature is None else shortcuts.get(signature)
+                if found is not None:
+                    calls, duration = found
+                    calls.value.value += 1
+                    calls.seen_at = now
+                    if duration is not None:
+                        duration.value.observe(duration_of(span) / unit)
+                        duration.seen_at = now
+                    continue
+                around.span = span.decoded()
+                of_calls, of_durations = self._count(series, around, now, None)
+            except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
+                faults.add(error)
                 continue
-            around.span = span.decoded()
-            of_calls, of_durations = self._count(series, around, now, None)
             settled = series.calls.settled(of_calls)
             duration = None if of_durations is None else series.duration.settled(of_durations)
             is_settled = duration is not None or of_durations is None
@@ -144,18 +161,13 @@ class SpanMetrics(Connector):
                 series.shortcuts[outer] = shortcuts
                 series.shortcut_count += 1
 
-    def _count_decoded(self, message: Any, now: float) -> None:
-        own_times = self_times(message) if self._config.histogram.self_time else {}
-        for holder in message.resource_spans:
-            service = Map(holder.resource.attributes).get("service.name")
-            if service is None:
-                continue
-            series = self._series(holder.resource.attributes)
+    def _count_decoded(self, own_times: Mapping[bytes, int], now: float, faults: Faults, holder: Any) -> None:
+        service = Map(holder.resource.attributes).get("service.name")
+        if service is not None:
+            series, name = self._series(holder.resource.attributes), service if isinstance(service, str) else ""
             series.seen_at = now
-            for scope in holder.scope_spans:
-                for span in scope.spans:
-                    around = _Span(span, scope.scope, holder.resource, service if isinstance(service, str) else "")
-                    self._count(series, around, now, own_times.get(span.span_id))
+            spans = (_Span(span, one.scope, holder.resource, name) for one in holder.scope_spans for span in one.spans)
+            faults.each(lambda around: self._count(series, around, now, own_times.get(around.span.span_id)), spans)
 
     def _series(self, attributes: Any) -> ResourceSeries:
         keys = self._config.resource_metrics_key_attributes

@@ -2,7 +2,6 @@
 
 import logging
 import sys
-from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final, Literal, TextIO
@@ -13,6 +12,7 @@ from sextant.telemetry.exporterhelper.config import QueueConfig
 from sextant.telemetry.exporters.debug.details import details
 from sextant.telemetry.exporters.debug.summary import summary
 from sextant.telemetry.exporters.obsreport import ExportCounters
+from sextant.telemetry.isolation import encoded
 
 _COUNTS: Final = {
     Signal.TRACES: ("Traces", "resource_spans", "resource spans", "spans"),
@@ -68,12 +68,19 @@ class DebugExporter:
         self._outputs = []
 
     async def consume(self, payload: Payload) -> None:
-        with self._counters.exporting(payload):
-            self._show(payload)
+        with self._counters.exporting(payload) as report_left_out:
+            if self._is_sampled():
+                lines, left_out = await encoded(self._lines, payload, self._settings.logger)
+                report_left_out(left_out)
+                self._show(payload, lines)
 
-    def _show(self, payload: Payload) -> None:
-        if not self._is_sampled():
-            return
+    def _lines(self, payload: Payload) -> list[str]:
+        if self._config.verbosity == "basic":
+            return []
+        is_detailed = self._config.verbosity == "detailed" and payload.signal is not Signal.PROFILES
+        return list((details if is_detailed else summary)(payload.signal, payload.message()))
+
+    def _show(self, payload: Payload, lines: list[str]) -> None:
         title, groups, group_title, items = _COUNTS[payload.signal]
         counts = {items: payload.item_count}
         if self._config.verbosity != "basic":
@@ -85,11 +92,9 @@ class DebugExporter:
         else:
             self._write([" ".join([title, *(f"{name}={count}" for name, count in counts.items())])])
         if self._config.verbosity != "basic":
-            is_detailed = self._config.verbosity == "detailed" and payload.signal is not Signal.PROFILES
-            write = details if is_detailed else summary
-            self._write(write(payload.signal, payload.message()))
+            self._write(lines)
 
-    def _write(self, lines: Iterator[str] | list[str]) -> None:
+    def _write(self, lines: list[str]) -> None:
         text = "\n".join(lines) + "\n"
         outputs: list[Any] = self._outputs or [sys.stderr]
         for output in outputs:

@@ -10,6 +10,7 @@ from sextant.telemetry.exporters.explorer.config import ExplorerConfig
 from sextant.telemetry.exporters.explorer.router import ExplorerRouter
 from sextant.telemetry.exporters.explorer.rows import log_rows, span_rows
 from sextant.telemetry.exporters.explorer.store import Store, StoreError
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.net.servers import HTTPEndpoint
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 
@@ -25,6 +26,7 @@ class Explorer:
     def __init__(self, config: ExplorerConfig, settings: Settings) -> None:
         self._retention = config.retention
         self._clock = settings.clock
+        self._logger = settings.logger
         self._store = Store(Path(config.directory).expanduser(), config.max_size_mib << 20, settings.logger)
         self._writing = asyncio.Lock()
         self.http = HTTPEndpoint(config, settings, ExplorerRouter(self._store, settings.clock, config.endpoint).answer)
@@ -49,10 +51,11 @@ class Explorer:
 
     def _write(self, signal: Signal, data: bytes, received: int) -> None:
         message = MESSAGE_TYPES[signal].FromString(data)
-        if signal is Signal.TRACES:
-            self._store.add("spans", span_rows(message, received))
-        else:
-            self._store.add("logs", log_rows(message, received))
+        with Faults(self._logger) as faults:
+            if signal is Signal.TRACES:
+                self._store.add("spans", span_rows(message, received, faults.results))
+            else:
+                self._store.add("logs", log_rows(message, received, faults.results))
 
     async def _expire(self) -> None:
         await asyncio.to_thread(self._store.expire, round(max(self._clock.now() - self._retention, 0) * 1e9))

@@ -1,6 +1,8 @@
 """Converts spans and log records to rows of the explorer's SQLite tables."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import chain
 from typing import Any, Final
 
 import orjson
@@ -9,6 +11,8 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Status
 from sextant.telemetry.pdata.items import read_value
 
 Row = tuple[int | str, ...]
+Mapper = Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]]
+"""``map``, or a function like it that skips faulty items."""
 
 MAX_INTEGER: Final = 2**63 - 1
 _MAX_ENTRIES: Final = 128
@@ -19,48 +23,58 @@ _TYPES: Final = {"bool_value": "bool", "int_value": "int64", "double_value": "fl
 _SEVERITIES: Final = {"TRACE": 1, "DEBUG": 5, "INFO": 9, "WARN": 13, "WARNING": 13, "ERROR": 17, "FATAL": 21}
 
 
-def span_rows(message: Any, received: int) -> Iterator[Row]:
+def span_rows(message: Any, received: int, each: Mapper = map) -> Iterator[Row]:
     """Yield a row of the table ``spans`` for each span. ``received`` is the arrival time, used for retention."""
-    for group in message.resource_spans:
-        resource = _attributes(group.resource)
-        service, encoded, resource_types = _service(resource), _json(resource), _types(group.resource)
-        for scope in group.scope_spans:
-            for span in scope.spans:
-                start, end = min(span.start_time_unix_nano, MAX_INTEGER), min(span.end_time_unix_nano, MAX_INTEGER)
-                yield (
-                    received,
-                    span.trace_id.hex(),
-                    span.span_id.hex(),
-                    span.parent_span_id.hex(),
-                    service,
-                    span.name[:_MAX_NAME],
-                    start,
-                    max(end - start, 0),
-                    span.status.code == Status.STATUS_CODE_ERROR,
-                    _json(_attributes(span)),
-                    encoded,
-                    _details(span, scope.scope.name, resource_types),
-                )
+    return chain.from_iterable(each(partial(_span_rows, received, each), message.resource_spans))
 
 
-def log_rows(message: Any, received: int) -> Iterator[Row]:
+def _span_rows(received: int, each: Mapper, group: Any) -> Iterator[Row]:
+    resource = _attributes(group.resource)
+    service, encoded, resource_types = _service(resource), _json(resource), _types(group.resource)
+
+    def row(scope: str, span: Any) -> Row:
+        start, end = min(span.start_time_unix_nano, MAX_INTEGER), min(span.end_time_unix_nano, MAX_INTEGER)
+        return (
+            received,
+            span.trace_id.hex(),
+            span.span_id.hex(),
+            span.parent_span_id.hex(),
+            service,
+            span.name[:_MAX_NAME],
+            start,
+            max(end - start, 0),
+            span.status.code == Status.STATUS_CODE_ERROR,
+            _json(_attributes(span)),
+            encoded,
+            _details(span, scope, resource_types),
+        )
+
+    return chain.from_iterable(each(partial(row, one.scope.name), one.spans) for one in group.scope_spans)
+
+
+def log_rows(message: Any, received: int, each: Mapper = map) -> Iterator[Row]:
     """Yield a row of the table ``logs`` for each log record. ``received`` is the arrival time, used for retention."""
-    for group in message.resource_logs:
-        resource = _attributes(group.resource)
-        service, encoded = _service(resource), _json(resource)
-        for scope in group.scope_logs:
-            for record in scope.log_records:
-                yield (
-                    received,
-                    record.trace_id.hex(),
-                    record.span_id.hex(),
-                    service,
-                    min(record.time_unix_nano or record.observed_time_unix_nano or received, MAX_INTEGER),
-                    record.severity_number or _SEVERITIES.get(record.severity_text.upper(), 0),
-                    _text(record.body),
-                    _json(_attributes(record)),
-                    encoded,
-                )
+    return chain.from_iterable(each(partial(_log_rows, received, each), message.resource_logs))
+
+
+def _log_rows(received: int, each: Mapper, group: Any) -> Iterator[Row]:
+    resource = _attributes(group.resource)
+    service, encoded = _service(resource), _json(resource)
+
+    def row(record: Any) -> Row:
+        return (
+            received,
+            record.trace_id.hex(),
+            record.span_id.hex(),
+            service,
+            min(record.time_unix_nano or record.observed_time_unix_nano or received, MAX_INTEGER),
+            record.severity_number or _SEVERITIES.get(record.severity_text.upper(), 0),
+            _text(record.body),
+            _json(_attributes(record)),
+            encoded,
+        )
+
+    return chain.from_iterable(each(row, scope.log_records) for scope in group.scope_logs)
 
 
 def _details(span: Any, scope: str, resource_types: dict[str, str]) -> str:

@@ -1,5 +1,6 @@
 """The ``file`` exporter: writes each request as a line of OTLP JSON, or as a length-prefixed protobuf message."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import zstandard
@@ -9,6 +10,7 @@ from sextant.telemetry.component import Level, Payload, Settings, Signal
 from sextant.telemetry.exporters.file.config import FileConfig
 from sextant.telemetry.exporters.file.writer import RotatingFile
 from sextant.telemetry.exporters.obsreport import ExportCounters
+from sextant.telemetry.isolation import encoded
 from sextant.telemetry.pdata.items import Attributes
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
@@ -40,12 +42,16 @@ class FileExporter:
             self._files.popitem()[1].close()
 
     async def consume(self, payload: Payload) -> None:
-        with self._counters.exporting(payload):
-            self._append(payload)
+        with self._counters.exporting(payload) as report_left_out:
+            entries, left_out = await encoded(lambda some: list(self._entries(some)), payload, self._settings.logger)
+            report_left_out(left_out)
+            for path, data in entries:
+                self._file(path).write(data)
 
-    def _append(self, payload: Payload) -> None:
+    def _entries(self, payload: Payload) -> Iterator[tuple[Path, bytes]]:
+        """Yield what to append to which file."""
         if not self._config.group_by.enabled:
-            self._file(Path(self._config.path)).write(self._encoded(payload))
+            yield Path(self._config.path), self._encoded(payload)
             return
         groups: dict[str, list[object]] = {}
         for entry in payload.resources().resources:
@@ -55,7 +61,7 @@ class FileExporter:
             part = Payload(payload.signal, [ResourcesData(resources=entries).SerializeToString()])
             # a sender must not choose files outside the place that was meant for it
             name = "/".join(piece for piece in segment.split("/") if piece not in ("", ".", ".."))
-            self._file(Path(self._config.path.replace("*", name or "MISSING"))).write(self._encoded(part))
+            yield Path(self._config.path.replace("*", name or "MISSING")), self._encoded(part)
 
     def _encoded(self, payload: Payload) -> bytes:
         is_json = self._config.format == "json"

@@ -11,6 +11,7 @@ from sextant.telemetry.errors import ConsumerError, OversizedError, PermanentErr
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporters.kafka.config import KafkaExporterConfig
 from sextant.telemetry.exporters.kafka.records import records
+from sextant.telemetry.isolation import encoded
 from sextant.telemetry.kafka.client import ClientThread, library
 
 _POLL_SECONDS: Final = 0.2
@@ -72,12 +73,13 @@ class KafkaProducer:
             thread.client.purge(blocking=False)  # what remains belongs to attempts that have timed out
             await thread.close(thread.client.close)
 
-    async def push(self, payload: Payload) -> None:
+    async def push(self, payload: Payload) -> int:
+        made, left_out = await encoded(lambda some: list(records(some, self._config)), payload, self._logger)
         if self._thread is None:
             raise RefusedError("the Kafka producer is not running")
-        made, headers = list(records(payload, self._config)), self._headers(payload)
         if not made:
-            return
+            return left_out
+        headers = self._headers(payload)
         size = max(len(record.value) + len(record.key or b"") for record in made)
         size += _RECORD_OVERHEAD + sum(len(name) + len(value) + 10 for name, value in headers)
         if size > self._config.producer.max_message_bytes:
@@ -95,6 +97,7 @@ class KafkaProducer:
         await delivery.is_complete.wait()
         if delivery.error is not None:
             raise _refusal(delivery.error)
+        return left_out
 
     def _headers(self, payload: Payload) -> list[tuple[str, bytes]]:
         metadata, keys = payload.client.metadata, self._config.include_metadata_keys

@@ -1,7 +1,7 @@
 """The load balancer, which starts and stops one OTLP exporter per backend as the resolver's result changes."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -15,6 +15,7 @@ from sextant.telemetry.exporters.loadbalancing.hash_ring import Ring
 from sextant.telemetry.exporters.loadbalancing.resolvers import resolve
 from sextant.telemetry.exporters.loadbalancing.routing import parts
 from sextant.telemetry.exporters.otlp.exporter import build as build_otlp
+from sextant.telemetry.isolation import encoded
 
 
 class LoadBalancer:
@@ -42,13 +43,17 @@ class LoadBalancer:
         exporters, self._exporters = list(self._exporters.values()), {}
         await asyncio.gather(*(exporter.stop() for exporter in exporters))
 
-    async def push(self, payload: Payload) -> None:
+    def _pieces(self, payload: Payload) -> Mapping[bytes, Payload]:
+        return parts(payload, self._config.routing_key, self._config.routing_attributes)
+
+    async def push(self, payload: Payload) -> int:
+        by_key, left_out = await encoded(self._pieces, payload, self._settings.logger)
         ring = self._ring
         if ring is None or self._host is None:
             raise RefusedError("no backend is known yet")
         errors: list[Exception] = []
         by_endpoint: dict[str, list[Payload]] = {}
-        for key, piece in parts(payload, self._config.routing_key, self._config.routing_attributes).items():
+        for key, piece in by_key.items():
             by_endpoint.setdefault(ring.endpoint_for(key), []).append(piece)
         for endpoint, pieces in by_endpoint.items():
             joined = Payload(payload.signal, [part for piece in pieces for part in piece.parts], payload.client)
@@ -60,6 +65,7 @@ class LoadBalancer:
                 errors.append(error)
         if errors:
             raise errors[0] if len(errors) == 1 else ExceptionGroup("several backends refused", errors)
+        return left_out
 
     async def _watch(self, resolver: AsyncIterator[list[str]]) -> None:
         async for endpoints in resolver:

@@ -7,6 +7,7 @@ from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
+from sextant.telemetry.isolation import encoded
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.config import HTTPClientConfig
 from sextant.telemetry.net.http_client import PostClient
@@ -74,9 +75,12 @@ class OTLPHTTPClient:
         for poster in self._posters.values():
             await poster.close()
 
-    async def push(self, payload: Payload) -> None:
+    def _body(self, payload: Payload) -> bytes:
+        return payload.data if self._config.encoding == "proto" else to_json(payload.message())
+
+    async def push(self, payload: Payload) -> int:
         poster = self._posters[payload.signal]
-        body = payload.data if self._config.encoding == "proto" else to_json(payload.message())
+        body, left_out = await encoded(self._body, payload, self._settings.logger)
         if self._packing:
             body = compress(self._packing, body, self._config.compression_params.level)
         reply = await poster.post(self._headers, body, payload.client)
@@ -85,6 +89,7 @@ class OTLPHTTPClient:
         kind = reply.headers.get("content-type").partition(";")[0]
         if kind in _TYPES.values():
             tell_partial_success(payload.signal, reply.body, self._settings.logger, is_json=kind == _TYPES["json"])
+        return left_out
 
 
 def build(config: OTLPHTTPExporterConfig, settings: Settings) -> SendingExporter:

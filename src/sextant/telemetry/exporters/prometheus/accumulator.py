@@ -1,7 +1,8 @@
 """The accumulator: keeps the latest data point of each series, and sums delta points into it."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags, Metric
@@ -14,6 +15,13 @@ from sextant.telemetry.processors.sums import add_point
 _UNSPECIFIED: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_UNSPECIFIED
 _DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
 _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
+Each = Callable[[Callable[[Any], None], Iterable[Any]], None]
+"""Calls a function on each item, as ``isolation.Faults.each`` does."""
+
+
+def _unguarded(step: Callable[[Any], None], items: Iterable[Any]) -> None:
+    for item in items:
+        step(item)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,22 +52,24 @@ class Accumulator:
         self._resource_labels = resource_labels
         self._series: dict[bytes, Series] = {}
 
-    def add(self, resources: Iterable[Any], now: float) -> None:
+    def add(self, resources: Iterable[Any], now: float, each: Each = _unguarded) -> None:
         """Accumulate the data points of a list of OTLP ``ResourceMetrics``.
 
         Their series expire counting from ``now``.
         """
-        for resource in resources:
-            attributes = texts(resource.resource.attributes)
-            more = self._resource_labels.chosen(attributes)
-            names = identifying_labels(attributes)
-            for scope in resource.scope_metrics:
-                described = _copied(scope.scope)
-                origin = Origin(attributes, described, scope.schema_url)
-                key = identity(described.attributes, described.name, described.version, scope.schema_url)
-                key = identity((), key.hex(), *(f"{name}={value}" for name, value in sorted((names | more).items())))
-                for metric in scope.metrics:
-                    self._add_metric(metric, origin, key, more, now)
+        each(partial(self._add_resource, now, each), resources)
+
+    def _add_resource(self, now: float, each: Each, resource: Any) -> None:
+        attributes = texts(resource.resource.attributes)
+        more = self._resource_labels.chosen(attributes)
+        names = identifying_labels(attributes)
+        for scope in resource.scope_metrics:
+            described = _copied(scope.scope)
+            origin = Origin(attributes, described, scope.schema_url)
+            key = identity(described.attributes, described.name, described.version, scope.schema_url)
+            key = identity((), key.hex(), *(f"{name}={value}" for name, value in sorted((names | more).items())))
+            for metric in scope.metrics:
+                self._add_metric(metric, origin, key, more, now, each)
 
     def series(self, now: float) -> Iterable[Series]:
         """Return the unexpired series, least recently updated first."""
@@ -75,7 +85,9 @@ class Accumulator:
                 return
             del self._series[key]
 
-    def _add_metric(self, metric: Any, origin: Origin, outer: bytes, more: Mapping[str, str], now: float) -> None:
+    def _add_metric(
+        self, metric: Any, origin: Origin, outer: bytes, more: Mapping[str, str], now: float, each: Each
+    ) -> None:
         kind = metric.WhichOneof("data")
         if kind is None:
             return
@@ -83,22 +95,24 @@ class Accumulator:
         temporality = getattr(data, "aggregation_temporality", None)
         if kind == "sum" and (temporality == _UNSPECIFIED or (temporality == _DELTA and not data.is_monotonic)):
             return
-        described: Any = None
-        for point in data.data_points:
+        described = _description(metric, kind)
+
+        def add(point: Any) -> None:
             key = identity(point.attributes, outer.hex(), metric.name, kind)
             if point.flags & _NO_VALUE:
                 self._series.pop(key, None)
-                continue
+                return
             known = self._series.get(key)
             latest = _following(kind, known.point if known else None, point, temporality)
             if latest is None:
-                continue
-            described = described or _description(metric, kind)
+                return
             if known is None:
                 self._series[key] = Series(described, origin, {**texts(point.attributes), **more}, latest, now)
             else:
                 known.metric, known.origin, known.point, known.updated = described, origin, latest, now
                 self._series[key] = self._series.pop(key)
+
+        each(add, data.data_points)
 
 
 def _description(metric: Any, kind: str) -> Any:

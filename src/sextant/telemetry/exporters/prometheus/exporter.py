@@ -11,6 +11,7 @@ from sextant.telemetry.exporters.prometheus.accumulator import Accumulator
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
 from sextant.telemetry.exporters.prometheus.families import Families
 from sextant.telemetry.exporters.prometheus.text import TextEncoder
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
 from sextant.wire.http.messages import Headers, Response
@@ -29,6 +30,7 @@ class MetricsPage:
         if not config.endpoint.strip():
             raise ValueError("expecting a non-blank address to run the Prometheus metrics handler")
         self._clock = settings.clock
+        self._logger = settings.logger
         self._has_openmetrics = config.enable_open_metrics
         self._accumulator = Accumulator(config.metric_expiration, config.resource_labels)
         self._families = Families(config, settings.logger)
@@ -40,10 +42,12 @@ class MetricsPage:
     async def stop(self) -> None:
         await self._endpoint.stop()
 
-    async def push(self, payload: Payload) -> None:
+    async def push(self, payload: Payload) -> int:
         now = self._clock.monotonic()
-        self._accumulator.add(payload.message().resource_metrics, now)
+        with Faults(self._logger) as faults:
+            self._accumulator.add(payload.message().resource_metrics, now, faults.each)
         self._accumulator.expire(now)
+        return faults.count
 
     async def _answer(self, incoming: IncomingRequest) -> Response:
         if incoming.request.path != "/metrics":

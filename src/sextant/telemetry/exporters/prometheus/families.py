@@ -11,6 +11,7 @@ from sextant.telemetry.exporters.prometheus.accumulator import Series
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
 from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError, Names, texts
 from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED, write_point
+from sextant.telemetry.isolation import Faults
 
 _TYPES: Final = {"gauge": GAUGE, "histogram": HISTOGRAM, "exponential_histogram": HISTOGRAM, "summary": SUMMARY}
 _TYPE_NAMES: Final = {COUNTER: "COUNTER", GAUGE: "GAUGE", HISTOGRAM: "HISTOGRAM", SUMMARY: "SUMMARY"}
@@ -34,11 +35,15 @@ class Families:
         given = list(series)
         for labels in self._targets(given):
             self._add(families, seen, self._names.target_info, GAUGE, "Target metadata", labels).gauge.value = 1
-        for timeseries in given:
+
+        def add(timeseries: Series) -> None:
             try:
                 self._add_series(families, seen, timeseries, now)
             except (TranslationError, DuplicateLabelError) as error:
                 self._logger.warning("failed to convert metric %s: %s", timeseries.metric.name, error)
+
+        with Faults(self._logger) as faults:
+            faults.each(add, given)
         limit = now - self._config.metric_expiration
         self._known = {name: known for name, known in self._known.items() if known[2] >= limit}
         for family in families.values():

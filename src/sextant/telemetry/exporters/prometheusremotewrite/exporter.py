@@ -13,6 +13,7 @@ from sextant.telemetry.exporterhelper.retry_sender import RetrySender
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
 from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
+from sextant.telemetry.isolation import encoded
 from sextant.telemetry.net.compression import compress
 from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.net.responses import error_of_http
@@ -55,19 +56,22 @@ class RemoteWriter:
         for attempts in self._running:
             attempts.stop()
 
-    async def push(self, payload: Payload) -> None:
+    def _requests(self, payload: Payload) -> tuple[list[bytes], list[str]]:
+        """Return the write requests for a payload, and the errors of the metrics that cannot be translated."""
         series, errors = self._translator.series(payload.message().resource_metrics)
+        if not series:
+            return [], errors
+        if self._config.protobuf_message == V2:
+            return list(requests_v2(series, self._config.batch_bytes)), errors
+        return list(requests_v1(series, self._config.batch_bytes, has_metadata=self._config.send_metadata)), errors
+
+    async def push(self, payload: Payload) -> int:
+        (made, errors), left_out = await encoded(self._requests, payload, self._settings.logger)
         if errors:
             self._settings.logger.debug(
                 "failed to translate metrics, exporting remaining metrics", extra={"error": "; ".join(errors[:10])}
             )
-        if not series:
-            return
-        size = self._config.batch_bytes
-        if self._config.protobuf_message == V2:
-            requests = iter(requests_v2(series, size))
-        else:
-            requests = iter(requests_v1(series, size, has_metadata=self._config.send_metadata))
+        requests = iter(made)
         failed: list[Exception] = []
 
         async def work() -> None:
@@ -83,6 +87,7 @@ class RemoteWriter:
         if failed:
             text = "; ".join(map(str, failed[:10]))
             raise PermanentError(text) if any(map(is_permanent, failed)) else RefusedError(text)
+        return left_out
 
     async def _send(self, request: bytes, payload: Payload) -> None:
         """Send one request, with retries."""

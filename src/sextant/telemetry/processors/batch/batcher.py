@@ -6,6 +6,7 @@ from collections.abc import Awaitable
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import DONE, Consumer, Level, Payload, PermanentError, Processor, Settings
+from sextant.telemetry.errors import fault_in
 from sextant.telemetry.pdata.batches import merged, split_items
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.processors.batch.config import BatchConfig
@@ -132,7 +133,9 @@ class BatchProcessor(Processor):
             self._sizes.record(piece.item_count)
             try:
                 await self.next.consume(piece)
-            except Exception as error:  # noqa: BLE001 - told below; those who sent it have their answer already
-                self._logger.error(  # noqa: TRY400 - told in one sentence
-                    "Sender failed", extra={"error": one_sentence(error), "dropped_items": piece.item_count}
+            except Exception as error:
+                self._logger.error(  # noqa: TRY400 - a traceback only for a fault
+                    "Sender failed",
+                    exc_info=fault_in(error),
+                    extra={"error": one_sentence(error), "dropped_items": piece.item_count},
                 )

@@ -8,7 +8,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, D
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings
-from sextant.telemetry.isolation import or_faulty
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.cumulativetodelta import deltas
@@ -79,8 +79,8 @@ class Converter(Processor):
             return False
         if not data.is_monotonic if kind == "sum" else not data.data_points:
             return False
-        drops = or_faulty(lambda point: self._drops(outer, metric, kind, point), self._settings.logger)
-        remove_if(data.data_points, drops)
+        with Faults(self._settings.logger) as faults:
+            remove_if(data.data_points, faults.or_faulty(lambda point: self._drops(outer, metric, kind, point)))
         data.aggregation_temporality = _DELTA
         return not data.data_points
 

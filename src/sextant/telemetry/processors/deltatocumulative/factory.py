@@ -17,7 +17,7 @@ from sextant.telemetry.component import (
     Stability,
     processor,
 )
-from sextant.telemetry.isolation import or_faulty
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.grouping import metrics_of, remove_empty
@@ -73,7 +73,8 @@ class Accumulator(Processor):
             self._settings.meter.counter(name, text, **({"error": error} if error else {})).add()
             return bool(error)
 
-        remove_if(points, or_faulty(is_dropped, self._settings.logger))
+        with Faults(self._settings.logger) as faults:
+            remove_if(points, faults.or_faulty(is_dropped))
 
     def _add(self, key: bytes, kind: str, point: Any) -> str:
         """Turn a point into its series' total, or return the reason for dropping it."""

@@ -6,7 +6,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
-from sextant.telemetry.isolation import or_faulty, send_detached
+from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.grouping import MetricGroups
@@ -82,5 +82,6 @@ class Interval(Processor):
                 held.CopyFrom(point)
             return True
 
-        remove_if(data.data_points, or_faulty(takes, self._settings.logger))
+        with Faults(self._settings.logger) as faults:
+            remove_if(data.data_points, faults.or_faulty(takes))
         return True

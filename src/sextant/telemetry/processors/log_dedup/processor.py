@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import dataclass, field
 from datetime import datetime
-from itertools import compress
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
@@ -11,13 +11,14 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
-from sextant.telemetry.isolation import send_detached
+from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.conditions import read_conditions
+from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.functions.zones import zone_named
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ErrorMode
 from sextant.telemetry.ottl.values import Map
-from sextant.telemetry.ottl.walk import logs, remove_if
+from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.processors.log_dedup.config import LogDedupConfig, path_of
@@ -68,13 +69,13 @@ class LogDedup(Processor):
     async def consume(self, payload: Payload) -> None:
         SENDER.set(payload.client)
         message, held, now = payload.editable(), self._held_for(payload.client), self._settings.clock.now()
-        taken = [not self._config.conditions or self._conditions.matches(context) for context in logs(message)]
-        verdicts = iter(taken)
-        for holder in message.resource_logs:
-            for scoped in holder.scope_logs:
-                self._take(held, holder, scoped, [next(verdicts) for _ in scoped.log_records], now)
-            remove_if(holder.scope_logs, lambda scoped: not scoped.log_records)
-        remove_if(message.resource_logs, lambda holder: not holder.scope_logs)
+        with Faults(self._settings.logger) as faults:
+
+            def takes_resource(holder: Any) -> bool:
+                remove_if(holder.scope_logs, faults.or_faulty(partial(self._takes_scope, held, now, faults, holder)))
+                return not holder.scope_logs
+
+            remove_if(message.resource_logs, takes_resource)
         if self._size > MAX_HELD_BYTES:
             await self.export()
         if message.resource_logs:
@@ -89,11 +90,17 @@ class LogDedup(Processor):
             self._held[key] = _Held()
         return self._held[key]
 
-    def _take(self, held: _Held, holder: Any, scoped: Any, verdicts: list[bool], now: float) -> None:
-        """Count the records of one scope whose verdict is true, and remove them from it."""
-        scope = scoped.scope
+    def _takes_scope(self, held: _Held, now: float, faults: Faults, holder: Any, scoped: Any) -> bool:
+        """Count and remove the records of a scope that meet the conditions. Return whether none is left."""
+        scope, outer = scoped.scope, Context(holder, scoped)
         place = identity(holder.resource.attributes) + identity(scope.attributes, scope.name, scope.version)
-        for record in compress(scoped.log_records, verdicts):
+
+        def takes(record: Any) -> bool:
+            if self._config.conditions:
+                context = outer.inner()
+                context.log = record
+                if not self._conditions.matches(context):
+                    return False
             key = place + self._key(record)
             if key not in held.counts:
                 if place not in held.scopes:
@@ -105,8 +112,10 @@ class LogDedup(Processor):
                 self._size += record.ByteSize() + _RECORD_OVERHEAD
             held.counts[key].last = now
             held.counts[key].number += 1
-        remaining = iter(verdicts)
-        remove_if(scoped.log_records, lambda _: next(remaining))
+            return True
+
+        remove_if(scoped.log_records, faults.or_faulty(takes))
+        return not scoped.log_records
 
     def _key(self, record: Any) -> bytes:
         """Remove the excluded fields from a record, and return what identifies it."""

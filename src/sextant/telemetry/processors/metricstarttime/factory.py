@@ -19,7 +19,7 @@ from sextant.telemetry.component import (
     Stability,
     processor,
 )
-from sextant.telemetry.isolation import or_faulty
+from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.cumulativetodelta import deltas
@@ -127,7 +127,8 @@ class StartTimeAdjuster(Processor):
                 self._series[series_key] = _Series(point.start_time_unix_nano, first, first if subtracts else None)
             return subtracts
 
-        remove_if(data.data_points, or_faulty(is_dropped, self._logger))
+        with Faults(self._logger) as faults:
+            remove_if(data.data_points, faults.or_faulty(is_dropped))
 
     @staticmethod
     def _continue(series: _Series, kind: str, point: Any) -> None:
