@@ -41,22 +41,18 @@ def missing_arguments(path, node, function, renamed):
             yield f"{path}({name})"
 
 
-def released_fields(node):
-    """The names of the fields that a class statement declares."""
-    annotated = [one for one in node.body if isinstance(one, ast.AnnAssign)]
-    return [one.target.id for one in annotated if not re.match("ClassVar|InitVar|KW_ONLY", ast.unparse(one.annotation))]
-
-
-def missing_fields(path, node, kind, names):
-    """Yield the released fields that are not among today's ``names``, or that have changed their position."""
-    wanted = [getattr(inspect.getattr_static(kind, name, None), "_name", name) for name in released_fields(node)]
-    yield from (f"{path}:{name}" for name in wanted if name not in names)
-    kept = [name for name in wanted if name in names]
-    first = names.index(kept[0]) if kept and node.bases else 0  # inherited fields come before
-    if names[first : first + len(kept)] != kept and "kw_only=True" not in "".join(
-        map(ast.unparse, node.decorator_list)
-    ):
-        yield f"{path}:order"
+def missing_fields(path, node, kind, names, positional):
+    """Yield the released fields that are not among today's ``names``, or have lost their place among ``positional``."""
+    fields = [one for one in node.body if isinstance(one, ast.AnnAssign)]
+    fields = [one for one in fields if not re.match("ClassVar|InitVar|KW_ONLY", ast.unparse(one.annotation))]
+    today = [getattr(inspect.getattr_static(kind, one.target.id, None), "_name", one.target.id) for one in fields]
+    yield from (f"{path}:{name}" for name in today if name not in names)
+    if "kw_only=True" not in "".join(map(ast.unparse, node.decorator_list)):
+        wanted = [name for name, one in zip(today, fields, strict=True) if "kw_only=True" not in ast.unparse(one)]
+        inherits = bool(node.bases) and not issubclass(kind, tuple)
+        first = next((at for at, name in enumerate(positional) if name in wanted), 0) if inherits else 0
+        if positional[first : first + len(wanted)] != wanted:
+            yield f"{path}:order"
 
 
 def missing_protocol(path, node, kind):
@@ -65,15 +61,15 @@ def missing_protocol(path, node, kind):
     options = next((mark for mark in marks if re.match(r"(dataclasses\.)?dataclass\b", mark)), None)
     if any(ast.unparse(base).endswith("NamedTuple") for base in node.bases):
         if issubclass(kind, tuple) and hasattr(kind, "_fields"):
-            yield from missing_fields(path, node, kind, list(kind._fields))
-            if len(kind._fields) > len(released_fields(node)):
-                yield f"{path}:length"  # it is unpacked
+            yield from missing_fields(path, node, kind, kind._fields, list(kind._fields))
         else:
             yield f"{path}:NamedTuple"
     elif options is not None and not dataclasses.is_dataclass(kind):
         yield f"{path}:dataclass"
     elif options is not None:
-        yield from missing_fields(path, node, kind, [field.name for field in dataclasses.fields(kind)])
+        fields = dataclasses.fields(kind)
+        positional = [field.name for field in fields if not field.kw_only]
+        yield from missing_fields(path, node, kind, [field.name for field in fields], positional)
         today = kind.__dataclass_params__
         promised = {
             "eq": "eq=False" not in options,

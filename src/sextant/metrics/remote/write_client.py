@@ -37,13 +37,13 @@ class WriteStatistics:
     retried: int = 0
     dropped: int = 0
     """Samples permanently rejected by the endpoint, too old, or lost to queue overflow."""
-    too_old: int = 0
-    """The part of ``dropped`` that exceeded ``sample_age_limit``."""
     requests: int = 0
     bytes: int = 0
     latest_sent: int = 0
     """The highest timestamp sent successfully, in milliseconds."""
     last_error: str = ""
+    too_old: int = 0
+    """The part of ``dropped`` that exceeded ``sample_age_limit``."""
 
 
 class UnconfirmedError(RequestError):

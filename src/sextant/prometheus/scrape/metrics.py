@@ -31,12 +31,12 @@ class ScrapeMetrics:
     too_large_bodies: int = 0
     beyond_label_limits: int = 0
     beyond_target_limit: int = 0
+    targets_without_form: int = 0
+    """The number of discovered targets that were rejected for invalid labels."""
     repeated_samples: int = 0
     """Samples dropped because their series occurred twice in one scrape."""
     future_samples: int = 0
     """Samples dropped because their timestamp was too far ahead."""
-    targets_without_form: int = 0
-    """The number of discovered targets that were rejected for invalid labels."""
 
     def lines(self) -> list[str]:
         """Return all metrics in the text exposition format."""
