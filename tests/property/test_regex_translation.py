@@ -52,6 +52,30 @@ def test_matches_are_those_of_re2s_own_wrapper(seed):
     assert translated > 200
 
 
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_a_replacer_equals_replace_all_which_uses_re2_alone(seed):
+    chance, translated = random.Random(seed), 0
+    for _ in range(700):
+        pattern = chance.choice(("", "a", "(a)", r"\b[ab]")) + some_pattern(chance, iter(range(999)))
+        template = chance.choice(("", "*", r"\1\\", "<$0>", "${1}x$2", "$g0$$$3", "$none"))
+        try:
+            regex = Regex(pattern)
+        except PatternError:
+            continue
+        replace, translation = regex.replacer(template), translate(pattern, keeps_numbers=True)
+        translated += translation is not None and translation.search_limit > 0 and not translation.can_be_empty
+        for _ in range(12):
+            text = "".join(chance.choices(LETTERS[: chance.choice((5, 10, 99))], k=chance.randrange(9)))
+            expected = regex.replace_all(text, template) if list(regex.find_all(text)) else None
+            assert replace(text) == expected, (pattern, template, text)
+    assert translated > 50
+
+
+@pytest.mark.parametrize("pattern", [r"\d+x", "a.*b", r"\s+$", r"[\w.]+@[\w.]+", "a[^b]*b"])
+def test_a_pattern_that_can_fail_late_is_not_tried_at_every_position(pattern):
+    assert translate(pattern).search_limit == 0
+
+
 @pytest.mark.parametrize(
     "pattern",
     [

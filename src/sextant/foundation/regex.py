@@ -4,6 +4,7 @@ RE2's binding is called directly, as its ``re``-like wrapper takes several times
 that ``regex_linear`` can translate are searched for with ``re``.
 """
 
+import re
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Any, Final
@@ -46,15 +47,33 @@ class _Program:
         self.is_anchored = False
         self._is_translated = False
         self._match_start: Any = None
+        self._search: Any = None
+        self._search_limit = 0
+
+    def number_of(self, name: str) -> int:
+        """Return the number of the group that a template names, or -1 if there is none."""
+        number = self.numbers.get(name, int(name) if name.isdecimal() else -1)
+        return number if number <= self.group_count else -1
 
     def match_start(self, text: str) -> Any:
         """Return the ``match`` method of the translated pattern, or None if only RE2 may match this text."""
+        self._translate()
+        return None if "\n" in text else self._match_start
+
+    def search(self, text: str) -> Any:
+        """Return a method of the translated pattern that finds the first match in this text, or None."""
+        self._translate()
+        if self.is_anchored:
+            return self.match_start(text)
+        return self._search if len(text) < self._search_limit and "\n" not in text else None
+
+    def _translate(self) -> None:
         if not self._is_translated:
             translation = translate(self.pattern)
             if translation is not None:
                 self._match_start, self.is_anchored = translation.pattern.match, translation.is_anchored
+                self._search, self._search_limit = translation.pattern.search, translation.search_limit
             self._is_translated = True
-        return None if "\n" in text else self._match_start
 
 
 class Regex:
@@ -79,9 +98,9 @@ class Regex:
         return self._first(_WHOLE, text.encode()) is not None
 
     def search(self, text: str) -> bool:
-        match = self._program.match_start(text)
-        if match is not None and self._program.is_anchored:
-            return match(text) is not None
+        search = self._program.search(text)
+        if search is not None:
+            return search(text) is not None
         return self._first(_ANYWHERE, text.encode()) is not None
 
     def groups(self, text: str) -> tuple[str | None, ...] | None:
@@ -95,13 +114,14 @@ class Regex:
 
         A group that took no part in the match has the value ``absent``.
         """
-        match = self._program.match_start(text)
+        search = self._program.search(text)
+        match = self._program.match_start(text) if search is None else search
         if match is not None:
             found = match(text)
             if found is not None:
                 groups: dict[str, str | None] = found.groupdict(absent)
                 return groups
-            if self._program.is_anchored:
+            if search is not None:
                 return None
         data = text.encode()
         spans = self._first(_ANYWHERE, data)
@@ -142,11 +162,16 @@ class Regex:
 
         ``change`` is applied to each replacement.
         """
-        return self._replaced(text, template, change)
+        replaced = self._replaced(text, template, change)
+        return text if replaced is None else replaced
+
+    def replacer(self, template: str) -> Callable[[str], str | None]:
+        """Return a quicker ``replace_all`` for one template. Its result is None for a text without a match."""
+        return _Replacer(self, template).replaced
 
     def replace_each(self, text: str, change: Callable[[str], str]) -> str:
         """Replace every match by ``change(match)``, like Go's ``ReplaceAllStringFunc``."""
-        return self._replaced(text, "$0", change)
+        return self.replace_all(text, "$0", change)
 
     def expansions(self, text: str, template: str) -> Iterator[tuple[str, str]]:
         """Yield each match in the text, paired with ``template`` expanded from that match's groups."""
@@ -173,7 +198,7 @@ class Regex:
                 while position < len(data) and data[position] & 0xC0 == 0x80:
                     position += 1
 
-    def _replaced(self, text: str, template: str, change: Callable[[str], str]) -> str:
+    def _replaced(self, text: str, template: str, change: Callable[[str], str]) -> str | None:
         data = text.encode()
         pieces: list[str] = []
         end = 0
@@ -182,7 +207,7 @@ class Regex:
             pieces.append(change(self._fill(data, spans, template)))
             end = spans[0][1]
         if not pieces:
-            return text
+            return None
         pieces.append(_text(data, (end, len(data))))
         return "".join(pieces)
 
@@ -192,10 +217,43 @@ class Regex:
             if name is None:
                 pieces.append(literal)
                 continue
-            number = self._program.numbers.get(name, int(name) if name.isdecimal() else -1)
-            if 0 <= number < len(spans) and spans[number][0] >= 0:
+            number = self._program.number_of(name)
+            if number >= 0 and spans[number][0] >= 0:
                 pieces.append(_text(data, spans[number]))
         return "".join(pieces)
+
+
+class _Replacer:
+    """Replaces all matches in short texts with ``re``, if the pattern allows it, and else with RE2."""
+
+    def __init__(self, regex: Regex, template: str) -> None:
+        self._regex = regex
+        self._template = template
+        self._limit = 0
+        self._substitute: Any = None
+        self._parts: list[str | int] = []
+        program = regex._program  # noqa: SLF001
+        for literal, name in _parts(template):
+            if name is None or program.number_of(name) >= 0:
+                self._parts.append(literal if name is None else program.number_of(name))
+        literals = [part for part in self._parts if isinstance(part, str)]
+        has_groups = len(literals) < len(self._parts)
+        self._replacement: object = self._expanded if has_groups else "".join(literals).replace("\\", "\\\\")
+        translation = translate(regex.pattern, keeps_numbers=has_groups)
+        if translation is None or translation.can_be_empty:
+            return
+        if not has_groups or translation.pattern.groups == program.group_count:  # a repeated group is written out
+            self._limit, self._substitute = translation.search_limit, translation.pattern.subn
+
+    def replaced(self, text: str) -> str | None:
+        if len(text) >= self._limit or "\n" in text:
+            return self._regex._replaced(text, self._template, str)  # noqa: SLF001
+        substitute = self._substitute
+        found: tuple[str, int] = substitute(self._replacement, text)
+        return found[0] if found[1] else None
+
+    def _expanded(self, match: re.Match[str]) -> str:
+        return "".join([part if isinstance(part, str) else match[part] or "" for part in self._parts])
 
 
 def _text(data: bytes, span: tuple[int, int]) -> str:

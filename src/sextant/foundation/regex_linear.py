@@ -5,7 +5,8 @@ The translation is valid for matching at the start of a text without a line feed
 
 Only single characters may repeat without a bound, so the other choices make a fixed number of ways through a pattern,
 which is limited. A repetition then costs linear time if each shorter attempt fails after a bounded number of steps:
-because what follows cannot begin with a repeated character, or because it never fails later than that.
+because what follows cannot begin with a repeated character, or because it never fails later than that. If the whole
+pattern never fails later than that, searching for it at every position is linear too.
 """
 
 import re
@@ -16,6 +17,9 @@ _MAX_LENGTH: Final = 2000
 _MAX_STEPS: Final = 2000
 _MAX_WAYS: Final = 32
 _MAX_COUNT: Final = 64
+_SHORT_TEXT: Final = 80
+_TEXT_WITH_LITERAL: Final = 512
+"""Up to these lengths, ``re`` has searched a text before RE2's binding has been called. It is quick to find a literal."""
 
 # A set of characters has a bit for each ASCII character, one for all other characters, and one for the end of the text.
 _OTHERS: Final = 1 << 128
@@ -46,20 +50,31 @@ _ESCAPE: Final = re.compile(r"\\(?:x([0-7][0-9a-fA-F])|([afnrtv])|([ -/:-@\[-`{-
 
 @dataclass(frozen=True, slots=True)
 class Translation:
-    """A translated pattern. If it ``is_anchored``, it can match only at the start of a text."""
+    """A translated pattern. If it ``is_anchored``, it can match only at the start of a text.
+
+    Texts that are shorter than ``search_limit`` may be searched too. Unless a match can be empty, ``re`` then finds the
+    same successive matches as RE2.
+    """
 
     pattern: re.Pattern[str]
     is_anchored: bool
+    search_limit: int = 0
+    can_be_empty: bool = True
 
 
-def translate(pattern: str) -> Translation | None:
-    """Translate a pattern that RE2 accepts. Return None if its syntax is not covered, or linear time is not proved."""
+def translate(pattern: str, *, keeps_numbers: bool = False) -> Translation | None:
+    """Translate a pattern that RE2 accepts. Return None if its syntax is not covered, or linear time is not proved.
+
+    Groups without a name capture only with ``keeps_numbers``.
+    """
     if len(pattern) > _MAX_LENGTH:
         return None
     try:
-        group = _Parser(pattern).group("(?:")
+        group = _Parser(pattern, keeps_numbers).group("(?:")
         whole = _Proof().before(group, _Rest(_ANY | _END, is_certain=True, takes_end=True, fails_early=True))
-        return Translation(re.compile(group.text, re.ASCII | re.DOTALL), whole.is_anchored)
+        limit = _TEXT_WITH_LITERAL if whole.is_anchored or whole.first.bit_count() == 1 else _SHORT_TEXT
+        limit *= whole.is_anchored or whole.fails_early
+        return Translation(re.compile(group.text, re.ASCII | re.DOTALL), whole.is_anchored, limit, _can_be_empty(group))
     except (_UnprovedError, RecursionError, re.error):  # the last: ``re`` refuses some names, and a name used twice
         return None
 
@@ -96,8 +111,15 @@ class _Group:
 _Node = _Run | _Assertion | _Group
 
 
+def _can_be_empty(node: _Node) -> bool:
+    if isinstance(node, _Group):
+        return any(all(map(_can_be_empty, branch)) for branch in node.branches)
+    return isinstance(node, _Assertion) or not node.least
+
+
 class _Parser:
-    def __init__(self, pattern: str) -> None:
+    def __init__(self, pattern: str, keeps_numbers: bool) -> None:
+        self._keeps_numbers = keeps_numbers
         self._pattern = pattern
         self._position = 0
 
@@ -123,7 +145,8 @@ class _Parser:
 
     def _atom(self) -> _Node:
         if opening := self._take(_OPENING):
-            return self.group(f"(?P<{opening[1]}>" if opening[1] else "(?:")
+            unnamed = "(" if self._keeps_numbers and opening[0] == "(" else "(?:"
+            return self.group(f"(?P<{opening[1]}>" if opening[1] else unnamed)
         if assertion := self._take(_ASSERTION):
             return _Assertion(_ASSERTIONS[assertion[0]])
         if self._take(_QUANTIFIER) or self._skip("("):

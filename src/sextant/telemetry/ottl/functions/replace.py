@@ -90,9 +90,21 @@ def replace_whole(pattern: Expression, replacement: Expression, function: Expres
     return replace
 
 
+def fixed_replacer(
+    pattern: Expression, replacement: Expression, function: Expression
+) -> Callable[[str], str | None] | None:
+    """Return ``replace_parts`` as a function of the string alone, if the arguments are constants without a function."""
+    if function.constant is not None or not pattern.is_constant or not replacement.is_constant:
+        return None
+    regex: Regex = pattern.constant
+    return regex.replacer(replacement.constant)
+
+
 def replace_parts(pattern: Expression, replacement: Expression, function: Expression, format_: Expression) -> Replace:
     """Return a function that replaces every match in a string, and returns None if there is none."""
     call = function.constant
+    if (fixed := fixed_replacer(pattern, replacement, function)) is not None:
+        return lambda _, text: fixed(text)
 
     def replace(context: Context, text: str) -> str | None:
         regex, template = pattern.get(context), replacement.get(context)
