@@ -136,11 +136,14 @@ def open_all(view):
             tag << 3 | 2
         )
         view.enum(tag << 3), view.fixed64(tag << 3 | 1), view.fixed32(tag << 3 | 5)
-    pairs = list(view.attributes().pairs)
+    attributes = view.attributes()
+    for index in range(attributes.count()):
+        attributes.text_at(index), attributes.rename(index, attributes.key_at(index))
+    pairs = attributes.pairs()
     if view.layout.message_type.__name__ == "LogRecord":
         pairs.append(view.body())
     for pair in pairs:
-        pair.inner(), pair.get(), pair.rename(pair.key)
+        pair.inner(), pair.elements(), pair.get()
     if view.layout.heads and (len(view.layout.heads) == 1 or view.has_data()):
         open_all(view.head())
     for child in view.children() if view.layout.child is not None else ():
@@ -176,7 +179,7 @@ def test_cached_keys_are_never_mistaken_for_each_other():
         key = bytearray(b"k" * rng.choice([0, 1, 7, 8, 9, 16, 17, 30, 128, 129]))
         if key:
             key[rng.randrange(len(key))] = rng.randrange(128)
-        assert read_key(b"<" + bytes(key), 1, len(key) + 1) == key.decode()
+        assert read_key(b"<" + bytes(key), 1, len(key) + 1).text == key.decode()
 
 
 def test_traces_are_split_alike():

@@ -160,6 +160,7 @@ _CONVERTERS = [
     "MapEach(M,(k,v)=>k)",
     "Filter(M,(k,v)=>IsString(v))",
     "Hex(P)",
+    'ConvertCase(P,"snake")',
 ]
 _EDITORS = [
     "set(P,V)",
@@ -198,6 +199,12 @@ _EDITORS = [
     "merge_maps(P,M,S)",
     'merge_maps(M,{"a":1,"list":[2]},S)',
     "flatten(M)",
+    "flatten(M,K,1)",
+    "flatten(P)",
+    "keep_keys(P,[K,K])",
+    'replace_all_patterns(P,"value",R,T)',
+    'replace_pattern(P,R,"$1-$a")',
+    "set(P,P)",
     "stringify_all(M)",
     "append(P,V)",
     "delete_index(P,0)",
@@ -214,10 +221,24 @@ _CONDITIONS = [
     "IsMatch(P,R)",
     "IsMatch(P,P)",
     "IsString(P)",
+    "IsMap(P)",
     "Bool(P)",
     "HasPrefix(P,T)",
     "true",
 ]
+_OWN_EDITORS = {
+    "span": [
+        'set_semconv_span_name("1.37.0",K)',
+        "set(status.code,N)",
+        "set(status.message,T)",
+        "set(start_time,end_time)",
+        'set(P,T) where end_time - start_time > Duration("1s")',
+        "set(P,Nanoseconds(end_time - start_time))",
+    ],
+    "log": ["set(time,observed_time)", "set(body,ParseJSON(J))", "flatten(body)", "delete_key(body,K)"],
+    "metric": ["convert_sum_to_gauge()", "extract_count_metric(true)"],
+    "datapoint": ["set(start_time,time)", "set(time_unix_nano,N)"],
+}
 
 
 class Ottl:
@@ -228,7 +249,7 @@ class Ottl:
         self.owners = [context] * 4 + _AROUND.get(context, ["scope", "resource"])
 
     def statement(self) -> str:
-        editor = self.filled(self.rng.choice(_EDITORS), 0)
+        editor = self.filled(self.rng.choice(_EDITORS + _OWN_EDITORS.get(self.context, []) * 3), 0)
         return f"{editor} where {self.condition()}" if self.rng.random() < 0.3 else editor
 
     def condition(self) -> str:
@@ -307,7 +328,7 @@ def random_processor(rng: Random, signal: str) -> tuple[str, dict]:
     if type_ == "filter" and signal == "traces" and matching:
         return type_, {"spans": matching}
     groups = []
-    for _ in range(rng.randint(1, 2)):
+    for _ in range(rng.randint(1, 3)):
         ottl = Ottl(rng, rng.choice(CONTEXTS[signal]))
         group = {"context": ottl.context, "error_mode": rng.choice(["ignore"] * 10 + ["silent", "propagate"])}
         if type_ == "filter" or rng.random() < 0.15:

@@ -175,6 +175,8 @@ def _list(value: Value) -> list[Value]:
 
 def text_like(value: Value) -> str | None:
     """Convert a value of any type to a string, like OTTL's ``StringLikeGetter``. None stays None."""
+    if type(value) is int:
+        return str(value)
     match value:
         case None | str():
             return value

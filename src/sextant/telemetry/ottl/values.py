@@ -311,6 +311,8 @@ def rfc3339(time: Time) -> str:
 
 def to_text(value: Value) -> str:
     """Write any value that an attribute may have as a string, as ``pcommon.Value.AsString``."""
+    if type(value) is int:
+        return str(value)
     match value:
         case None:
             return ""

@@ -3,7 +3,8 @@
 Each function takes the bytes, a position in them and the ``end`` of the enclosing message, and never reads past that
 end. Malformed input raises protobuf's own ``DecodeError``. A ``tag`` is ``number << 3 | wire type``.
 
-The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is.
+The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is. A
+conditional expression allocates its result unless both branches are an ``i64``, hence ``i64(0)`` for a literal there.
 """
 
 from typing import Final, final
@@ -121,7 +122,9 @@ def next_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
             start = at + 2
             if first >= 0x80:
                 second: i64 = data[start]
-                first = (first & 0x7F) | second << 7 if second < 0x80 else end
+                first = (first & 0x7F) | second << 7
+                if second >= 0x80:
+                    first = end
                 start += 1
             if first <= end - start:
                 return tag, start, start + first
@@ -171,8 +174,8 @@ def count_checked(data: bytes, trace_id: i64, span_id: i64) -> i64:
 
 
 def _count_checked(data: bytes, at: i64, end: i64, depth: i64, trace_id: i64, span_id: i64) -> i64:
-    count: i64 = 0 if depth else 1
-    wanted: i64 = 0x0A if depth == 3 else 0x12
+    count = i64(0) if depth else i64(1)
+    wanted = i64(0x0A) if depth == 3 else i64(0x12)
     while at < end:
         tag, start, at = next_field(data, at, end)
         if depth == 0:
@@ -201,20 +204,36 @@ def read_text(data: bytes, start: i64, end: i64) -> str:
 
 @final
 @mypyc_attr(acyclic=True)
-class _Key:
+class Key:
+    """A string that is likely to recur, such as an attribute's key, together with its encoding."""
+
     def __init__(self, data: bytes, text: str) -> None:
         self.data = data
         self.text = text
+        self.length: i64 = len(data)
 
 
-_KEYS: Final = [_Key(b"", "")] * _KEY_SLOTS
+_KEYS: Final = [Key(b"", "")] * _KEY_SLOTS
+_KEYS_BY_TEXT: Final[dict[str, Key]] = {}
 
 
-def read_key(data: bytes, start: i64, end: i64) -> str:
-    """Return a string that is likely to recur, such as an attribute's key, from a fixed-size cache if it is there."""
+def key_of(text: str) -> Key:
+    """Return the key with this text. With a lone surrogate, it equals no key of a valid message."""
+    key = _KEYS_BY_TEXT.get(text)
+    if key is None:
+        key = Key(text.encode("utf-8", "surrogatepass"), text)
+        if len(_KEYS_BY_TEXT) >= _KEY_SLOTS:
+            _KEYS_BY_TEXT.clear()
+        if key.length <= _LONGEST_CACHED_KEY:
+            _KEYS_BY_TEXT[text] = key
+    return key
+
+
+def read_key(data: bytes, start: i64, end: i64) -> Key:
+    """Return the content of a string field as a key, from a fixed-size cache if it is there."""
     length = end - start
     if length > _LONGEST_CACHED_KEY:
-        return read_text(data, start, end)
+        return Key(data[start:end], read_text(data, start, end))
     digest = length
     if length >= 8:
         digest += _folded(read_i64_le(data, start)) * 31 + _folded(read_i64_le(data, end - 8)) * 1021
@@ -224,9 +243,9 @@ def read_key(data: bytes, start: i64, end: i64) -> str:
             digest = digest * 31 + byte
     slot = ((digest & 0x7FFF_FFFF) * 0x61C8_8647 >> 20) & (_KEY_SLOTS - 1)
     key = _KEYS[slot]
-    if len(key.data) != length or not is_at(key.data, data, start, length):
-        key = _KEYS[slot] = _Key(data[start:end], read_text(data, start, end))
-    return key.text
+    if key.length != length or not is_at(key.data, data, start, length):
+        key = _KEYS[slot] = Key(data[start:end], read_text(data, start, end))
+    return key
 
 
 def _folded(word: i64) -> i64:

@@ -11,7 +11,7 @@ appended as ``int(byte)``: mypyc inlines ``append`` for an int, but not for an `
 from typing import Final
 
 from librt.strings import BytesWriter, write_f64_le, write_i32_le, write_i64_le
-from mypy_extensions import i32, i64
+from mypy_extensions import i32, i64, u8
 
 MAX_DEPTH: Final = 30
 """The deepest nesting of lists and maps in a value. Protobuf decoders stop at 100 messages, and a map takes three."""
@@ -25,6 +25,7 @@ _BYTES_VALUE: Final = 0x3A
 _VALUES: Final = 0x0A
 _KEY: Final = 0x0A
 _VALUE: Final = 0x12
+_STRING_HEADERS: Final = [bytes([_STRING_VALUE, length]) for length in range(0x80)]
 
 
 def varint_size(value: i64) -> i64:
@@ -40,7 +41,9 @@ def varint_size(value: i64) -> i64:
 
 def field_size(length: i64) -> i64:
     """Return the size of a length-delimited field with a one-byte tag and ``length`` bytes of content."""
-    return length + 2 if length < 0x80 else length + 1 + varint_size(length)
+    if length < 0x80:
+        return length + 2
+    return length + 1 + varint_size(length)
 
 
 def write_varint(out: BytesWriter, value: i64) -> None:
@@ -52,6 +55,15 @@ def write_varint(out: BytesWriter, value: i64) -> None:
         out.append(int(value & 0x7F | 0x80))
         value >>= 7
     out.append(int(value))
+
+
+def rewrite_length(out: BytesWriter, at: i64, length: i64) -> None:
+    """Overwrite the length at ``at`` with another of the same ``varint_size``."""
+    while length > 0x7F:
+        out[at] = u8(length & 0x7F | 0x80)
+        length >>= 7
+        at += 1
+    out[at] = u8(length)
 
 
 def write_header(out: BytesWriter, tag: i64, length: i64) -> None:
@@ -153,6 +165,10 @@ def any_value(value: object, depth: i64 = 0) -> bytes:
         return b""
     if isinstance(value, bool):
         return b"\x10\x01" if value else b"\x10\x00"
+    if isinstance(value, str) and len(value) < 0x80:
+        data = value.encode()
+        if len(data) < 0x80:
+            return _STRING_HEADERS[len(data)] + data
     out = BytesWriter()
     if isinstance(value, str):
         write_string(out, _STRING_VALUE, value)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, cast
 
 import msgspec
 
@@ -16,7 +16,7 @@ from sextant.telemetry.ottl.statements import Parser
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.processors.ottl_environment import TIMELESS
 from sextant.telemetry.wireplan.compiler import ROLES, PlanCompiler
-from sextant.telemetry.wireplan.nodes import Matcher
+from sextant.telemetry.wireplan.nodes import Junction, Matcher, Node, Not, TextMatches, node_of
 from sextant.telemetry.wireplan.paths import Present
 
 Predicate = Callable[[Context], bool]
@@ -173,7 +173,10 @@ def item_test(properties: MatchProperties, signal: Signal, *, is_planned: bool =
         (properties.metric_names, "metric.name"),
     ):
         if names:
-            tests.append(_text_at(read(path), text_test(names, kind)))
+            test = text_test(names, kind)
+            tests.append(
+                _test_of(TextMatches(node_of(read(path)), Matcher(test))) if is_planned else _text_at(read(path), test)
+            )
     for owner, wanted in (("resource", properties.resources), (item, properties.attributes)):
         if is_planned:
             tests += [_present(Present(ROLES[owner], key).get, test) for key, test in _value_tests(wanted, kind)]
@@ -183,7 +186,24 @@ def item_test(properties: MatchProperties, signal: Signal, *, is_planned: bool =
         tests.append(_library_test(properties.libraries, kind, read("scope.name"), read("scope.version")))
     if properties.log_severity_number is not None:
         tests.append(_severity_test(properties.log_severity_number, read("log.severity_number")))
-    return tests[0] if len(tests) == 1 else lambda context: all(test(context) for test in tests)
+    return _all(tests, is_planned=is_planned)
+
+
+def _test_of(node: Node) -> Predicate:
+    return cast("Predicate", node.test)
+
+
+def _all(tests: Sequence[Predicate], *, is_planned: bool) -> Predicate:
+    if len(tests) == 1:
+        return tests[0]
+    if is_planned:
+        return _test_of(Junction([node_of(test) for test in tests], deciding=False))
+    return lambda context: all(test(context) for test in tests)
+
+
+def negated(test: Predicate, *, is_planned: bool) -> Predicate:
+    """Return the opposite of a predicate. ``is_planned`` is as for ``item_test``."""
+    return _test_of(Not(node_of(test))) if is_planned else lambda context: not test(context)
 
 
 def _on(read: Getter, test: Callable[[Any], bool]) -> Predicate:
@@ -232,6 +252,7 @@ def chosen(
     """
     if include is None and exclude is None:
         return None
-    wanted = None if include is None else item_test(include, signal, is_planned=is_planned)
-    unwanted = None if exclude is None else item_test(exclude, signal, is_planned=is_planned)
-    return lambda context: (wanted is None or wanted(context)) and not (unwanted is not None and unwanted(context))
+    tests = [] if include is None else [item_test(include, signal, is_planned=is_planned)]
+    if exclude is not None:
+        tests.append(negated(item_test(exclude, signal, is_planned=is_planned), is_planned=is_planned))
+    return _all(tests, is_planned=is_planned)

@@ -5,6 +5,7 @@ from typing import Any, final
 
 from mypy_extensions import i64
 
+from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, empty_pair
 from sextant.telemetry.wireplan.editors import MapEditor
 from sextant.telemetry.wireplan.nodes import Cursor, Matcher
@@ -13,7 +14,7 @@ from sextant.telemetry.wireplan.nodes import Cursor, Matcher
 def _pair_of(value: object) -> Pair | None:
     if value is None:
         return None
-    pair = empty_pair("")
+    pair = empty_pair()
     pair.set(value)
     return pair
 
@@ -24,10 +25,10 @@ class Put(MapEditor):
 
     def __init__(self, role: i64, action: Any, from_client: Callable[[str, Any], str | None]) -> None:
         super().__init__(role)
-        self._key: str = action.key
+        self._key = key_of(action.key)
         self._inserts: bool = action.action.lower() != "update"
         self._updates: bool = action.action.lower() != "insert"
-        self._from_attribute: str = action.from_attribute
+        self._from_attribute = key_of(action.from_attribute)
         self._from_context: str = action.from_context
         self._fixed = _pair_of(action.value)
         self._default = _pair_of(action.default_value)
@@ -38,7 +39,7 @@ class Put(MapEditor):
         if not (self._inserts if found is None else self._updates):
             return
         source, from_client = self._fixed, self._from_client
-        if self._from_attribute:
+        if self._from_attribute.length:
             source = attributes.find(self._from_attribute)
         elif self._from_context:
             source = _pair_of(from_client(self._from_context, cursor.client))
@@ -54,16 +55,18 @@ class Hash(MapEditor):
 
     def __init__(self, role: i64, key: str, matcher: Matcher | None, digest: Callable[[Any], str]) -> None:
         super().__init__(role)
-        self._key = key
+        self._key = key_of(key)
         self._matcher = matcher
         self._digest = digest
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
         digest, matcher = self._digest, self._matcher
-        for pair in attributes.pairs:
-            if pair.key == self._key:
+        for index in range(attributes.count()):
+            if attributes.has_at(index, self._key):
+                pair = attributes.at(index, self._key)
                 pair.set(digest(pair.get()))
-            if matcher is not None and matcher.matches(pair.key):
+            if matcher is not None and matcher.matches(attributes.key_at(index).text):
+                pair = attributes.at(index)
                 pair.set(digest(pair.get()))
 
 
@@ -73,7 +76,7 @@ class Extract(MapEditor):
 
     def __init__(self, role: i64, key: str, groups: Callable[[str], dict[str, str | None] | None]) -> None:
         super().__init__(role)
-        self._key = key
+        self._key = key_of(key)
         self._groups = groups
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
@@ -82,7 +85,7 @@ class Extract(MapEditor):
         found = None if text is None else groups(text)
         if found is not None:
             for name, value in found.items():
-                attributes.entry(name).set(value or "")
+                attributes.entry(key_of(name)).set(value or "")
 
 
 @final
@@ -91,7 +94,7 @@ class Convert(MapEditor):
 
     def __init__(self, role: i64, key: str, kind: str, convert: Callable[[Any, str], object]) -> None:
         super().__init__(role)
-        self._key = key
+        self._key = key_of(key)
         self._kind = kind
         self._convert = convert
 

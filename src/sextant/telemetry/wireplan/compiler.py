@@ -5,17 +5,20 @@ others, and every converter, are used as they are.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar, cast
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, TypeGuard, TypeVar, cast
 
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.ottl import signature, syntax
 from sextant.telemetry.ottl.compiler import Compiler, calculation
 from sextant.telemetry.ottl.context import Context, Expression
-from sextant.telemetry.ottl.functions.replace import replace_parts, replace_whole
+from sextant.telemetry.ottl.functions.replace import fixed_replacer, replace_parts, replace_whole
 from sextant.telemetry.ottl.functions.standard import STANDARD
 from sextant.telemetry.ottl.paths.contexts import SENDER, find, owner_of
 from sextant.telemetry.ottl.signature import Environment, Form, Function, Functions, Type
 from sextant.telemetry.ottl.statements import ConditionSequence, Parser, StatementSequence
+from sextant.telemetry.ottl.values import Duration
 from sextant.telemetry.wireplan import editors, nodes, paths, steps
 from sextant.telemetry.wireplan.fields import ENCLOSING, field_node
 from sextant.telemetry.wireplan.nodes import Node, node_of
@@ -44,6 +47,19 @@ _UNCHANGED: Final = {
 """The type of the values that each parameter type takes as they are."""
 _FORWARDING: Final = {"Coalesce", "Filter", "Find", "MapEach", "MapKeys", "Reduce", "Sort", "When"}
 """The converters whose result can contain an argument itself, rather than a copy."""
+_CONVERSIONS: Final = {"Bool", "Double", "Int", "String"}
+"""The converters that only return their converted argument."""
+_COSTLY: Final = {
+    *("ConvertCase", "Duration", "ExtractPatterns", "FNV", "IsInCIDR", "MD5", "SHA1", "SHA256"),
+    *("SHA512", "ToCamelCase", "ToSnakeCase", "URL", "UserAgent"),
+}
+"""The converters of a string whose results are worth remembering."""
+_DEEPEST: Final = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedFunction(Function):
+    """A processor's own function whose getter takes a ``Cursor``."""
 
 
 class UnplannedError(SextantError):
@@ -62,10 +78,18 @@ def _predicate(node: Node) -> Callable[[Context], bool]:
     return cast("Any", node.test)  # type: ignore[no-any-return]
 
 
+def _is_time(node: Node) -> TypeGuard[paths.Scalar]:
+    return isinstance(node, paths.Scalar) and node.is_time
+
+
+def _unconverted(expression: Expression) -> Node:
+    node = _node(expression)
+    return node.source if isinstance(node, nodes.Converted) else node
+
+
 def _map_role(expression: Expression) -> int | None:
     """Return the role of the attribute map or cache that an argument names, or None if it is anything else."""
-    node = _node(expression)
-    node = node.source if isinstance(node, nodes.Converted) else node
+    node = _unconverted(expression)
     return node.role if isinstance(node, paths.WholeMap) else None
 
 
@@ -78,7 +102,10 @@ class PlanCompiler(Compiler):
         return super().condition(node)
 
     def _comparison(self, node: syntax.Comparison) -> Callable[[Context], bool]:
-        return _predicate(nodes.Comparison(_node(self.value(node.left)), node.operator, _node(self.value(node.right))))
+        left, right = _node(self.value(node.left)), _node(self.value(node.right))
+        if isinstance(left, paths.Elapsed) and isinstance(right, nodes.Constant) and isinstance(right.value, Duration):
+            left, right = paths.Elapsed(left.end, left.start, is_number=True), nodes.Constant(right.value.nanoseconds)
+        return _predicate(nodes.Comparison(left, node.operator, right))
 
     def _logic(self, node: syntax.Logic) -> Callable[[Context], bool]:
         operands = [node_of(self.condition(operand)) for operand in node.operands]
@@ -92,7 +119,10 @@ class PlanCompiler(Compiler):
         left, right = self.value(node.left), self.value(node.right)
         if left.is_constant and right.is_constant:
             return calculation(left, node.operator, right)
-        return _expression(nodes.Arithmetic(_node(left), node.operator, _node(right)))
+        first, second = _node(left), _node(right)
+        if node.operator == "-" and _is_time(first) and _is_time(second):
+            return _expression(paths.Elapsed(first, second))
+        return _expression(nodes.Arithmetic(first, node.operator, second))
 
     def _items(self, items: Sequence[Expression]) -> Expression:
         made = super()._items(items)
@@ -122,7 +152,10 @@ class PlanCompiler(Compiler):
         role = ROLES[context]
         if path in {"attributes", "cache"}:
             role = nodes.CACHE if path == "cache" else role
-            return _expression(paths.Keyed(role, keys) if keys else paths.WholeMap(role))
+            if not keys:
+                return _expression(paths.WholeMap(role))
+            attribute = paths.Attribute(role, keys[0])
+            return _expression(paths.Nested(attribute, keys[1:]) if keys[1:] else attribute)
         if path == "body":
             return _expression(paths.KeyedBody(keys) if keys else paths.Body())
         if path == "body.string":
@@ -140,7 +173,7 @@ class PlanCompiler(Compiler):
         target = next((one for one in call.arguments if one.name.lower() == "target"), call.arguments[0])
         place = _node(self.value(target.value))
         pending = [one.value for one in call.arguments if one is not target]
-        while pending and isinstance(place, paths.Keyed):
+        while pending and isinstance(place, paths.Attribute | paths.Nested):
             node = pending.pop()
             if isinstance(node, syntax.Path):
                 segments = owner_of(node, self._context)[1]
@@ -158,26 +191,43 @@ class PlanCompiler(Compiler):
             return _expression(_converter(function.name, function.call, arguments))
         if function.name == "IsRootSpan":
             return _expression(paths.IsRootSpan(nodes.ITEM, made))
+        if isinstance(function, PlannedFunction):
+            return made
         if function is not STANDARD.get(function.name):
             raise UnplannedError(f"the function {function.name} needs the decoded message")
         is_editor = bool(arguments) and function.parameters[0].type.form is Form.PATH
-        editor = self._editor(function, arguments) if is_editor else None
+        editor = self._editor(function, arguments, made) if is_editor else None
         return made if editor is None else _expression(editor)
 
-    def _editor(self, function: Function, arguments: list[Expression]) -> Node | None:
+    def _editor(self, function: Function, arguments: list[Expression], decoded: Expression) -> Node | None:
+        """Return the node of an editor, or None if OTTL's own, ``decoded``, is to run."""
         name, (target, *others) = function.name, arguments
         if name == "set":
-            return editors.Set(_node(target), _node(others[0]))
+            return _set(_node(target), _node(others[0]))
         if name in {"replace_pattern", "replace_match"}:
             return editors.ReplaceOne(_node(target), _replacer(others, is_whole=name == "replace_match"))
-        role = _map_role(target)
-        if role is None or function.parameters[0].type is not signature.MAP_TARGET:
+        if function.parameters[0].type is not signature.MAP_TARGET:
             return None
+        role, holder = _map_role(target), _unconverted(target)
+        if role is None:
+            is_fixed = all(argument.is_constant for argument in others)
+            inner = _map_editor(name, nodes.CACHE, others) if is_fixed else None
+            if inner is None or not isinstance(holder, paths.Value):
+                return None
+            return editors.OnInnerMap(holder, inner, _node(decoded))
         editor = _map_editor(name, role, others)
         if editor is not None:
             return editor
         lent = nodes.Constant(None)
         return editors.OnDecodedMap(role, lent, function.build(self._environment, _expression(lent), *others))
+
+
+def _set(target: Node, value: Node) -> Node:
+    if isinstance(target, paths.Value) and isinstance(value, paths.Value):
+        return editors.SetValue(target, value)
+    if isinstance(target, paths.Value) and isinstance(value, nodes.Constant) and type(value.value) in {str, bool, int}:
+        return editors.SetValue(target, None, value.value)
+    return editors.Set(target, value)
 
 
 def _converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node:
@@ -190,15 +240,32 @@ def _converter(name: str, call: Callable[..., object], arguments: list[Expressio
         return nodes.IsMatch(given[0], nodes.Matcher(arguments[1].constant.search))
     if name == "Len" and (role := _map_role(arguments[0])) is not None:
         return paths.MapLength(role)
-    return nodes.Apply(call, given)
+    return _simple_converter(name, call, arguments) or nodes.Apply(call, given)
+
+
+def _simple_converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node | None:
+    """Return the node of a converter whose arguments after the first are constants, if it has one."""
+    if not arguments or not all(argument.is_constant for argument in arguments[1:]):
+        return None
+    first, constants = _node(arguments[0]), [argument.constant for argument in arguments[1:]]
+    if name in _CONVERSIONS:
+        return nodes.Result(first)
+    if name in {"IsMap", "IsString"} and isinstance(first, paths.Value):
+        return paths.HasType(first, name == "IsMap")
+    if name in _COSTLY:
+        return nodes.Remembered(nodes.Memo((lambda text: call(text, *constants)) if constants else call), first)
+    return None
 
 
 def _replacer(how: Sequence[Expression], *, is_whole: bool) -> editors.Replacer:
     replace = replace_whole(*how) if is_whole else replace_parts(*how)
-    return editors.Replacer(replace, all(argument.is_constant for argument in how))
+    if not all(argument.is_constant for argument in how):
+        return editors.Replacer(replace, None)
+    fixed = None if is_whole else fixed_replacer(*how[:3])
+    return editors.Replacer(replace, nodes.Memo(fixed or partial(replace, cast("Context", None))))
 
 
-def _map_editor(name: str, role: int, arguments: list[Expression]) -> Node | None:
+def _map_editor(name: str, role: int, arguments: list[Expression]) -> editors.MapEditor | None:
     """Return the node of an editor of a whole attribute map, given its other ``arguments``, if it has one."""
     if name == "delete_key":
         return editors.DeleteKey(role, _node(arguments[0]))
@@ -214,13 +281,15 @@ def _map_editor(name: str, role: int, arguments: list[Expression]) -> Node | Non
     return None
 
 
-def _constant_map_editor(name: str, role: int, values: list[Any]) -> Node | None:
+def _constant_map_editor(name: str, role: int, values: list[Any]) -> editors.MapEditor | None:
     if name in {"delete_matching_keys", "keep_matching_keys"}:
         return editors.KeepKeys(role, nodes.Matcher(values[0].search), name == "keep_matching_keys")
     if name == "keep_keys":
         return editors.KeepKeys(role, nodes.Matcher(frozenset(values[0]).__contains__), kept=True)
     if name == "limit":
         return editors.Limit(role, values[0], values[1])
+    if name == "flatten" and not values[2]:
+        return editors.Flatten(role, values[0], min(values[1] or _DEEPEST, _DEEPEST))
     if name == "truncate_all" and len(values[2].encode()) <= values[0]:
         return editors.Truncate(role, values[0], values[2])
     return None

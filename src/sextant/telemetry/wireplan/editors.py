@@ -1,22 +1,18 @@
 """The nodes of OTTL's most used editors, on encoded attribute maps. ``OnDecodedMap`` runs any of the others."""
 
 from collections.abc import Callable
-from typing import Any, final
+from typing import Any, Final, final
 
+from librt.vecs import append, vec
 from mypy_extensions import i64
 
-from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_of
-from sextant.telemetry.wireplan.nodes import (
-    LONGEST_REMEMBERED,
-    REMEMBERED_TEXTS,
-    Constant,
-    Converted,
-    Cursor,
-    Matcher,
-    Node,
-)
-from sextant.telemetry.wireplan.paths import WholeMap
+from sextant.telemetry.pdata.wire_reader import key_of
+from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_of, empty_pair
+from sextant.telemetry.wireplan.nodes import Constant, Converted, Cursor, Matcher, Memo, Node
+from sextant.telemetry.wireplan.paths import Value, WholeMap
 
+_FEW: Final = 8
+"""To look for more keys than these in a map, a dict of it is made first."""
 Replace = Callable[[Any, str], str | None]
 
 
@@ -37,6 +33,25 @@ class Set(Node):
         return None
 
 
+@final
+class SetValue(Node):
+    """``set`` of an attribute or a body to another or to a constant. A scalar is copied in its encoded form."""
+
+    def __init__(self, target: Value, source: Value | None, constant: object = None) -> None:
+        self._target = target
+        self._source = source
+        self._constant = empty_pair()
+        self._constant.set(constant)
+
+    def get(self, cursor: Cursor) -> object:
+        found = self._constant if self._source is None else self._source.find(cursor)
+        if found is None or not found.is_scalar():
+            self._target.set(cursor, None if found is None else found.get())
+        else:
+            self._target.entry(cursor).copy_from(found)
+        return None
+
+
 class MapEditor(Node):
     """An editor of the attribute map or the cache that ``role`` selects."""
 
@@ -49,6 +64,27 @@ class MapEditor(Node):
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
         raise NotImplementedError
+
+
+@final
+class OnInnerMap(Node):
+    """An ``editor`` of a map in an attribute or a body. If that is decoded or no map, ``otherwise`` runs."""
+
+    def __init__(self, target: Value, editor: MapEditor, otherwise: Node) -> None:
+        self._target = target
+        self._editor = editor
+        self._otherwise = otherwise
+
+    def get(self, cursor: Cursor) -> object:
+        pair = self._target.find(cursor)
+        inner = None if pair is None else pair.inner()
+        if pair is None or inner is None:
+            return self._otherwise.get(cursor)
+        try:
+            self._editor.edit(inner, cursor)
+        finally:
+            pair.set_inner(inner)
+        return None
 
 
 @final
@@ -81,7 +117,7 @@ class DeleteKey(MapEditor):
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
         key = self._key.get(cursor)
         assert isinstance(key, str)
-        attributes.remove(key)
+        attributes.remove(key_of(key))
 
 
 @final
@@ -94,32 +130,37 @@ class KeepKeys(MapEditor):
         self._kept = kept
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
-        attributes.pairs = [pair for pair in attributes.pairs if self._matcher.matches(pair.key) == self._kept]
+        kept = vec[i64](capacity=attributes.count())
+        for index in range(attributes.count()):
+            if self._matcher.matches(attributes.key_at(index).text) == self._kept:
+                kept = append(kept, index)
+        attributes.keep(kept)
 
 
 @final
 class Limit(MapEditor):
     """``limit``."""
 
-    def __init__(self, role: i64, limit: int, priority_keys: list[str]) -> None:
+    def __init__(self, role: i64, limit: i64, priority_keys: list[str]) -> None:
         super().__init__(role)
         self._limit = limit
         self._priority_keys = priority_keys
         self._priority = set(priority_keys)
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
-        if len(attributes.pairs) <= self._limit:
+        if attributes.count() <= self._limit:
             return
         room = self._limit
         for key in self._priority_keys:
-            if attributes.find(key) is not None:
+            if attributes.index(key_of(key)) >= 0:
                 room -= 1
         allowed = set(self._priority)
-        for pair in attributes.pairs:
-            if room > 0 and pair.key not in self._priority:
-                allowed.add(pair.key)
+        keys = [attributes.key_at(index).text for index in range(attributes.count())]
+        for key in keys:
+            if room > 0 and key not in self._priority:
+                allowed.add(key)
                 room -= 1
-        attributes.pairs = [pair for pair in attributes.pairs if pair.key in allowed]
+        attributes.keep(vec[i64]([index for index in range(len(keys)) if keys[index] in allowed]))
 
 
 @final
@@ -133,11 +174,40 @@ class Truncate(MapEditor):
         self._room: i64 = limit - len(marker.encode())
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
-        for pair in attributes.pairs:
-            if pair.may_exceed(self._limit):
-                data = (pair.text() or "").encode()
+        for index in range(attributes.count()):
+            text = attributes.text_at(index, self._limit)
+            if text is not None and len(text) > self._limit >> 2:
+                data = text.encode()
                 if len(data) > self._limit:
-                    pair.set(data[: self._room].decode("utf-8", "ignore") + self._marker)
+                    is_ascii = len(data) == len(text)
+                    kept = text[: self._room] if is_ascii else data[: self._room].decode("utf-8", "ignore")
+                    attributes.at(index).set(kept + self._marker)
+
+
+@final
+class Flatten(MapEditor):
+    """``flatten`` without ``resolveConflicts``. Of equal names, the last value remains in the first place."""
+
+    def __init__(self, role: i64, prefix: str, depth: i64) -> None:
+        super().__init__(role)
+        self._prefix = f"{prefix}." if prefix else ""
+        self._depth = depth
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
+        leaves: dict[str, Pair] = {}
+        self._collect(leaves, self._prefix, attributes.pairs(), 0)
+        flat = Attributes()
+        for name, pair in leaves.items():
+            flat.add(key_of(name)).copy_from(pair)
+        attributes.replace(flat)
+
+    def _collect(self, leaves: dict[str, Pair], prefix: str, pairs: list[Pair], depth: i64) -> None:
+        for pair in pairs:
+            inner = pair.elements() if depth < self._depth else None
+            if inner is None:
+                leaves[prefix + pair.key.text] = pair
+            else:
+                self._collect(leaves, f"{prefix}{pair.key.text}.", inner, depth + 1)
 
 
 @final
@@ -152,16 +222,20 @@ class Merge(MapEditor):
         self._updates = strategy != "insert"
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        pairs = list(self._read(cursor).pairs)
+        pairs = self._read(cursor).pairs()
         known: dict[str, Pair] = {}
-        for pair in reversed(attributes.pairs):
-            known[pair.key] = pair
+        are_many = len(pairs) > _FEW
+        if are_many:
+            for pair in reversed(attributes.pairs()):
+                known[pair.key.text] = pair
         for pair in pairs:
-            found = known.get(pair.key)
+            found = known.get(pair.key.text) if are_many else attributes.find(pair.key)
             if found is None:
                 if self._inserts:
-                    added = known[pair.key] = attributes.add(pair.key)
+                    added = attributes.add(pair.key)
                     added.copy_from(pair)
+                    if are_many:
+                        known[pair.key.text] = added
             elif self._updates:
                 found.copy_from(pair)
 
@@ -180,25 +254,18 @@ class Merge(MapEditor):
 
 @final
 class Replacer:
-    """Replaces within a string, or returns None. If the result depends on the string alone, the latest are kept."""
+    """Replaces within a string, or returns None. ``pure`` does so too, if the result depends on the string alone."""
 
-    def __init__(self, replace: Replace, is_pure: bool) -> None:
+    def __init__(self, replace: Replace, pure: Memo | None) -> None:
         self._replace = replace
-        self._is_pure = is_pure
-        self._results: dict[str, str | None] = {}
+        self._pure = pure
 
     def replaced(self, cursor: Cursor, text: str | None) -> str | None:
         if text is None:
             return None
-        if text in self._results:
-            return self._results[text]
         replace = self._replace
-        new = replace(cursor, text)
-        if self._is_pure and len(text) <= LONGEST_REMEMBERED and (new is None or len(new) <= LONGEST_REMEMBERED):
-            if len(self._results) >= REMEMBERED_TEXTS:
-                self._results.clear()
-            self._results[text] = new
-        return new
+        new = replace(cursor, text) if self._pure is None else self._pure.call(text)
+        return new if isinstance(new, str) else None
 
 
 @final
@@ -226,11 +293,11 @@ class ReplaceValues(MapEditor):
         self._replacer = replacer
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        for pair in attributes.pairs:
-            new = self._replacer.replaced(cursor, pair.text())
+        for index in range(attributes.count()):
+            new = self._replacer.replaced(cursor, attributes.text_at(index))
             if new is not None:
                 new.encode()  # refuses a lone surrogate, which ``set`` would replace
-                pair.set(new)
+                attributes.at(index).set(new)
 
 
 @final
@@ -242,12 +309,12 @@ class ReplaceKeys(MapEditor):
         self._replacer = replacer
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        by_key: dict[str, Pair] = {}
-        for pair in attributes.pairs:
-            new = self._replacer.replaced(cursor, pair.key)
+        by_key: dict[str, int] = {}
+        for index in range(attributes.count()):
+            key = attributes.key_at(index).text
+            new = self._replacer.replaced(cursor, key)
             if new is not None:
-                new.encode()  # refuses a lone surrogate
-                pair.rename(new)
-            by_key[pair.key] = pair
-        if len(by_key) < len(attributes.pairs):
-            attributes.pairs = list(by_key.values())
+                attributes.rename(index, key_of(new))
+            by_key[key if new is None else new] = index
+        if len(by_key) < attributes.count():
+            attributes.keep(vec[i64](list(by_key.values())))

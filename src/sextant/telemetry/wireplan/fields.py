@@ -6,7 +6,7 @@ from typing import Any, Final
 from google.protobuf.descriptor import FieldDescriptor
 from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
-from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
+from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, NumberDataPoint
 from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, Span
 
 from sextant.telemetry.ottl.context import Expression
@@ -74,6 +74,8 @@ def field_node(context: str, role: int, path: str, decoded: Expression) -> Node:
         fields = Metric.DESCRIPTOR.fields_by_name
         return paths.MetricType(role, decoded, {fields[name].number << 3 | 2: TYPES[name] for name in TYPES if name})
     name, derive = _DERIVED.get(path, (path, None))
+    if context == "datapoint" and name.endswith("time_unix_nano"):
+        message = NumberDataPoint  # all types of points have their times in the same fields
     outer, _, name = name.rpartition(".")
     descriptor, within = None if message is None else message.DESCRIPTOR, 0
     if descriptor is not None and outer:

@@ -13,7 +13,8 @@ from mypy_extensions import i64
 from sextant.telemetry.ottl.arithmetic import calculate
 from sextant.telemetry.ottl.comparison import compare
 from sextant.telemetry.ottl.compiler import boolean
-from sextant.telemetry.wireplan.attributes import Attributes
+from sextant.telemetry.ottl.values import to_text
+from sextant.telemetry.wireplan.attributes import UNREAD, Attributes
 from sextant.telemetry.wireplan.views import View
 
 # which message a path refers to
@@ -29,8 +30,8 @@ CACHE: Final = 6
 
 _SAFE: Final = (1 << 62) - 1
 _DEEPEST_JSON: Final = 64
-REMEMBERED_TEXTS: Final = 1024
-LONGEST_REMEMBERED: Final = 256
+_REMEMBERED_TEXTS: Final = 1024
+_LONGEST_REMEMBERED: Final = 256
 
 
 @final
@@ -61,7 +62,7 @@ class Cursor:
             return self.view(role).attributes()
         cache = self.item_cache
         if cache is None:
-            cache = self.item_cache = Attributes([])
+            cache = self.item_cache = Attributes()
         return cache
 
     @property
@@ -169,6 +170,17 @@ class Converted(Node):
 
 
 @final
+class Result(Node):
+    """The result of a converter that only returns its converted argument, such as ``String``."""
+
+    def __init__(self, argument: Node) -> None:
+        self._argument = argument
+
+    def get(self, cursor: Cursor) -> object:
+        return self._argument.get(cursor)
+
+
+@final
 class ListOf(Node):
     """A list literal."""
 
@@ -198,7 +210,7 @@ class Apply(Node):
 
 @final
 class Concat(Node):
-    """``Concat``, which needs its Python ``function`` only for values that are not strings."""
+    """``Concat``, which needs its Python ``function`` only for values other than strings and integers."""
 
     def __init__(self, function: Callable[..., object], values: Node, delimiter: Node) -> None:
         self._function = function
@@ -210,9 +222,9 @@ class Concat(Node):
         assert isinstance(values, list)
         assert isinstance(delimiter, str)
         for value in values:
-            if not isinstance(value, str):
+            if not isinstance(value, str) and type(value) is not int:
                 return function(values, delimiter)
-        return delimiter.join(values)
+        return delimiter.join([str(value) for value in values])
 
 
 @final
@@ -263,24 +275,63 @@ def _with_doubles(value: object, depth: i64) -> object:
 
 
 @final
-class Matcher:
-    """A test of strings that remembers its latest answers, as keys and names recur."""
+class Memo:
+    """A pure function of a string that remembers its latest short results, as keys, names and most values recur."""
 
-    def __init__(self, test: Callable[[str], object]) -> None:
-        self._test = test
-        self._answers: dict[str, bool] = {}
+    def __init__(self, function: Callable[[str], object]) -> None:
+        self._function = function
+        self._results: dict[str, object] = {}
+
+    def call(self, text: str) -> object:
+        function = self._function
+        if len(text) > _LONGEST_REMEMBERED:
+            return function(text)
+        result = self._results.get(text, UNREAD)
+        if result is UNREAD:
+            result = function(text)
+            if not isinstance(result, str) or len(result) <= _LONGEST_REMEMBERED:
+                if len(self._results) >= _REMEMBERED_TEXTS:
+                    self._results.clear()
+                self._results[text] = result
+        return result
+
+
+@final
+class Matcher:
+    """A test of strings that remembers its latest answers."""
+
+    def __init__(self, test: Callable[[str], bool]) -> None:
+        self._memo = Memo(test)
 
     def matches(self, text: str) -> bool:
-        known = self._answers.get(text)
-        if known is not None:
-            return known
-        test = self._test
-        answer = bool(test(text))
-        if len(text) <= LONGEST_REMEMBERED:
-            if len(self._answers) >= REMEMBERED_TEXTS:
-                self._answers.clear()
-            self._answers[text] = answer
-        return answer
+        return self._memo.call(text) is True
+
+
+@final
+class Remembered(Node):
+    """A call of a costly converter whose only variable argument is a string. Nothing edits a converter's result."""
+
+    def __init__(self, memo: Memo, argument: Node) -> None:
+        self._memo = memo
+        self._argument = argument
+
+    def get(self, cursor: Cursor) -> object:
+        text = self._argument.get(cursor)
+        assert isinstance(text, str)
+        return self._memo.call(text)
+
+
+@final
+class TextMatches(Predicate):
+    """Tests a value of any type as a string, for ``include`` and ``exclude``."""
+
+    def __init__(self, target: Node, matcher: Matcher) -> None:
+        self._target = target
+        self._matcher = matcher
+
+    def test(self, cursor: Cursor) -> bool:
+        value = self._target.get(cursor)
+        return self._matcher.matches(value if isinstance(value, str) else to_text(value))
 
 
 @final

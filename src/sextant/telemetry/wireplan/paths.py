@@ -7,10 +7,11 @@ from librt.strings import BytesWriter
 from mypy_extensions import i64
 
 from sextant.telemetry.ottl.paths.indexing import entry_for, get_inner, indexed_value, key_name
-from sextant.telemetry.ottl.values import Map, set_map, set_value, to_text
-from sextant.telemetry.pdata.wire_writer import write_fixed64, write_int, write_string
+from sextant.telemetry.ottl.values import Duration, Map, Time, set_map, set_value, to_text
+from sextant.telemetry.pdata.wire_reader import Key, key_of
+from sextant.telemetry.pdata.wire_writer import write_bytes, write_fixed64, write_int, write_string
 from sextant.telemetry.wireplan.attributes import UNREAD, Attributes, Pair, attributes_of
-from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node
+from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node, Predicate
 from sextant.telemetry.wireplan.views import SPAN_PARENT_ID, View
 
 # the types of scalar fields
@@ -57,6 +58,7 @@ class Scalar(Decoded):
         self._within: i64 = tags[0]
         self._tag: i64 = tags[1]
         self._derive = derive
+        self.is_time = derive is Time
 
     def get(self, cursor: Cursor) -> object:
         view, kind, derive = cursor.view(self.role), self._kind, self._derive
@@ -77,14 +79,30 @@ class Scalar(Decoded):
             value = view.binary(self._tag)
         return value if derive is None else derive(value)
 
+    def nanoseconds(self, cursor: Cursor) -> int:
+        """Return the value of a path that ``is_time`` as a number."""
+        view = cursor.view(self.role)
+        if not self._needs_decoded(cursor, view):
+            return view.fixed64(self._tag)
+        number: int = self._expression.get(cursor).nanoseconds
+        return number
+
     def set(self, cursor: Cursor, value: object) -> None:
         out, view = BytesWriter(), cursor.view(self.role)
-        if self._derive is None and not self._within and not self._needs_decoded(cursor, view):
-            self._write(out, value)
-        if len(out):
-            view.replace_field(self._tag, out.getvalue())
-        else:
+        if not self._needs_decoded(cursor, view):
+            if self._derive is None:
+                self._write(out, value)
+            elif self.is_time and isinstance(value, Time):
+                self._write(out, value.nanoseconds)
+        if not len(out):
             super().set(cursor, value)
+        elif self._within:
+            holder, outer = view.inner(self._within), BytesWriter()
+            holder.replace_field(self._tag, out.getvalue())
+            write_bytes(outer, self._within, holder.data)
+            view.replace_field(self._within, outer.getvalue())
+        else:
+            view.replace_field(self._tag, out.getvalue())
 
     def _write(self, out: BytesWriter, value: object) -> None:
         if isinstance(value, str):
@@ -95,6 +113,20 @@ class Scalar(Decoded):
                 write_int(out, self._tag, value)
             elif self._kind == FIXED64 and 0 <= value < 1 << 62:
                 write_fixed64(out, self._tag, value)
+
+
+@final
+class Elapsed(Node):
+    """The difference of two times: a ``Duration`` or, with ``is_number``, its nanoseconds."""
+
+    def __init__(self, end: Scalar, start: Scalar, is_number: bool = False) -> None:
+        self.end = end
+        self.start = start
+        self._is_number = is_number
+
+    def get(self, cursor: Cursor) -> object:
+        nanoseconds = self.end.nanoseconds(cursor) - self.start.nanoseconds(cursor)
+        return nanoseconds if self._is_number else Duration(nanoseconds)
 
 
 @final
@@ -145,15 +177,15 @@ class MapLength(Node):
         self._role = role
 
     def get(self, cursor: Cursor) -> object:
-        return len(cursor.attributes(self._role).pairs)
+        return cursor.attributes(self._role).count()
 
 
-def _constant_names(keys: list[Any]) -> list[str] | None:
-    names = [key.constant for key in keys if isinstance(key.constant, str)]
+def _constant_names(keys: list[Any]) -> list[Key] | None:
+    names = [key_of(key.constant) for key in keys if isinstance(key.constant, str)]
     return names if len(names) == len(keys) else None
 
 
-def _nested_scalar(pair: Pair, names: list[str] | None) -> object:
+def _nested_scalar(pair: Pair, names: list[Key] | None) -> object:
     """Return the scalar at ``names`` in encoded maps, None for a missing key, and ``UNREAD`` for anything else."""
     if names is None:
         return UNREAD
@@ -169,65 +201,104 @@ def _nested_scalar(pair: Pair, names: list[str] | None) -> object:
     return value if pair.message is None else UNREAD
 
 
-@final
-class Keyed(Node):
-    """An attribute map or the cache, indexed by the expressions ``keys``."""
+class Value(Node):
+    """A path to one attribute, or to a log record's body."""
 
-    def __init__(self, role: i64, keys: list[Any]) -> None:
-        self.role = role
-        self._first = keys[0]
-        self._name: str | None = self._first.constant if isinstance(self._first.constant, str) else None
-        self._encoded_name = b"" if self._name is None else self._name.encode("utf-8", "replace")
-        self._rest = keys[1:]
-        self._names = _constant_names(self._rest)
+    def find(self, cursor: Cursor) -> Pair | None:
+        """Return the value's pair for reading, or None if it is missing. A map or a list can be edited too."""
+        raise NotImplementedError
 
-    def _key(self, cursor: Any) -> str:
-        return key_name(self._first, cursor) if self._name is None else self._name
+    def entry(self, cursor: Cursor) -> Pair:
+        """Return the value's pair, adding it if it is missing."""
+        raise NotImplementedError
 
     def get(self, cursor: Cursor) -> object:
-        if self._name is None or self.role == CACHE or self._rest:
-            pair = cursor.attributes(self.role).find(self._key(cursor))
-        else:
-            pair = cursor.view(self.role).lookup(self._name, self._encoded_name)
-        if pair is None:
-            return None
-        if not self._rest:
-            return pair.get()
-        value = _nested_scalar(pair, self._names)
-        context: Any = cursor
-        return get_inner(pair.decoded(), self._rest, context) if value is UNREAD else value
+        pair = self.find(cursor)
+        return None if pair is None else pair.get()
 
     def set(self, cursor: Cursor, value: object) -> None:
-        pair = cursor.attributes(self.role).entry(self._key(cursor))
-        if self._rest:
-            context: Any = cursor
-            set_value(entry_for(pair.decoded(), self._rest, context), value)
-        else:
-            pair.set(value)
+        self.entry(cursor).set(value)
+
+
+@final
+class Attribute(Value):
+    """An attribute map or the cache, indexed by the expression ``key``."""
+
+    def __init__(self, role: i64, key: Any) -> None:
+        self.role = role
+        self._expression = key
+        self._constant = key_of(key.constant) if isinstance(key.constant, str) else None
+
+    def _key(self, cursor: Any) -> Key:
+        return key_of(key_name(self._expression, cursor)) if self._constant is None else self._constant
+
+    def find(self, cursor: Cursor) -> Pair | None:
+        if self._constant is None or self.role == CACHE:
+            return cursor.attributes(self.role).find(self._key(cursor))
+        return cursor.view(self.role).lookup(self._constant)
+
+    def entry(self, cursor: Cursor) -> Pair:
+        return cursor.attributes(self.role).entry(self._key(cursor))
+
+
+@final
+class Nested(Node):
+    """An attribute, indexed by the expressions ``keys``."""
+
+    def __init__(self, outer: Attribute, keys: list[Any]) -> None:
+        self.role = outer.role
+        self._outer = outer
+        self._keys = keys
+        self._names = _constant_names(keys)
+
+    def get(self, cursor: Cursor) -> object:
+        pair = self._outer.find(cursor)
+        if pair is None:
+            return None
+        value = _nested_scalar(pair, self._names)
+        context: Any = cursor
+        return get_inner(pair.decoded(), self._keys, context) if value is UNREAD else value
+
+    def set(self, cursor: Cursor, value: object) -> None:
+        context: Any = cursor
+        set_value(entry_for(self._outer.entry(cursor).decoded(), self._keys, context), value)
 
 
 @final
 class Present(Node):
-    """An attribute's value in a tuple, or None if the key is missing, which ``Keyed`` cannot tell from nil."""
+    """An attribute's value in a tuple, or None if the key is missing, which ``Attribute`` cannot tell from nil."""
 
     def __init__(self, role: i64, key: str) -> None:
         self._role = role
-        self._key = key
+        self._key = key_of(key)
 
     def get(self, cursor: Cursor) -> object:
-        pair = cursor.attributes(self._role).find(self._key)
+        pair = cursor.view(self._role).lookup(self._key)
         return None if pair is None else (pair.get(),)
 
 
 @final
-class Body(Node):
+class HasType(Predicate):
+    """``IsMap`` or else ``IsString`` of a value, which stays encoded."""
+
+    def __init__(self, value: Value, is_map: bool) -> None:
+        self._value = value
+        self._is_map = is_map
+
+    def test(self, cursor: Cursor) -> bool:
+        pair = self._value.find(cursor)
+        return pair is not None and (pair.is_map() if self._is_map else pair.is_text())
+
+
+@final
+class Body(Value):
     """``log.body``."""
 
-    def get(self, cursor: Cursor) -> object:
-        return cursor.item.body().get()
+    def find(self, cursor: Cursor) -> Pair | None:
+        return cursor.item.body()
 
-    def set(self, cursor: Cursor, value: object) -> None:
-        cursor.item.body().set(value)
+    def entry(self, cursor: Cursor) -> Pair:
+        return cursor.item.body()
 
 
 @final

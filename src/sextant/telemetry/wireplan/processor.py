@@ -36,6 +36,8 @@ class PlannedProcessor(StatelessProcessor):
     def __init__(self, next_: Consumer) -> None:
         super().__init__(next_)
         self.steps: list[Step] | None = None
+        self.decoded_for: Sequence[str] = ()
+        """The reasons why some of the steps decode the payload, if they do. ``plan`` sets them."""
 
     def plan(self) -> list[Step]:
         """Compile the steps. Raises ``UnplannedError`` for a configuration that they cannot express."""
@@ -50,7 +52,8 @@ class PlannedProcessor(StatelessProcessor):
         reasons: Sequence[str] = [NOT_COMPILED]
         if is_compiled():
             try:
-                self.steps, self.needs, reasons = self.plan(), Level.COUNT, ()
+                self.steps, self.needs = self.plan(), Level.COUNT
+                reasons = self.decoded_for
             except UnplannedError as error:
                 reasons = error.args
         log_form(logger, reasons)
@@ -70,7 +73,7 @@ class PlannedProcessor(StatelessProcessor):
         view = _edited(steps, payload)
         if self.drops and not view.requests:
             return None
-        counts = view.counts() if self.drops else payload.counts
+        counts = view.counts() if self.drops or self.decoded_for else payload.counts
         neighbour = getattr(self.next, "target", self.next)
         if isinstance(neighbour, PlannedProcessor) and neighbour.steps:
             return payload.with_view(view, counts, lambda: _edited(steps, payload))

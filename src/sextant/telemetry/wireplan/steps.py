@@ -1,7 +1,7 @@
 """The steps of a wire plan. Each walks a whole payload before the next starts, as processors and their groups do."""
 
 from collections.abc import Callable
-from typing import Final, final
+from typing import Any, Final, final
 
 from mypy_extensions import i64
 
@@ -91,7 +91,7 @@ class Edit(Step):
 
     def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:
         cursor.role = self._role
-        cache = caches.setdefault(self._role, Attributes([])) if self._shares_cache else None
+        cache = caches.setdefault(self._role, Attributes()) if self._shares_cache else None
         for resource in payload.resources():
             cursor.resource_group = resource
             if self._role == RESOURCE:
@@ -174,6 +174,17 @@ class Drop(Step):
                 kept.append(inner)
         group.keep_children(kept)
         return bool(kept) or not payload.is_metrics
+
+
+@final
+class OnDecoded(Step):
+    """Lets ``change`` edit the decoded payload, for what no other step can express."""
+
+    def __init__(self, change: Callable[[Any], None]) -> None:
+        self._change = change
+
+    def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:  # noqa: ARG002
+        payload.change_decoded(self._change)
 
 
 def run_steps(steps: list[Step], payload: PayloadView, client: object) -> None:

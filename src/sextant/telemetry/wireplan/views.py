@@ -1,6 +1,6 @@
 """Editable views of encoded OTLP messages. A view reads only what is asked for, and copies the rest when written."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
 from librt.strings import BytesWriter, read_i32_le
@@ -11,8 +11,8 @@ from opentelemetry.proto.metrics.v1 import metrics_pb2
 from opentelemetry.proto.resource.v1 import resource_pb2
 from opentelemetry.proto.trace.v1 import trace_pb2
 
-from sextant.telemetry.pdata.wire_reader import find_message, next_field, read_int64, read_text, read_uint64
-from sextant.telemetry.pdata.wire_writer import write_bytes
+from sextant.telemetry.pdata.wire_reader import Key, find_message, next_field, read_int64, read_text, read_uint64
+from sextant.telemetry.pdata.wire_writer import rewrite_length, varint_size, write_bytes, write_header
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, find_attribute, read_attributes, value_pair
 
 SPAN_PARENT_ID: Final = 0x22
@@ -103,7 +103,7 @@ class View:
         self._children: list[View] | None = None
         self._has_lost_children = False
         self._message: Any = None
-        # What the first search for a field learns for the later ones: a bit for each field number that occurs, and
+        # What the first pass over the fields learns for the later ones: a bit for each field number that occurs, and
         # a run of attributes to jump over.
         self._present: i64 = 0
         self._run_start: i64 = -1
@@ -141,7 +141,7 @@ class View:
             return first, last
         present: i64 = 1
         while at < end:
-            if at == self._run_start and self._present:
+            if at == self._run_start:
                 at = self._run_end
                 continue
             tag, start, after = next_field(data, at, end)
@@ -202,19 +202,20 @@ class View:
         found = self._attributes
         if found is None:
             found = self._attributes = read_attributes(self.data, self.layout.attributes_tag, self.start, self.end)
+            self._run_start, self._run_end = found.run_start, found.run_end
         return found
 
-    def peek(self, key: str, name: bytes) -> Pair | None:
-        """Return an attribute for reading only, without opening the others. ``name`` is the encoded ``key``."""
+    def peek(self, key: Key) -> Pair | None:
+        """Return an attribute for reading only, without opening the others."""
         if self._attributes is not None:
             return self._attributes.find(key)
-        return find_attribute(self.data, self.layout.attributes_tag, self.start, self.end, key, name)
+        return find_attribute(self.data, self.layout.attributes_tag, self.start, self.end, key)
 
-    def lookup(self, key: str, name: bytes) -> Pair | None:
+    def lookup(self, key: Key) -> Pair | None:
         """Return an attribute; a map or list can be edited. One scalar is not worth opening the others, but two are."""
         if self._attributes is None and not self._was_peeked:
             self._was_peeked = True
-            pair = self.peek(key, name)
+            pair = self.peek(key)
             if pair is None or pair.is_scalar():
                 return pair
         return self.attributes().find(key)
@@ -297,16 +298,22 @@ class View:
 
     def encoded(self) -> bytes:
         """Return the message with all changes. Changed attributes and children follow the fields that are copied."""
+        out = BytesWriter()
+        self._write(out)
+        return out.getvalue()
+
+    def _write(self, out: BytesWriter) -> None:
         if self.is_decoded:
             self._store_decoded()
-        out, layout = BytesWriter(), self.layout
         head, body, attributes = self._head, self._body, self._attributes
-        singular: i64 = _NO_TAG
-        attributes_tag: i64 = _NO_TAG if attributes is None or attributes.is_intact() else layout.attributes_tag
-        children_tag: i64 = _NO_TAG if self._are_children_intact() else layout.children_tag
+        singular = attributes_tag = children_tag = i64(_NO_TAG)
+        if attributes is not None and not attributes.is_intact():
+            attributes_tag = self.layout.attributes_tag
+        if not self._are_children_intact():
+            children_tag = self.layout.children_tag
         if head is not None and not head.is_intact():
             singular = self.head_tag
-            write_bytes(out, singular, head.encoded())
+            head.write_field(out, singular, 0)
         elif body is not None and body.start < 0:
             singular = _BODY
             write_bytes(out, singular, body.encoded_value())
@@ -314,12 +321,30 @@ class View:
         if attributes is not None and attributes_tag != _NO_TAG:
             attributes.write(out, attributes_tag)
         if children_tag != _NO_TAG:
+            growth: i64 = 0
             for child in self.children():
                 if child.is_intact():
                     out.write(child.data[child.field : child.end])
                 else:
-                    write_bytes(out, children_tag, child.encoded())
-        return out.getvalue()
+                    growth = child.write_field(out, children_tag, growth)
+
+    def write_field(self, out: BytesWriter, tag: i64, growth: i64) -> i64:
+        """Append the message as a field, and return by how much it has grown.
+
+        Its length is guessed from the expected ``growth``. It is written again if the true one needs other room.
+        """
+        field, guess = len(out), max(self.end - self.start + growth, i64(0))
+        write_header(out, tag, guess)
+        start = len(out)
+        self._write(out)
+        length = len(out) - start
+        if varint_size(length) == varint_size(guess):
+            rewrite_length(out, start - varint_size(length), length)
+        else:
+            out.truncate(field)
+            write_header(out, tag, length)
+            self._write(out)
+        return length - (self.end - self.start)
 
     def shell(self) -> bytes:
         """Return the bytes that the message was read from, without its children."""
@@ -331,7 +356,10 @@ class View:
         data, at, end = self.data, self.start, self.end
         kept = at
         while at < end:
-            tag, _, after = next_field(data, at, end)
+            if at == self._run_start:
+                tag, after = self.layout.attributes_tag, self._run_end
+            else:
+                tag, _, after = next_field(data, at, end)
             if tag == first or tag == second or tag == third:  # noqa: PLR1714, SIM109 - no tuple is built
                 if kept < at:
                     out.write(data[kept:at])
@@ -346,9 +374,16 @@ class PayloadView:
     """The views of a payload's requests, which neighbouring processors edit in turn before they are written once."""
 
     def __init__(self, signal: str, parts: Sequence[bytes]) -> None:
-        layout = LAYOUTS[signal]
+        self._layout = LAYOUTS[signal]
         self.is_metrics = signal == "metrics"
-        self.requests = [View(layout, part, 0, 0, len(part)) for part in parts]
+        self.requests = [View(self._layout, part, 0, 0, len(part)) for part in parts]
+
+    def change_decoded(self, change: Callable[[Any], None]) -> None:
+        """Decode the requests as one message, let ``change`` edit it, and go on with the result."""
+        message = self._layout.message_type.FromString(b"".join(self.parts()))
+        change(message)
+        data: bytes = message.SerializeToString()
+        self.requests = [View(self._layout, data, 0, 0, len(data))]
 
     def resources(self) -> list[View]:
         return [resource for request in self.requests for resource in request.children()]

@@ -9,7 +9,7 @@ from pkgutil import resolve_name
 import pytest
 from google.protobuf.message import Message
 
-from sextant.telemetry.component import Level, Signal
+from sextant.telemetry.component import Level, PermanentError, Signal
 from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.exporters.otlp.exporter import OTLPClient
 from sextant.telemetry.meter import Instruments
@@ -70,6 +70,12 @@ async def test_count(faulty, caplog):
     await connector("count", "", Signal.TRACES, Signal.METRICS, sink).consume(spans(*NAMES))
     assert points(sink) == [("trace.span.count", {}, 3)]
     assert dropped(caplog) == [2]
+
+
+async def test_the_error_of_a_condition_is_no_fault():
+    config = """logs: {long: {conditions: ['Len(body) > 3']}}"""
+    with pytest.raises(PermanentError, match="target arg must be"):
+        await connector("count", config, Signal.LOGS, Signal.METRICS, SinkOutlets()).consume(payload(Signal.LOGS, [{}]))
 
 
 @pytest.mark.parametrize("needs", [Level.COUNT, Level.FULL])

@@ -104,11 +104,8 @@ class Count(Connector):
         SENDER.set(payload.client)
         message = MetricsData()
         holders = getattr(payload.message(), RESOURCES[self._signal])
-        try:
-            with Faults(self._logger) as faults:
-                counted = [(holder, list(self._count(holder, faults))) for holder in holders]
-        except OttlError as error:
-            raise PermanentError(str(error)) from error
+        with Faults(self._logger) as faults:
+            counted = [(holder, list(self._count(holder, faults))) for holder in holders]
         for holder, metrics in counted:
             if metrics:
                 resource = message.resource_metrics.add(resource=Resource(attributes=holder.resource.attributes))
@@ -131,7 +128,10 @@ class Count(Connector):
 
     def _count_item(self, kind: str, counts: Counts, context: Context) -> None:
         item = getattr(context, _ITEMS[kind])
-        found = [(definition.name, definition.attributes(item, context)) for definition in self._definitions[kind]]
+        try:
+            found = [(definition.name, definition.attributes(item, context)) for definition in self._definitions[kind]]
+        except OttlError as error:
+            raise PermanentError(str(error)) from error
         for name in _TIMES[kind]:
             counts.see(getattr(item, name))
         for name, attributes in found:

@@ -86,10 +86,7 @@ class Routing(Connector):
         for way in self._ways:
             if not getattr(message, RESOURCES[self._signal]):
                 break
-            try:
-                found = self._taken(way, message, splitter)
-            except OttlError as error:
-                raise PermanentError(str(error)) from error
+            found = self._taken(way, message, splitter)
             self._put(groups, way.target, found)
             if found is message:
                 message = MESSAGE_TYPES[self._signal]()
@@ -124,7 +121,7 @@ class Routing(Connector):
             return way.statement.execute(context)
         except OttlError as error:
             if self._mode is ErrorMode.PROPAGATE:
-                raise
+                raise PermanentError(str(error)) from error
             if self._mode is ErrorMode.IGNORE:
                 self._logger.warning("failed to evaluate %s: %s", way.statement.text, error)
             return False

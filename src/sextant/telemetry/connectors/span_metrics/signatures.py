@@ -2,6 +2,7 @@
 
 from typing import Final, final
 
+from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.nodes import Matcher
 from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_START_TIME, View, status_code
 
@@ -18,8 +19,7 @@ class Signer:
     """Reads signatures. The dimensions are the attributes with these ``names``, and those that match ``globs``."""
 
     def __init__(self, names: list[str], globs: Matcher | None, counts_events: bool) -> None:
-        self._names = names
-        self._encoded_names = [name.encode() for name in names]
+        self._keys = [key_of(name) for name in names]
         self._globs = globs
         self._counts_events = counts_events
 
@@ -27,12 +27,15 @@ class Signer:
         """Return the encoded values of a span's or a resource's dimensions."""
         values: list[object] = []
         if self._globs is not None:
-            globs = self._globs
-            values = [(pair.key, pair.encoded_value()) for pair in view.attributes().pairs if globs.matches(pair.key)]
-        elif len(self._names) > _MOST_PEEKS:
+            attributes = view.attributes()
+            for index in range(attributes.count()):
+                name = attributes.key_at(index).text
+                if self._globs.matches(name):
+                    values.append((name, attributes.at(index).encoded_value()))
+        elif len(self._keys) > _MOST_PEEKS:
             view.attributes()
-        for name, encoded in zip(self._names, self._encoded_names):  # noqa: B905 - compiled to a plain loop
-            found = view.peek(name, encoded)
+        for key in self._keys:
+            found = view.peek(key)
             values.append(None if found is None else found.encoded_value())
         return values
 

@@ -1,6 +1,7 @@
 """Go's ``fmt.Sprintf`` for OTTL values, including its ``%!`` error markers."""
 
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Final
 
 from sextant.foundation.go.durations import format_nanoseconds
@@ -9,6 +10,7 @@ from sextant.telemetry.ottl.values import Duration, Time, Value, float_text, raw
 MAX_WIDTH: Final = 10_000
 _FLAGS: Final = frozenset("+-# 0")
 _INT_VERBS: Final = {"d": "d", "b": "b", "o": "o", "x": "x", "X": "X", "c": "c"}
+_LONGEST_REMEMBERED: Final = 256
 _FLOAT_VERBS: Final = frozenset("eEfFgGx")
 
 
@@ -26,12 +28,13 @@ def sprintf(template: str, values: list[Value]) -> str:
     pieces: list[str] = []
     position = used = 0
     is_reordered = False
+    read_verb = _remembered_verb if len(template) <= _LONGEST_REMEMBERED else _verb
     while position < len(template):
         start = template.find("%", position)
         if start < 0:
             break
         pieces.append(template[position:start])
-        verb, position = _verb(template, start + 1)
+        verb, position = read_verb(template, start + 1)
         if verb.index:
             used, is_reordered = verb.index - 1, True
         if verb.letter == "%":
@@ -64,6 +67,9 @@ def _verb(template: str, position: int) -> tuple[Verb, int]:
         index, position = _number(template, position + 1)
         position += 1
     return Verb(template[position : position + 1], flags, width, precision, index), position + 1
+
+
+_remembered_verb: Final = lru_cache(maxsize=1024)(_verb)
 
 
 def _number(template: str, position: int) -> tuple[int, int]:

@@ -17,6 +17,7 @@ from sextant.telemetry.processors.matching import (
     SeverityMatch,
     chosen,
     item_test,
+    negated,
 )
 from sextant.telemetry.wireplan.compiler import UnplannedError
 
@@ -31,21 +32,18 @@ def unwanted(signal: Signal, config: FilterConfig, *, is_planned: bool = False) 
             if properties is not None:
                 properties.check(signal)
         keeps = chosen(config.spans.include, config.spans.exclude, signal, is_planned=is_planned)
-        yield {} if keeps is None else {"span": _negated(keeps)}
+        yield {} if keeps is None else {"span": negated(keeps, is_planned=is_planned)}
     elif signal is Signal.LOGS:
         if config.logs.include is not None and _has_any(config.logs.include):
-            yield {"log": _negated(_log_test(config.logs.include, is_planned))}
+            yield {"log": negated(_log_test(config.logs.include, is_planned), is_planned=is_planned)}
         if config.logs.exclude is not None and _has_any(config.logs.exclude):
             yield {"log": _log_test(config.logs.exclude, is_planned)}
     else:
         if config.metrics.include is not None:
-            yield {name: _negated(test) for name, test in _metric_tests(config.metrics.include, is_planned).items()}
+            tests = _metric_tests(config.metrics.include, is_planned)
+            yield {name: negated(test, is_planned=is_planned) for name, test in tests.items()}
         if config.metrics.exclude is not None:
             yield _metric_tests(config.metrics.exclude, is_planned)
-
-
-def _negated(test: Predicate) -> Predicate:
-    return lambda context: not test(context)
 
 
 def _has_any(properties: LogProperties) -> bool:

@@ -8,7 +8,7 @@ from typing import Any, Final, final
 from mypy_extensions import mypyc_attr
 
 from sextant.telemetry.ottl.values import Map, get_value
-from sextant.telemetry.pdata.wire_reader import is_compiled, next_field
+from sextant.telemetry.pdata.wire_reader import is_compiled, key_of, next_field
 from sextant.telemetry.processors.tail_sampling.fragments import Fragment, joined
 from sextant.telemetry.wireplan.views import (
     RESOURCE_SPANS,
@@ -100,9 +100,9 @@ class EncodedTrace:
     def attribute_values(self, key: str) -> list[object]:
         if not self.is_encoded:
             return self.decoded().attribute_values(key)
-        name = key.encode()
+        wanted = key_of(key)
         resources = [View(RESOURCE_SPANS, one.head, 0, 0, len(one.head)).head() for one in self._fragments]
-        pairs = [view.peek(key, name) for view in resources + self._span_views()]
+        pairs = [view.peek(wanted) for view in resources + self._span_views()]
         return [pair.get() for pair in pairs if pair is not None]
 
     def _span_views(self) -> list[View]:

@@ -1,11 +1,17 @@
 """The OTTL function that names spans from their attributes, following the semantic conventions."""
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final, cast
 
 from sextant.telemetry.ottl.context import Context, Expression, Getter
 from sextant.telemetry.ottl.errors import EvalError
+from sextant.telemetry.ottl.paths.traces import SPAN
 from sextant.telemetry.ottl.signature import STRING, Environment, Functions, Type, declare_builder, optional
 from sextant.telemetry.ottl.values import Map, Value, get_value, to_text
+from sextant.telemetry.pdata.wire_reader import key_of
+from sextant.telemetry.wireplan.compiler import PlannedFunction
+from sextant.telemetry.wireplan.fields import field_node
+from sextant.telemetry.wireplan.nodes import ITEM
 
 SPAN_NAMES: Final[Functions] = {}
 _FIRST: Final = (1, 37, 0)
@@ -45,7 +51,8 @@ def build_set_span_name(_: Environment, version: Expression, original: Expressio
     def run(context: Context) -> None:
         span = context.span
         before = span.name
-        span.name = _Attributes(span.attributes).name(span.kind, version.get(context)) or before
+        texts = {pair.key: to_text(get_value(pair.value)) for pair in reversed(span.attributes)}
+        span.name = _Attributes(texts.get).name(span.kind, version.get(context)) or before
         key = original.get(context)
         if key is not None and span.name != before:
             Map(span.attributes).put(key, before)
@@ -53,12 +60,38 @@ def build_set_span_name(_: Environment, version: Expression, original: Expressio
     return run
 
 
+def _build_planned(_: Environment, version: Expression, original: Expression) -> Getter:
+    name, kind = (field_node("span", ITEM, path, cast("Expression", SPAN[path].whole)) for path in ("name", "kind"))
+
+    def run(cursor: Any) -> None:
+        before, attributes = name.get(cursor), cursor.item.attributes()
+        after = _Attributes(attributes.text).name(cast("int", kind.get(cursor)), version.get(cursor)) or before
+        if after != before:
+            name.set(cursor, after)
+        key = original.get(cursor)
+        if key is not None and after != before:
+            attributes.entry(key_of(key)).set(before)
+
+    return run
+
+
+PLANNED_SPAN_NAMES: Final[Functions] = {
+    name: PlannedFunction(name, function.parameters, _build_planned, is_pure=False)
+    for name, function in SPAN_NAMES.items()
+}
+
+
 class _Attributes:
-    def __init__(self, pairs: Value) -> None:
-        self._texts = {pair.key: to_text(get_value(pair.value)) for pair in pairs}
+    """Names a span. ``text_of`` gives an attribute's value as a string, or None if the span lacks it."""
+
+    def __init__(self, text_of: Callable[[str], str | None]) -> None:
+        self._text_of = text_of
 
     def _get(self, *names: str) -> str | None:
-        return next((self._texts[name] for name in names if name in self._texts), None)
+        for name in names:
+            if (text := self._text_of(name)) is not None:
+                return text
+        return None
 
     def name(self, kind: int, version: Version) -> str:
         """Return the span name from the first semantic convention that fits the span's kind, or "" if none does."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
@@ -11,10 +12,10 @@ from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import contexts
 from sextant.telemetry.processors.ottl_environment import environment
 from sextant.telemetry.processors.transform.config import TransformConfig
-from sextant.telemetry.processors.transform.functions import functions_for
-from sextant.telemetry.wireplan.compiler import Planner
+from sextant.telemetry.processors.transform.functions import planned_functions_for
+from sextant.telemetry.wireplan.compiler import Planner, UnplannedError
 from sextant.telemetry.wireplan.processor import PlannedProcessor
-from sextant.telemetry.wireplan.steps import Edit, Step
+from sextant.telemetry.wireplan.steps import Edit, OnDecoded, Step
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,29 +36,44 @@ class Transform(PlannedProcessor):
         self._environment = environment(settings.clock)
 
     def plan(self) -> list[Step]:
-        planner = Planner(functions_for, self._environment)
-        steps: list[Step] = [
-            Edit(
-                planner.role(group.context),
-                planner.conditions(group.context, group.conditions) if group.conditions else None,
-                [planner.statements(group.context, group.statements)],
-                group.shares_cache,
-            )
-            for group in self._groups
-        ]
-        planner.check()
+        """Compile a step for each group. Those from the first to the last that cannot have one share a decoded step."""
+        steps: list[Step] = []
+        reasons: dict[int, tuple[str, ...]] = {}
+        for index, group in enumerate(self._groups):
+            try:
+                steps.append(self._step(group))
+            except UnplannedError as error:
+                reasons[index] = error.args
+        self.decoded_for = [reason for some in reasons.values() for reason in some]
+        if not reasons:
+            return steps
+        first, end = min(reasons), max(reasons) + 1
+        if end - first == len(self._groups) or any(group.shares_cache for group in self._groups):
+            raise UnplannedError(*self.decoded_for)
+        steps[first : end - len(reasons)] = [OnDecoded(partial(self._change, self._groups[first:end]))]
         return steps
+
+    def _step(self, group: _Group) -> Step:
+        planner = Planner(planned_functions_for, self._environment)
+        step = Edit(
+            planner.role(group.context),
+            planner.conditions(group.context, group.conditions) if group.conditions else None,
+            [planner.statements(group.context, group.statements)],
+            group.shares_cache,
+        )
+        planner.check()
+        return step
 
     def process_decoded(self, payload: Payload) -> Payload:
         if not self._groups:
             return payload
         message = payload.editable()
-        self._change(message)
+        self._change(self._groups, message)
         return payload.replaced(message)
 
-    def _change(self, message: Any) -> None:
+    def _change(self, groups: list[_Group], message: Any) -> None:
         caches: dict[str, Map] = {}
-        for group in self._groups:
+        for group in groups:
             cache = caches.setdefault(group.context, Map()) if group.shares_cache else None
             for context in contexts(self._signal, group.context, message):
                 _run(group, context, cache)
