@@ -19,7 +19,7 @@ _MAX_WAYS: Final = 32
 _MAX_COUNT: Final = 64
 _SHORT_TEXT: Final = 80
 _TEXT_WITH_LITERAL: Final = 512
-"""Up to these lengths, ``re`` has searched a text before RE2's binding has been called. It is quick to find a literal."""
+"""Up to these lengths, a search with ``re`` takes less than a call of RE2's binding. It is quick to find a literal."""
 
 # A set of characters has a bit for each ASCII character, one for all other characters, and one for the end of the text.
 _OTHERS: Final = 1 << 128
