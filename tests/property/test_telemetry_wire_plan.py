@@ -16,12 +16,14 @@ from sextant.telemetry.connectors.span_metrics.span_metrics import SpanMetrics
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.ottl.values import raw
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, Client
-from sextant.telemetry.pdata.shallow import count_items
+from sextant.telemetry.pdata.shallow import count_decoded, count_items
 from sextant.telemetry.pdata.validation import MalformedError, received
-from sextant.telemetry.pdata.wire_reader import count_checked, is_compiled, read_key
+from sextant.telemetry.pdata.wire_check import Checker
+from sextant.telemetry.pdata.wire_reader import is_compiled, read_key
 from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
 from sextant.telemetry.processors.tail_sampling.trace import EncodedTrace
 from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.nodes import Memo
 from sextant.telemetry.wireplan.steps import run_steps
 from sextant.telemetry.wireplan.views import PayloadView
 from sextant.testing.telemetry import Sink, counted, settings_for
@@ -201,15 +203,51 @@ def test_traces_are_split_alike():
             assert read[0] == read[1], seed
 
 
-@pytest.mark.parametrize(("signal", "tags"), [(Signal.TRACES, (0x0A, 0x12)), (Signal.LOGS, (0x4A, 0x52))])
-def test_items_are_counted_and_wrong_ids_noticed(signal, tags):
-    for seed in range(scaled(10)):
-        data = random_request(Random(seed), signal)
-        assert count_checked(data, *tags) == count_items(signal, data)
+@pytest.mark.parametrize("signal", SIGNALS)
+def test_the_checker_accepts_only_what_protobuf_accepts_and_counts_alike(signal):
+    kind, verdicts = MESSAGE_TYPES[signal], 0
+    checker = Checker(kind.DESCRIPTOR)
+    for seed in range(scaled(20)):
+        rng = Random(f"{signal} {seed}")
+        whole = random_request(rng, signal)
+        canonical_form = kind.FromString(whole)
+        canonical_form.DiscardUnknownFields()
+        usual = canonical_form.SerializeToString()
+        assert checker.count(usual) >= 0, seed
+        for data in [whole, usual, usual[:-1], *(damaged(rng, usual[: rng.choice([40, None])]) for _ in range(10))]:
+            if (count := checker.count(data)) >= 0:
+                assert count == count_decoded(signal, kind.FromString(data)), seed
+                verdicts += 1
+    assert verdicts > scaled(20)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_valid"),
+    [
+        *((b"\x0a" + bytes([len(text)]) + text, True) for text in (b"", "é".encode(), "abcdefgh€".encode())),
+        *((b"\x0a\x11" + b"a" * at + b"\x80" + b"a" * (16 - at), False) for at in range(17)),
+        *((b"\x0a\x03" + text, False) for text in (b"\x80aa", b"aa\x80", b"\xed\xa0\x80")),
+        (b"\x18" + b"\xff" * 9 + b"\x01", True),
+        (b"\x18" + b"\xff" * 10 + b"\x01", False),
+        (b"\x18\x80", False),
+        (b"\x21" + bytes(7), False),
+        (b"\x0a\x80", False),
+        (b"\x0a\x80\x80\x80\x80\x80\x00", False),
+        (b"\x00\x00", False),
+    ],
+)
+def test_the_checker_at_the_edges_of_values(value, is_valid):
+    for tag in (b"\x2a", b"\x12", b"\x12", b"\x0a"):
+        value = tag + bytes([len(value)]) + value
+    assert Checker(MESSAGE_TYPES[Signal.LOGS].DESCRIPTOR).count(value) == (1 if is_valid else -1)
+
+
+@pytest.mark.parametrize("signal", [Signal.TRACES, Signal.LOGS])
+def test_wrong_ids_are_noticed(signal):
     for field in ("trace_id", "span_id"):
         wrong = payload(signal, [{}, {}]).editable()
         setattr(wrong.ListFields()[0][1][0].ListFields()[-1][1][0].ListFields()[-1][1][1], field, b"short")
-        assert count_checked(wrong.SerializeToString(), *tags) == -1
+        assert Checker(wrong.DESCRIPTOR).count(wrong.SerializeToString()) == -1
         assert accepted(signal, wrong.SerializeToString()) is None
 
 
@@ -268,6 +306,48 @@ async def test_an_enclosing_message_is_not_rewritten_for_each_item_in_it():
     run_steps(steps, view, CLIENT)
     assert view.resources()[0].children()[0].children()[0].data is given
     assert items(Payload(Signal.TRACES, view.parts()))[0]["status"] == {"message": "499"}
+
+
+async def test_only_the_groups_that_need_it_work_on_decoded_messages():
+    renaming = {"context": "metric", "statements": ['set(name, Concat([name, "!"], ""))']}
+    copying = {"context": "metric", "statements": ['copy_metric("copy") where name == "m!"']}
+    chain = Chain(Signal.METRICS, [("transform", {"metric_statements": [renaming, copying, renaming]})], [True])
+    assert [type(step).__name__ for step in chain.first.steps] == ["Edit", "OnDecoded", "Edit"]
+    await chain.first.consume(payload(Signal.METRICS, [{"name": "m", "gauge": {"data_points": [{"as_int": 1}]}}]))
+    assert [metric["name"] for metric in items(chain.sink.payloads[0])] == ["m!!", "copy!"]
+    assert chain.sink.payloads[0].counts == (2,)
+
+
+@pytest.mark.parametrize("kind", ["SPAN_KIND_SERVER", "SPAN_KIND_CLIENT", "SPAN_KIND_INTERNAL"])
+async def test_spans_are_named_alike_by_the_semantic_conventions(kind):
+    attributes = [
+        {"http.method": "GET", "http.route": "/a"},
+        {"db.system": "x", "server.address": "h", "server.port": 1},
+        {},
+    ]
+    parts = [payload(Signal.TRACES, [{"name": "old", "attributes": one} for one in attributes]).data]
+    statements = [f"set(span.kind, {kind})", 'set_semconv_span_name("1.37.0", "before")']
+    plan, reference = (
+        Chain(Signal.TRACES, [("transform", {"trace_statements": statements})], [way]) for way in (True, False)
+    )
+    assert plan.planned
+    assert await plan.outcome(parts) == await reference.outcome(parts)
+
+
+async def test_lengths_are_right_where_an_edit_changes_their_size():
+    parts = [
+        payload(Signal.LOGS, [{"body": "x" * size} for size in (*range(100, 130, 3), *range(16360, 16390, 3))]).data
+    ]
+    for statement in ('set(log.attributes["a"], "bc")', 'replace_pattern(log.body, "^x{12}", "")'):
+        plan, reference = (
+            Chain(Signal.LOGS, [("transform", {"log_statements": [statement]})], [way]) for way in (True, False)
+        )
+        assert await plan.outcome(parts) == await reference.outcome(parts)
+
+
+def test_a_memo_gives_the_same_results_while_it_pauses():
+    memo, texts = Memo(str.upper), [f"a{number % 3000}" for number in range(20_000)]
+    assert [memo.call(text) for text in texts] == [text.upper() for text in texts]
 
 
 def test_the_debug_log_says_which_statements_fall_back_and_why():

@@ -205,6 +205,8 @@ _EDITORS = [
     'replace_all_patterns(P,"value",R,T)',
     'replace_pattern(P,R,"$1-$a")',
     "set(P,P)",
+    "set(M,P)",
+    "merge_maps(M,P,S)",
     "stringify_all(M)",
     "append(P,V)",
     "delete_index(P,0)",

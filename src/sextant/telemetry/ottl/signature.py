@@ -209,13 +209,13 @@ def parse_float(text: str) -> float:
 
 
 def _int_like(value: Value) -> int | None:
+    if type(value) is float:
+        return int(value) if abs(value) < 1 << 63 else -(1 << 63)
     match value:
         case None:
             return None
         case bool() | int():
             return int(value)
-        case float():
-            return int(value) if abs(value) < 1 << 63 else -(1 << 63)
         case str():
             digits = value[1:] if value[:1] in {"+", "-"} else value
             is_number = digits.isascii() and digits.isdecimal() and len(digits) < 20

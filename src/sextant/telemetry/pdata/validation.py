@@ -1,6 +1,6 @@
 """Validation of received OTLP requests, so that one client's malformed data cannot corrupt a merged batch.
 
-Validation decodes the request fully, but keeps the original bytes. Invalid UTF-8, which the Collector passes on but
+Validation reads the request fully, but keeps the original bytes. Invalid UTF-8, which the Collector passes on but
 strict parsers reject, is replaced with U+FFFD.
 """
 
@@ -18,14 +18,14 @@ from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Paylo
 from sextant.telemetry.pdata.profiles import inline_strings
 from sextant.telemetry.pdata.shallow import ItemsData, count_items
 from sextant.telemetry.pdata.signal import Signal
-from sextant.telemetry.pdata.wire_reader import count_checked, is_compiled
+from sextant.telemetry.pdata.wire_check import Checker
+from sextant.telemetry.pdata.wire_reader import is_compiled
 
 TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
 _Field = descriptor_pb2.FieldDescriptorProto
 _TRACE_ID: Final = frozenset((0, 16))
 _SPAN_ID: Final = frozenset((0, 8))
-_ID_TAGS: Final = {Signal.TRACES: (0x0A, 0x12), Signal.LOGS: (0x4A, 0x52)}
-"""The tags of the trace ID and the span ID."""
+_CHECKERS: Final = {signal: Checker(MESSAGE_TYPES[signal].DESCRIPTOR) for signal in Signal if is_compiled()}
 _IDS: Final = itemgetter(slice(0, 28))
 _USUAL: Final = re.compile(rb"(?:\x0a\x10.{16}\x12\x08.{8})*", re.DOTALL)
 
@@ -44,6 +44,10 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
     kind = MESSAGE_TYPES[signal]
     if exceeds_decode_limit(kind.DESCRIPTOR, data):
         raise MalformedError(TOO_MANY_MESSAGES)
+    if signal in _CHECKERS and (count := _CHECKERS[signal].count(data)) >= 0:
+        return Payload(
+            signal, (data,), client, counts=(count,), message=kind.FromString(data) if keeps_message else None
+        )
     try:
         message = kind.FromString(data)
     except DecodeError as error:
@@ -84,8 +88,6 @@ def _checked_count(signal: Signal, message: Any, data: bytes) -> int:
                     if kind:
                         count += len(getattr(metric, kind).data_points)
         return count
-    if signal in _ID_TAGS and is_compiled() and (found := count_checked(data, *_ID_TAGS[signal])) >= 0:
-        return found
     if signal is Signal.TRACES and (known := _count_usual_spans(data)) is not None:
         return known
     groups = message.resource_spans if signal is Signal.TRACES else message.resource_logs

@@ -165,30 +165,6 @@ def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i6
     return data, first, last
 
 
-def count_checked(data: bytes, trace_id: i64, span_id: i64) -> i64:
-    """Count the spans or log records of a request, whose IDs have these tags.
-
-    Return -1 if an ID has a wrong length, though a later one might replace it.
-    """
-    return _count_checked(data, 0, len(data), 3, trace_id, span_id)
-
-
-def _count_checked(data: bytes, at: i64, end: i64, depth: i64, trace_id: i64, span_id: i64) -> i64:
-    count = i64(0) if depth else i64(1)
-    wanted = i64(0x0A) if depth == 3 else i64(0x12)
-    while at < end:
-        tag, start, at = next_field(data, at, end)
-        if depth == 0:
-            if at > start and ((tag == trace_id and at - start != 16) or (tag == span_id and at - start != 8)):
-                return -1
-        elif tag == wanted:
-            inner = _count_checked(data, start, at, depth - 1, trace_id, span_id)
-            if inner < 0:
-                return -1
-            count += inner
-    return count
-
-
 def is_compiled() -> bool:
     """Whether mypyc has compiled this reader. If not, the protobuf library decodes faster than it reads."""
     return not hasattr(_KEYS[0], "__dict__")

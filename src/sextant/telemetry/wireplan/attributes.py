@@ -372,7 +372,11 @@ class Attributes:
         return self.add(key) if index < 0 else self.at(index, key)
 
     def add(self, key: Key) -> Pair:
-        pair = empty_pair(_checked(key))
+        return self.adopt(empty_pair(_checked(key)))
+
+    def adopt(self, pair: Pair) -> Pair:
+        """Add a pair that no other map will use any more."""
+        pair.start = -1
         self._slots = append(self._slots, self._slot_of(pair))
         self._is_changed = True
         return pair

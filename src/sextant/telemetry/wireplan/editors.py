@@ -16,6 +16,12 @@ _FEW: Final = 8
 Replace = Callable[[Any, str], str | None]
 
 
+def _encoded_map(node: Node, cursor: Cursor) -> Attributes | None:
+    """Return a copy of the map in an attribute or a body, if ``node`` is the path to one that is still encoded."""
+    pair = node.find(cursor) if isinstance(node, Value) else None
+    return None if pair is None else pair.inner()
+
+
 @final
 class Set(Node):
     """``set``."""
@@ -28,6 +34,8 @@ class Set(Node):
         target, value = self._target, self._value
         if isinstance(target, WholeMap) and isinstance(value, WholeMap):
             cursor.attributes(target.role).replace(cursor.attributes(value.role).copy())
+        elif isinstance(target, WholeMap) and (inner := _encoded_map(value, cursor)) is not None:
+            cursor.attributes(target.role).replace(inner)
         else:
             target.set(cursor, value.get(cursor))
         return None
@@ -35,7 +43,7 @@ class Set(Node):
 
 @final
 class SetValue(Node):
-    """``set`` of an attribute or a body to another or to a constant. A scalar is copied in its encoded form."""
+    """``set`` of an attribute or a body to another or to a constant. A scalar or a map is copied as it is encoded."""
 
     def __init__(self, target: Value, source: Value | None, constant: object = None) -> None:
         self._target = target
@@ -45,10 +53,14 @@ class SetValue(Node):
 
     def get(self, cursor: Cursor) -> object:
         found = self._constant if self._source is None else self._source.find(cursor)
-        if found is None or not found.is_scalar():
+        if found is None or not (found.is_scalar() or found.inner() is not None):
             self._target.set(cursor, None if found is None else found.get())
+            return None
+        entry = self._target.entry(cursor)
+        if entry.message is None:
+            entry.copy_from(found)
         else:
-            self._target.entry(cursor).copy_from(found)
+            entry.set(found.get())
         return None
 
 
@@ -218,6 +230,9 @@ class Merge(MapEditor):
         super().__init__(role)
         self._source = source
         self._fixed = attributes_of(source.value) if isinstance(source, Constant) else None
+        is_whole = isinstance(source, Converted) and isinstance(source.source, WholeMap)
+        self._is_shared = is_whole or self._fixed is not None
+        """Whether ``_read`` gives the source itself, rather than a copy."""
         self._inserts = strategy != "update"
         self._updates = strategy != "insert"
 
@@ -232,7 +247,7 @@ class Merge(MapEditor):
             found = known.get(pair.key.text) if are_many else attributes.find(pair.key)
             if found is None:
                 if self._inserts:
-                    added = attributes.add(pair.key)
+                    added = attributes.add(pair.key) if self._is_shared else attributes.adopt(pair)
                     added.copy_from(pair)
                     if are_many:
                         known[pair.key.text] = added
@@ -248,6 +263,9 @@ class Merge(MapEditor):
         unconverted = source.source
         if isinstance(unconverted, WholeMap):
             return cursor.attributes(unconverted.role)
+        inner = _encoded_map(unconverted, cursor)
+        if inner is not None:
+            return inner
         value = unconverted.get(cursor)
         return attributes_of(value if isinstance(value, dict) else source.converted(value))
 

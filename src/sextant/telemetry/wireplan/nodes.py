@@ -221,10 +221,13 @@ class Concat(Node):
         values, delimiter, function = self._values.get(cursor), self._delimiter.get(cursor), self._function
         assert isinstance(values, list)
         assert isinstance(delimiter, str)
+        has_numbers = False
         for value in values:
-            if not isinstance(value, str) and type(value) is not int:
-                return function(values, delimiter)
-        return delimiter.join([str(value) for value in values])
+            if not isinstance(value, str):
+                if type(value) is not int:
+                    return function(values, delimiter)
+                has_numbers = True
+        return delimiter.join([str(value) for value in values] if has_numbers else values)
 
 
 @final
@@ -276,23 +279,34 @@ def _with_doubles(value: object, depth: i64) -> object:
 
 @final
 class Memo:
-    """A pure function of a string that remembers its latest short results, as keys, names and most values recur."""
+    """A pure function of a string that remembers its latest short results, as keys, names and most values recur.
+
+    Where they do not, it stops remembering for a while.
+    """
 
     def __init__(self, function: Callable[[str], object]) -> None:
         self._function = function
         self._results: dict[str, object] = {}
+        self._hits: i64 = 0
+        self._pause: i64 = 0
 
     def call(self, text: str) -> object:
         function = self._function
-        if len(text) > _LONGEST_REMEMBERED:
+        self._pause -= 1
+        if self._pause > 0 or len(text) > _LONGEST_REMEMBERED:
             return function(text)
         result = self._results.get(text, UNREAD)
-        if result is UNREAD:
-            result = function(text)
-            if not isinstance(result, str) or len(result) <= _LONGEST_REMEMBERED:
-                if len(self._results) >= _REMEMBERED_TEXTS:
-                    self._results.clear()
-                self._results[text] = result
+        if result is not UNREAD:
+            self._hits += 1
+            return result
+        result = function(text)
+        if len(self._results) >= _REMEMBERED_TEXTS:
+            if self._hits < _REMEMBERED_TEXTS // 4:
+                self._pause = 16 * _REMEMBERED_TEXTS
+            self._hits = 0
+            self._results.clear()
+        if not isinstance(result, str) or len(result) <= _LONGEST_REMEMBERED:
+            self._results[text] = result
         return result
 
 

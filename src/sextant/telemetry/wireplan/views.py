@@ -331,8 +331,12 @@ class View:
     def write_field(self, out: BytesWriter, tag: i64, growth: i64) -> i64:
         """Append the message as a field, and return by how much it has grown.
 
-        Its length is guessed from the expected ``growth``. It is written again if the true one needs other room.
+        An innermost message is written in place, behind a length that is guessed from the expected ``growth``. It is
+        written again if the true length needs other room.
         """
+        if self._children is not None or self._head is not None:
+            write_bytes(out, tag, self.encoded())
+            return 0
         field, guess = len(out), max(self.end - self.start + growth, i64(0))
         write_header(out, tag, guess)
         start = len(out)
