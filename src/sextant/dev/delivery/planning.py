@@ -59,6 +59,7 @@ async def stages_of(
     """Plan the stages. Unless ``uses_dockerfile`` is True, a Dockerfile that no run could build is passed over."""
     directory, place = repository.checkout, repository.directory
     language = go_stages if is_go(directory) else python_stages
+    stages: Stages
     if has_recipe(directory):
         stages = await language.checks(repository, choices, has_own_build=True)
         stages.add("image", "build-image", "source", image=choices.image, recipe=place)

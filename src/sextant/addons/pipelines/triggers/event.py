@@ -64,7 +64,7 @@ def marshal_json(value: Any) -> str:
     """Return a value in JSON as Go writes it: with sorted keys, and ``2`` for 2.0."""
 
     def number(one: float) -> object:
-        return orjson.Fragment(format_json(one)) if isinstance(one, float) and math.isfinite(one) else one
+        return orjson.Fragment(format_json(one)) if type(one) is float and math.isfinite(one) else one
 
     return orjson.dumps(with_numbers(value, number), option=orjson.OPT_SORT_KEYS).decode()
 
