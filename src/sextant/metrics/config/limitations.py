@@ -24,9 +24,11 @@ def config_warnings(config: Config, jobs: Sequence[ScrapeConfig]) -> list[str]:
         if alertmanager.sigv4 is not None:
             texts.append(f"sigv4 is not supported; {_USE_A_PROXY}")
         found += [f"alertmanagers[{index}]: {text}" for text in texts]
-    for writer in config.remote_write:
+    for index, writer in enumerate(config.remote_write):
         ignored = ("round_robin_dns", "failed_request_logging", "convert_nhcb_to_classic")
         texts = [signing_problem(writer), *_secret_references(writer), *_without_effect(writer, *ignored)]
+        if writer in config.remote_write[:index]:
+            texts.append("an identical entry comes before this one, which has no effect")
         found += [f"remote_write {writer.url}: {text}" for text in texts if text]
     found += [
         f"remote_read {reader.url}: {text}" for reader in config.remote_read for text in _secret_references(reader)

@@ -51,6 +51,7 @@ class WriteStorage:
         """Apply a new ``remote_write`` configuration.
 
         A queue that replaces one for the same URL sends only after that one is flushed, so samples stay in order.
+        Identical entries share one queue.
         """
         self._settings, self._external_labels = settings, dict(external_labels)
         if self._host is None:
@@ -58,7 +59,9 @@ class WriteStorage:
         self.problems = []
         old, self.writers = self.writers, []
         new: list[QueueManager] = []
-        for wanted in settings:
+        for index, wanted in enumerate(settings):
+            if wanted in settings[:index]:
+                continue
             known = next((w for w in old if w.settings == wanted and w.external_labels == external_labels), None)
             if known is not None:
                 old.remove(known)

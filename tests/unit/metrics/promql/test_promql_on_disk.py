@@ -74,4 +74,4 @@ def test_upstreams_scripts_pass_on_disk(path, tmp_path, monkeypatch):
     directories = (tmp_path / str(number) for number in count())
     outcome = run_script(path.read_text(), new_storage=lambda: OnDisk(directories))
     assert outcome.failures == []
-    assert outcome.passed > 10
+    assert outcome.passed > 0

@@ -13,6 +13,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.metrics.config.document import parse
+from sextant.metrics.config.limitations import config_warnings
 from sextant.metrics.created_timestamps import ZeroingStorage
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE, STALE_BITS, is_stale
@@ -104,6 +105,16 @@ def series(name: str, **labels: str) -> Labels:
 
 
 QUICK = "queue_config: {batch_send_deadline: 10ms, min_backoff: 1ms, max_backoff: 5ms}"
+
+
+async def test_identical_entries_share_one_queue_with_a_warning() -> None:
+    async with writing(QUICK) as (_, _, writers, _):
+        entry = f"url: '{writers.writers[0].settings.url}'"
+        config = parse(f"remote_write:\n- {entry}\n- {entry}\n- {{{entry}, name: other}}")
+        await writers.apply(config.remote_write, {})
+        assert [writer.settings.name for writer in writers.writers] == ["", "other"]
+        (warning,) = config_warnings(config, [])
+        assert "an identical entry comes before this one" in warning
 
 
 @pytest.mark.parametrize("message", [V1, V2])
