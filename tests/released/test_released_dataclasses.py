@@ -56,7 +56,6 @@ def test_frozen_ones_are_hashed_by_value_and_refuse_changes(kind, required, defa
         setattr(kind(**required), *next(iter(change.items())))
 
 
-def test_a_parser_that_has_been_used_can_be_copied():
-    parser = Syslog("rfc3164", UTC)
-    parsed = parser.read("<34>Oct 11 22:14:15 host su: failed", 1_772_704_800 * 10**9)
-    assert copy.deepcopy(parser).read("<34>Oct 11 22:14:15 host su: failed", 1_772_704_800 * 10**9) == parsed
+def test_a_dialect_of_syslog_reads_messages():
+    parts, time = Syslog("rfc5424", UTC).read("<34>1 1970-01-01T00:00:01Z host su - - - failed", 0)
+    assert (parts["message"], time) == ("failed", 10**9)

@@ -28,7 +28,7 @@ _IS_DATA: Final = 1
 
 _NO_VERDICT: Final = -1
 _MAX_DEPTH: Final = 60
-_HIGH_BITS: Final = -0x7F7F_7F7F_7F7F_7F80
+_LOW_BITS: Final = 0x0101_0101_0101_0101
 _WIRE_TYPES: Final = {_VARINT: 0, _FIXED64: 1, _FIXED32: 5}
 _ITEMS: Final = ("Span", "LogRecord", "DataPoint")
 
@@ -135,7 +135,7 @@ def _is_text(data: bytes, start: i64, end: i64) -> bool:
             bits >>= 8 * (8 - (end - start))
         for at in range(start, end - 8, 8):
             bits |= read_i64_le(data, at)
-        if not bits & _HIGH_BITS:
+        if not bits >> 7 & _LOW_BITS:
             return True
     try:
         data[start:end].decode()

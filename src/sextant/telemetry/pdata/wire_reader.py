@@ -3,8 +3,8 @@
 Each function takes the bytes, a position in them and the ``end`` of the enclosing message, and never reads past that
 end. Malformed input raises protobuf's own ``DecodeError``. A ``tag`` is ``number << 3 | wire type``.
 
-The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is. A
-conditional expression allocates its result unless both branches are an ``i64``, hence ``i64(0)`` for a literal there.
+The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is. An
+``i64`` goes to the heap if it is unpacked into a bare ``_``, or meets a plain literal in a conditional expression.
 """
 
 from typing import Final, final

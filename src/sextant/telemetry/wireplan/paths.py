@@ -60,9 +60,14 @@ class Scalar(Decoded):
         self._derive = derive
         self.is_time = derive is Time
 
+    def _reads_encoded(self, cursor: Cursor, view: View) -> bool:
+        if view.is_decoded:
+            return False
+        return (view.is_enclosing() and not self._within) or not self._needs_decoded(cursor, view)
+
     def get(self, cursor: Cursor) -> object:
         view, kind, derive = cursor.view(self.role), self._kind, self._derive
-        if self._needs_decoded(cursor, view):
+        if not self._reads_encoded(cursor, view):
             return super().get(cursor)
         if self._within:
             view = view.inner(self._within)
@@ -82,7 +87,7 @@ class Scalar(Decoded):
     def nanoseconds(self, cursor: Cursor) -> int:
         """Return the value of a path that ``is_time`` as a number."""
         view = cursor.view(self.role)
-        if not self._needs_decoded(cursor, view):
+        if self._reads_encoded(cursor, view):
             return view.fixed64(self._tag)
         number: int = self._expression.get(cursor).nanoseconds
         return number

@@ -109,6 +109,7 @@ class View:
         self._run_start: i64 = -1
         self._run_end: i64 = -1
         self._was_peeked = False
+        self._found: dict[int, tuple[int, int]] | None = None
 
     # scalar fields, by tag
 
@@ -134,6 +135,22 @@ class View:
 
     def _find(self, wanted: i64) -> tuple[i64, i64]:
         """Return where the content of the last field with this tag starts and ends. A missing one is empty."""
+        if not self.is_enclosing():
+            return self._search(wanted)
+        found = self._found
+        if found is None:
+            found = self._found = {}
+        if wanted not in found:
+            start, end = self._search(wanted)
+            found[wanted] = int(start), int(end)
+        first, last = found[wanted]
+        return first, last
+
+    def is_enclosing(self) -> bool:
+        """Whether messages in this one have been opened. It then remembers where its fields are, as each may ask."""
+        return self._children is not None or self._head is not None
+
+    def _search(self, wanted: i64) -> tuple[i64, i64]:
         data, at, end, attributes_tag = self.data, self.start, self.end, self.layout.attributes_tag
         first: i64 = 0
         last: i64 = 0
@@ -194,6 +211,7 @@ class View:
         self.start = 0
         self.end = len(data)
         self._present = 0
+        self._found = None
         self._run_start = self._run_end = -1
 
     # parts that are opened
@@ -249,7 +267,7 @@ class View:
         count: i64 = 0
         at = self.start
         while at < self.end:
-            tag, _, at = next_field(self.data, at, self.end)
+            tag, _start, at = next_field(self.data, at, self.end)
             if tag in self.layout.heads:
                 self.head_tag = tag
                 count += 1
@@ -331,13 +349,13 @@ class View:
     def write_field(self, out: BytesWriter, tag: i64, growth: i64) -> i64:
         """Append the message as a field, and return by how much it has grown.
 
-        An innermost message is written in place, behind a length that is guessed from the expected ``growth``. It is
-        written again if the true length needs other room.
+        It is written in place, behind a length that is guessed from the expected ``growth``, and again if the true
+        length needs other room. An enclosing message does not take that risk where it is high.
         """
-        if self._children is not None or self._head is not None:
+        field, guess = len(out), max(self.end - self.start + growth, i64(0))
+        if self.is_enclosing() and varint_size(guess >> 1) != varint_size(guess << 1):
             write_bytes(out, tag, self.encoded())
             return 0
-        field, guess = len(out), max(self.end - self.start + growth, i64(0))
         write_header(out, tag, guess)
         start = len(out)
         self._write(out)
@@ -363,7 +381,7 @@ class View:
             if at == self._run_start:
                 tag, after = self.layout.attributes_tag, self._run_end
             else:
-                tag, _, after = next_field(data, at, end)
+                tag, _start, after = next_field(data, at, end)
             if tag == first or tag == second or tag == third:  # noqa: PLR1714, SIM109 - no tuple is built
                 if kept < at:
                     out.write(data[kept:at])

@@ -2,9 +2,8 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from datetime import tzinfo
-from functools import cached_property
 from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
@@ -41,7 +40,7 @@ class SyslogError(ValueError):
 @mypyc_attr(native_class=False)
 @dataclass(frozen=True)
 class Syslog:
-    """A syslog message parser. ``zone`` is the time zone for RFC 3164 timestamps, which have none."""
+    """A dialect of syslog. ``zone`` is the time zone for RFC 3164 timestamps, which have none."""
 
     protocol: str
     zone: tzinfo
@@ -50,16 +49,18 @@ class Syslog:
     takes_rfc3339: bool = False
     takes_fractions: bool = False
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), tuple([getattr(self, one.name) for one in fields(self)])
+    def read(self, text: str, now: int) -> tuple[dict[str, Any], int]:
+        """Parse one message as ``SyslogReader`` does, which is quicker for many."""
+        return SyslogReader(self).read(text, now)
 
-    @cached_property
-    def _read_stamp(self) -> ReadTime:
-        return by_layout("%b %e %H:%M:%S", self.zone, {})
 
-    @cached_property
-    def _read_rfc3339(self) -> ReadTime:
-        return by_layout("%Y-%m-%dT%H:%M:%S%j", self.zone, {})
+class SyslogReader:
+    """Parses syslog messages of one ``dialect``. It remembers the minute of the latest timestamp."""
+
+    def __init__(self, dialect: Syslog) -> None:
+        self._dialect = dialect
+        self._read_stamp = by_layout("%b %e %H:%M:%S", dialect.zone, {})
+        self._read_rfc3339 = by_layout("%Y-%m-%dT%H:%M:%S%j", dialect.zone, {})
 
     def read(self, text: str, now: int) -> tuple[dict[str, Any], int]:
         """Parse a syslog message. Return its fields, and its timestamp in nanoseconds or 0 if it has none.
@@ -68,15 +69,15 @@ class Syslog:
             SyslogError: the message is malformed.
 
         """
-        if self.has_octet_counts:
+        if self._dialect.has_octet_counts:
             counted = _OCTETS.match(text)
             text = text[counted.end() :] if counted else text
-        if self.protocol == "none":
+        if self._dialect.protocol == "none":
             return {**_priority(text)[0], "message": text}, 0
         found, rest = _priority(text)
-        if not found and not self.may_lack_priority:
+        if not found and not self._dialect.may_lack_priority:
             raise SyslogError("expecting a priority value within angle brackets [col 0]")
-        if self.protocol == "rfc5424":
+        if self._dialect.protocol == "rfc5424":
             parts, time = _new(rest, now, self._read_rfc3339)
         else:
             parts, time = self._old(rest, now)
@@ -102,12 +103,12 @@ class Syslog:
         found = _OLD_TIME.match(line)
         if found is not None:
             time = self._read_stamp(found[0], now)
-            fraction = _FRACTION.match(line, found.end()) if self.takes_fractions else None
+            fraction = _FRACTION.match(line, found.end()) if self._dialect.takes_fractions else None
             if fraction is None:
                 return time, line[found.end() :]
             return time + int(fraction[0][1:].ljust(9, "0")), line[fraction.end() :]
         first, _, rest = line.partition(" ")
-        if self.takes_rfc3339:
+        if self._dialect.takes_rfc3339:
             try:
                 return self._read_rfc3339(first, now), rest
             except ValueError as error:

@@ -8,7 +8,7 @@ from sextant.telemetry.receivers.stanza.operators.base import OperatorError
 from sextant.telemetry.receivers.stanza.operators.parser_config import SyslogParserConfig
 from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
 from sextant.telemetry.receivers.stanza.operators.standard import text_of
-from sextant.telemetry.receivers.stanza.syslog import SyslogError, severity_of
+from sextant.telemetry.receivers.stanza.syslog import SyslogError, SyslogReader, severity_of
 
 
 class SyslogParser(ParserOperator):
@@ -17,7 +17,7 @@ class SyslogParser(ParserOperator):
     def __init__(self, config: SyslogParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         assert config.syslog is not None, "the configuration was prepared"
-        self._syslog = config.syslog.reader()
+        self._syslog = SyslogReader(config.syslog.reader())
         self._now = self._time = 0
         self._level = 0, ""
 
