@@ -12,7 +12,7 @@ from sextant.cluster.layout import Layout
 from sextant.dev.delivery.base_images import copy_base_image
 from sextant.dev.delivery.installation import Installation
 from sextant.dev.delivery.manifests import PIPELINE, Flow
-from sextant.dev.delivery.planning import is_go, project_directory, stages_of
+from sextant.dev.delivery.planning import CopyImage, is_go, project_directory, stages_of
 from sextant.dev.delivery.repository import find_repository, unignore
 from sextant.dev.delivery.stages import Choices
 from sextant.dev.delivery.tools import ToolImages
@@ -106,7 +106,7 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         say(f"note: dependencies come straight from {proxy}: give the registry an upstream, or --dependency-proxy")
     image = f"{registry}/{namespace}/{name}"
     is_new = options.force or not (options.directory / PIPELINE).exists()
-    rehearsal, copy_image = say if asks_registry and is_new else None, None
+    copy_image: CopyImage | None = None
     if asks_registry and options.data_dir:
         cache = open_build_cache(Layout(options.data_dir), Access(user_credentials()), say)
         copy_image = partial(copy_base_image, cache, registry)
@@ -116,7 +116,7 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         package=options.package,
         command=options.command,
         port=options.port,
-        rehearsal=rehearsal,
+        rehearsal=say if asks_registry and is_new else None,
     )
     stages = await stages_of(repository, choices, options.uses_dockerfile, copy_image)
     if ".gitmodules" in repository.files:
