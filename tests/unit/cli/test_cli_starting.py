@@ -1,5 +1,6 @@
 """What ``up`` asks of the machine, remembers of the last time, and tells when a start fails or is given up."""
 
+import asyncio
 import os
 import resource
 import shutil
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import click
 import pytest
@@ -20,6 +22,7 @@ from sextant.cli.commands.up import settings_for, up
 from sextant.client.kubeconfig import load_file
 from sextant.cluster import invocation, serve
 from sextant.cluster.layout import Layout
+from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings, supervisor_pid
 from sextant.cluster.supervision import preflight, waiting
 from sextant.cluster.supervision.ports import PortInUseError, require_free
@@ -204,6 +207,16 @@ async def test_files_in_the_working_directory_are_not_imported(tmp_path, monkeyp
     assert code == 0
 
 
+async def test_a_process_that_also_notifies_is_not_ready_by_its_check_alone(tmp_path):
+    part = ProcessSpec("version", ["--version"], tmp_path / "log", AsyncMock(), also_notifies=True)
+    await (await part.spawn()).wait()
+    waiting = asyncio.create_task(part.wait_ready(0))
+    assert not (await asyncio.wait([waiting], timeout=0.05))[0]
+    Notifier(part._channel.address).send("READY=1")
+    await waiting
+    await part.stop()
+
+
 def test_what_is_told_to_type_can_be_typed(tmp_path, monkeypatch):
     own = Path(sys.executable).with_name("sextant")
     monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path))
@@ -270,6 +283,7 @@ from sextant.cluster.settings import load_settings
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.waiting import wait_for_cluster
 from pathlib import Path
+from unittest.mock import AsyncMock
 layout = Layout(Path({str(tmp_path)!r}))
 layout.supervisor_log.write_text("the reason\\n")
 sys.exit(wait_for_cluster(layout, load_settings(layout), 0.0, lambda: None))

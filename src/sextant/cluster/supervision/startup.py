@@ -163,6 +163,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
             oom_score_adj=CORE_OOM_SCORE_ADJ if system.name in (*asked, API_BALANCER) else OTHER_OOM_SCORE_ADJ,
             is_prerequisite=system.name in prerequisites,
             start_seconds=math.inf if system.name == ETCD else START_SECONDS,  # it waits for the other members
+            also_notifies=system.name == NODE,  # its Node is still Ready from before, while it does not serve yet
         )
         for system in chosen(settings)
     ]

@@ -61,6 +61,8 @@ class ProcessSpec:
     """The start timeout. It doubles whenever it is exceeded, so that a start that is only slow succeeds in the end."""
     _has_served: bool = False
     _hang: str = ""
+    also_notifies: bool = False
+    """Whether the process is ready only after both ``ready`` and its sd_notify message."""
 
     async def spawn(self) -> asyncio.subprocess.Process:
         environment = self.default_environment | dict(os.environ) | self.environment
@@ -116,7 +118,7 @@ class ProcessSpec:
         """Wait until the supervised process, last started at the Unix time ``since``, is ready."""
         if self.ready is not None:
             await self.ready(since)
-        elif self._channel is not None:
+        if self._channel is not None and (self.ready is None or self.also_notifies):
             await self._channel.ready()
         self._has_served = True
 
