@@ -12,6 +12,7 @@ import orjson
 import pytest
 
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.cli.kubectl.podlogs import LogRequest
 from sextant.client.kubeconfig import single_user, write
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
@@ -201,6 +202,11 @@ def test_logs_are_passed_on_byte_for_byte(kubelet):
         "tailLines": ["5"],
         "sinceSeconds": ["120"],
     }
+
+
+@pytest.mark.parametrize(("tail", "lines"), [(None, "10"), (-1, None), (0, "0")])
+def test_a_selector_limits_logs_only_without_tail(tail, lines):
+    assert dict(LogRequest(selector="a=b", tail=tail).query("c")).get("tailLines") == lines
 
 
 def test_logs_of_all_containers_with_prefixes(kubelet):

@@ -15,7 +15,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.option("-c", "--container", default="", help="The container.  [default: the pod's first]")
 @click.option("--all-containers", is_flag=True, help="Every container of the pod.")
 @click.option("-l", "--selector", default="", help="Label selector; prints ten lines per pod unless --tail is given.")
-@click.option("--tail", default=-1, metavar="LINES", help="The number of most recent lines to print; -1 for all.")
+@click.option("--tail", type=int, metavar="LINES", help="The number of most recent lines to print; -1 for all.")
 @click.option(
     "--since", type=DURATION, default=0.0, metavar="TIME", help="Only lines newer than this duration (5s, 2m, 3h)."
 )

@@ -24,14 +24,16 @@ class LogRequest:
     previous: bool = False
     timestamps: bool = False
     prefix: bool = False
-    tail: int = -1
+    tail: int | None = None
+    """The number of lines, or -1 for all. By default all, but ``SELECTOR_TAIL`` with a selector."""
     since: float = 0.0
     since_time: str = ""
     limit_bytes: int = 0
     max_log_requests: int = 5
 
     def query(self, container: str) -> list[tuple[str, str]]:
-        tail = SELECTOR_TAIL if self.selector and self.tail < 0 else self.tail
+        default = SELECTOR_TAIL if self.selector else -1
+        tail = default if self.tail is None else self.tail
         pairs = {
             "container": container,
             "follow": "true" * self.follow,
