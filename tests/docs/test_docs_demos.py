@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.demos import demos, missing_for, normal
+from tests.support.effort import long_test
 
 
 @pytest.mark.slow
@@ -49,6 +50,7 @@ RELEASED_PAGES = [
 ]
 
 
+@long_test
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("name", RELEASED_PAGES)
