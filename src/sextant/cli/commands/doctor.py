@@ -1,15 +1,16 @@
 """``sextant doctor``: check the host's prerequisites and suggest fixes."""
 
+import asyncio
 import os
 import platform
 import sys
 from dataclasses import dataclass
-from pathlib import Path
 
 import click
 
 from sextant.cli.tables import format_table
 from sextant.foundation import exit_codes, extras
+from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
 from sextant.foundation.native import code_form
 from sextant.foundation.programs import find_program
 
@@ -49,16 +50,26 @@ def doctor() -> int:
 
 def look() -> list[Finding]:
     """Run all host checks."""
-    filesystems = Path("/proc/filesystems").read_text() if Path("/proc/filesystems").exists() else ""
     return [
         Finding("python", sys.version_info >= (3, 11), platform.python_version(), "install Python 3.11 or newer"),
         Finding("code", True, code_form()),
         Finding("linux", sys.platform == "linux", platform.release(), "containers need Linux"),
-        Finding("overlayfs", "overlay" in filesystems, "", "a kernel with overlayfs"),
+        _module("overlayfs", "overlay", "images are copied for each container"),
+        _module("nf_conntrack", "nf_conntrack"),
+        _module(BRIDGE_NETFILTER, BRIDGE_NETFILTER, "no network policies, and Services hide the calling pod's address"),
         *(_program(name, package) for name, package in (("runc", "runc"), ("nft", "nftables"), ("ip", "iproute2"))),
         *([Finding("isolation", True, "full")] if os.geteuid() == 0 else _rootless()),
         *map(_extra, extras.EXTRAS),
     ]
+
+
+def _module(check: str, module: str, loss: str = "") -> Finding:
+    """Check a kernel module. ``loss`` is what a node lacks without it, or "" if no node can do without it."""
+    state = asyncio.run(module_state(module))
+    if state is ModuleState.LOADABLE and module == BRIDGE_NETFILTER and os.geteuid() != 0:
+        return Finding(check, False, state, f"as root: modprobe {module}; until then {loss}", is_optional=True)
+    remedy = f"install kmod and the kernel's module {module}" + (f"; until then {loss}" if loss else "")
+    return Finding(check, state is not ModuleState.MISSING, state, remedy, is_optional=bool(loss))
 
 
 def _extra(name: str) -> Finding:

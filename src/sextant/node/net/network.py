@@ -3,21 +3,22 @@
 import asyncio
 import logging
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
-from pathlib import Path
 from typing import Any
 
 import orjson
 
 from sextant.apimachinery.meta import labels
 from sextant.client.cache.informer import EventHandler, SharedInformer
+from sextant.foundation import sysctls
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.conntrack import forget_flows, local_addresses
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.kernel_modules import BRIDGE_SYSCTL, NODE_MODULES, load_modules
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
@@ -132,7 +133,9 @@ class NodeNetwork:
             return
         assert self._host is not None
         config = self._config
-        await asyncio.to_thread(_switch_on, ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables"))
+        await load_modules(*NODE_MODULES)
+        for name in (sysctls.IP_FORWARD, BRIDGE_SYSCTL):
+            sysctls.switch_on(name)
         if config.bridge not in _links():  # CNI plug-ins or another runtime connect the pods
             await output_of("ip", "link", "add", config.bridge, "up", "type", "bridge")
             await output_of("ip", "address", "add", config.gateway, "dev", config.bridge)
@@ -251,14 +254,6 @@ class NodeNetwork:
 def _resolvers() -> Sequence[str]:
     """Return the host's current resolvers, which change when a laptop switches networks."""
     return read_resolv_conf().servers
-
-
-def _switch_on(names: Iterable[str]) -> None:
-    """Set the sysctls that exist to 1. Those already set are not written, so they need no permission."""
-    for name in names:
-        place = Path("/proc/sys") / name
-        if place.exists() and place.read_text().strip() != "1":
-            place.write_text("1")
 
 
 def _links() -> set[str]:

@@ -10,9 +10,11 @@ from ipaddress import AddressValueError, IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any
 
+from sextant.foundation import sysctls
 from sextant.foundation.clock import Clock
 from sextant.foundation.conntrack import Flow, forget_flows, local_addresses
 from sextant.foundation.files import write_atomic
+from sextant.foundation.kernel_modules import BRIDGE_SYSCTL, NODE_MODULES, load_modules
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel, is_lost
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
@@ -46,6 +48,8 @@ class BridgeNetwork:
         self._told = directory / "pod-cidr"
         self._writing = asyncio.Lock()
         self._has_table = False
+        self._is_filtered = True  # whether bridged packets passed netfilter when the rules were written
+        self._refused_sysctls: set[str] = set()
         self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
         self.problem = "not started"
@@ -58,6 +62,7 @@ class BridgeNetwork:
 
     async def start(self) -> None:
         """Create the bridge and its rules. A failure is recorded in ``problem``."""
+        await load_modules(*NODE_MODULES)
         try:
             self._make_bridge()
             self.problem = ""
@@ -65,12 +70,10 @@ class BridgeNetwork:
             self.problem = f"pod network bridge {self.config.name}: {problem}"
             logger.warning("%s", self.problem)
             return
-        self._set_sysctl("ipv4/ip_forward")
+        self._keep_sysctls()
         await self._apply_rules()
         await self.pass_firewall()
-        if not self.masquerade_problem:
-            # Only behind the rule that keeps pods from this machine's loopback, and only for the ports that rules map.
-            self._set_sysctl(f"ipv4/conf/{self.config.name}/route_localnet")
+        self._keep_sysctls()
 
     def pods(self) -> set[str]:
         return set(self.pool.owners().values())
@@ -83,6 +86,8 @@ class BridgeNetwork:
                 await clock.sleep(GLANCE_SECONDS)
                 if was_there and not is_in_kernel(f"ip {self.table}"):
                     break
+            if not self.problem:
+                self._keep_sysctls()
             await self._restore_rules()
             if not self.problem:
                 await self.pass_firewall()
@@ -118,14 +123,20 @@ class BridgeNetwork:
             route.add_address(index, gateway)
             route.set_up(index)
 
-    @staticmethod
-    def _set_sysctl(name: str) -> None:
-        path = Path("/proc/sys/net") / name
-        try:
-            if path.read_text().strip() != "1":
-                path.write_text("1")
-        except OSError as problem:
-            logger.warning("sysctl net/%s cannot be set to 1: %s", name, problem.strerror)
+    def _keep_sysctls(self) -> None:
+        """Set the sysctls that pod traffic needs; ``sysctl --system`` and firewalls reset them."""
+        names = [sysctls.IP_FORWARD, BRIDGE_SYSCTL]
+        if self._has_table and not self.masquerade_problem:
+            # Only behind the rule that keeps pods from this machine's loopback, and only for the ports that rules map.
+            names.append(f"net/ipv4/conf/{self.config.name}/route_localnet")
+        for name in names:
+            try:
+                if sysctls.switch_on(name):
+                    logger.info("sysctl %s is set to 1", name)
+            except OSError as problem:
+                if name not in self._refused_sysctls:
+                    logger.warning("sysctl %s cannot be set to 1: %s", name, problem.strerror)
+                self._refused_sysctls.add(name)
 
     async def _apply_rules(self) -> None:
         async with self._writing:  # or an older rule set could be the last to arrive
@@ -133,11 +144,22 @@ class BridgeNetwork:
 
     async def _restore_rules(self) -> None:
         async with self._writing:
-            if self._has_table and await is_lost(f"ip {self.table}", self.config.nft):
+            is_outdated = self._is_filtered != sysctls.is_on(BRIDGE_SYSCTL)
+            if self._has_table and (is_outdated or await is_lost(f"ip {self.table}", self.config.nft)):
                 try:
                     await self._write_rules()
                 except OSError as problem:
                     logger.warning("pods cannot reach other networks: %s", problem)
+
+    def _note_filtering(self) -> bool:
+        """Return whether bridged packets pass netfilter, and warn when that has ended."""
+        was_filtered, self._is_filtered = self._is_filtered, sysctls.is_on(BRIDGE_SYSCTL)
+        if was_filtered and not self._is_filtered:
+            logger.warning(
+                "without the kernel module br_netfilter, calls between pods through a Service are masqueraded, "
+                "and network policies cannot be enforced (as root: modprobe br_netfilter)"
+            )
+        return self._is_filtered
 
     async def _write_rules(self) -> None:
         network, bridge = self.pool.network, self.config.name
@@ -145,6 +167,9 @@ class BridgeNetwork:
         # a pod that calls its own host port would not answer its own address by way of the node
         served = filter(None, map(self.pool.address_of, self._host_ports))
         hairpins = "\n".join(f"  ip saddr {cidr} ip daddr {cidr} masquerade" for cidr in served)
+        if not self._note_filtering():
+            # the endpoint's reply would cross the bridge untranslated; this leads it back through the node
+            hairpins += f'\n  ip saddr {network} oifname "{bridge}" ct status dnat masquerade'
         ruleset = f"""
 table ip {self.table}
 delete table ip {self.table}
