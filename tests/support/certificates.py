@@ -24,14 +24,15 @@ class Pair:
 class Authority:
     """Signs certificates into a directory of its own."""
 
-    def __init__(self, directory: Path, name: str = "test authority") -> None:
+    def __init__(self, directory: Path, name: str = "test authority", *, parent=None, is_critical=True) -> None:
         self.directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        builder = self._builder(self._name, self._key.public_key()).add_extension(
-            x509.BasicConstraints(ca=True, path_length=None), critical=True
+        issuer = parent or self
+        builder = issuer._builder(self._name, self._key.public_key()).add_extension(
+            x509.BasicConstraints(ca=True, path_length=None), critical=is_critical
         )
-        self.cert = builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+        self.cert = builder.sign(issuer._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
         self.ca_file = str(directory / "ca.pem")
         Path(self.ca_file).write_bytes(self.cert)
         self.write_server("server")

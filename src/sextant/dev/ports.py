@@ -1,6 +1,5 @@
 """Exposes a project on localhost through LoadBalancer Services, and detects the ports that a local pod listens on."""
 
-import asyncio
 import contextlib
 import ipaddress
 import sys
@@ -15,6 +14,7 @@ from sextant.dev.workloads import PROJECT_LABEL, PUBLISHES_ANNOTATION, describe,
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.localports import FIRST_UNPRIVILEGED_PORT, PORTS_ANNOTATION, local_ports
+from sextant.wire.dialer import open_stream
 
 _FALLBACK_PORTS = range(8080, 8280)
 _LISTEN = "0A"
@@ -173,7 +173,7 @@ async def is_forwarded(port: int, clock: Clock) -> bool:
     The node's forwarder closes a connection that no pod accepts, so this tests that one stays open.
     """
     try:
-        reader, writer = await asyncio.open_connection(LOOPBACK, port)
+        reader, writer = await open_stream(LOOPBACK, port)
     except OSError:
         return False
     try:

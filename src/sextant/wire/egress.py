@@ -17,6 +17,7 @@ from typing import Final, Literal, Self
 from urllib.parse import unquote, urlsplit
 
 from sextant.foundation.errors import SextantError
+from sextant.wire.dialer import look_up
 from sextant.wire.urls import join_host_port
 
 Address = IPv4Address | IPv6Address
@@ -289,5 +290,4 @@ async def _look_up(host: str, port: int) -> list[str]:
         return ["127.0.0.1", "::1"]
     if (address := parse_address(host)) is not None:
         return [host if ":" in host else str(address)]
-    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys(str(info[4][0]) for info in found))
+    return await look_up(host, port)

@@ -14,6 +14,7 @@ from pathlib import Path
 from sextant.foundation.errors import SextantError
 from sextant.foundation.scratch import scratch_directory
 from sextant.wire.identity import TLSIdentity
+from sextant.wire.trust import client_context
 
 logger = logging.getLogger("sextant.wire.tls")
 
@@ -116,21 +117,11 @@ class ClientTLS:
     def context(self, alpn: Sequence[str] = ALPN) -> ssl.SSLContext:
         for file in filter(None, (self.ca_file, self.cert_file, self.key_file)):
             Path(file).stat()  # the ssl module does not say which one is missing
-        data = None if self.ca_data is None else self.ca_data.decode("ascii")
-        if self.insecure:
-            # Loading the machine's authorities costs more than a handshake, and every HTTPS probe makes a context.
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        else:
-            context = ssl.create_default_context(cafile=self.ca_file, cadata=data)
-        # As in Go, whatever is listed is trusted: an intermediate authority, or the server's own certificate.
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context = client_context(ca_file=self.ca_file, ca_data=self.ca_data, verify=not self.insecure)
         context.minimum_version = _lowest(only_tls13=self.only_tls13)
         context.set_alpn_protocols(list(alpn))
         if self.server_uri is not None:
             context.check_hostname = False
-        if self.insecure:
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
         if self.cert_data is not None:
             _load_pair(context, self.cert_data, self.key_data)
         elif self.cert_file is not None:

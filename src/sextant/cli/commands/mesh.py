@@ -86,22 +86,30 @@ def _namespace(connection: Connection) -> str:
 
 
 def _ask(address: str, name: str, question: object = None) -> Any:
-    import http.client
+    import asyncio
 
-    connection = http.client.HTTPConnection(address, timeout=120)
+    from sextant.wire.http.client import HttpClient
+    from sextant.wire.http.messages import TransportError
+
+    async def post() -> tuple[int, bytes]:
+        client = HttpClient(f"http://{address}")
+        try:
+            body = msgspec.json.encode(question or {})
+            response = await client.request("POST", f"/debug/{name}", body=body, timeout_seconds=120)
+        finally:
+            await client.close()
+        return response.status, response.body
+
     try:
-        connection.request("POST", f"/debug/{name}", msgspec.json.encode(question or {}))
-        response = connection.getresponse()
-        body = response.read()
-    except (OSError, http.client.HTTPException) as error:
+        status, answer = asyncio.run(post())
+    except (OSError, ValueError, TransportError) as error:
         raise _AbsentError(
-            f"no mesh answers at {address} ({error}): see 'sextant status', or give --monitoring-address"
+            f"no mesh answers at {address} ({str(error) or 'timed out'}): "
+            "see 'sextant status', or give --monitoring-address"
         ) from error
-    finally:
-        connection.close()
-    if response.status != 200:
-        raise click.ClickException(body.decode(errors="replace").strip())
-    return json.loads(body)
+    if status != 200:
+        raise click.ClickException(answer.decode(errors="replace").strip())
+    return json.loads(answer)
 
 
 def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:

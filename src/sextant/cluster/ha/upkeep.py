@@ -24,6 +24,7 @@ from sextant.cluster.settings import ETCD_PEER_PORT, LOOPBACK
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.store.engine import StoreError
+from sextant.wire.dialer import open_stream
 
 CHECK_SECONDS = 3.0
 _POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.1, 1.0
@@ -70,7 +71,7 @@ async def missing_majority(layout: Layout) -> list[str]:
     async def is_listening(address: str) -> bool:
         try:
             async with asyncio.timeout(ASK_SECONDS):
-                _, writer = await asyncio.open_connection(address, ETCD_PEER_PORT)
+                _, writer = await open_stream(address, ETCD_PEER_PORT)
         except OSError:
             return False
         writer.close()

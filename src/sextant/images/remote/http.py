@@ -13,6 +13,7 @@ from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import Route, proxy_for
 from sextant.wire.limits import ClientLimits
+from sextant.wire.trust import client_context
 
 IDLE_SECONDS = 60.0
 MAX_IDLE = 8
@@ -29,13 +30,11 @@ class RegistryTLS:
 
     def context(self) -> ssl.SSLContext:
         if self._made is None:
-            context = ssl.create_default_context()
+            context = client_context(verify=not self._host.skip_verify)
             for file in self._host.ca_files:
                 context.load_verify_locations(file)
             for certificate, key in self._host.client_pairs:
                 context.load_cert_chain(certificate, key)
-            if self._host.skip_verify:
-                context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             self._made = context
         return self._made
 
@@ -145,8 +144,12 @@ class RegistryHttp:
 
     async def _connect(self, way: Route) -> ClientConnection:
         is_own = (way.origin.host, way.origin.port) == (self._host.host, self._host.port)
-        async with timeout(self.clock, self._limits.connect_seconds):
-            return await way.connect((self._own if is_own else self._others).context, "", self._limits)
+        seconds = self._limits.connect_seconds
+        try:
+            async with timeout(self.clock, seconds):
+                return await way.connect((self._own if is_own else self._others).context, "", self._limits)
+        except TimeoutError as problem:
+            raise ConnectionError(f"no connection to {way.proxy or way.origin} within {seconds:g} s") from problem
 
     def give_back(self, origin: Origin, connection: ClientConnection) -> None:
         """Return a connection to the pool if its response was fully read; otherwise close it."""

@@ -3,11 +3,11 @@
 Upstream counterpart: ``k8s.io/kubernetes/pkg/probe``.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from urllib.parse import quote, urljoin, urlsplit
 
 from sextant.foundation.jsonio import JSONMapping
+from sextant.wire.dialer import open_stream
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import ClientResponse
@@ -45,7 +45,7 @@ async def attempt(handler: JSONMapping, container: JSONMapping, address: str, ru
         return await _http_get(handler["httpGet"], container, address)
     if "tcpSocket" in handler:
         target = handler["tcpSocket"]
-        _, writer = await asyncio.open_connection(target.get("host") or address, port_number(target["port"], container))
+        _, writer = await open_stream(target.get("host") or address, port_number(target["port"], container))
         writer.close()
         await writer.wait_closed()
         return ""

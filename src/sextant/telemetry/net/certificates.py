@@ -7,6 +7,7 @@ from weakref import WeakSet
 from sextant.foundation.component import Host
 from sextant.telemetry.net.config import ClientTLSConfig
 from sextant.wire.tls import ClientTLS
+from sextant.wire.trust import client_context
 
 
 def renewed_tls(config: ClientTLSConfig, host: Host) -> ClientTLS:
@@ -24,7 +25,7 @@ def renewed_tls(config: ClientTLSConfig, host: Host) -> ClientTLS:
             await host.clock.sleep(config.reload_interval)
             try:
                 # a pair that is half written spoils only the first context, which nobody uses
-                for context in (ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), *contexts):
+                for context in (client_context(verify=False), *contexts):
                     context.load_cert_chain(config.cert_file, config.key_file)
             except OSError as error:
                 host.logger.warning("failed to reload %s, the last certificate stays: %s", config.cert_file, error)

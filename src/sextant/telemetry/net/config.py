@@ -15,6 +15,7 @@ from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ClientTLS, ServerTLS
+from sextant.wire.trust import trust_system_roots
 
 Compression = Literal["gzip", "zlib", "deflate", "snappy", "x-snappy-framed", "zstd", "lz4", "none", ""]
 
@@ -102,7 +103,7 @@ class ClientTLSConfig(TLSConfig, frozen=True):
 
     def adjust(self, context: ssl.SSLContext) -> None:
         if self.include_system_ca_certs_pool:
-            context.load_default_certs()
+            trust_system_roots(context)
         if self.max_version == "1.2":
             context.maximum_version = ssl.TLSVersion.TLSv1_2
 

@@ -2,8 +2,7 @@
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import TypeVar, cast
 from urllib.parse import urlsplit
 
 from sextant.foundation.clock import Clock, timeout
+from sextant.wire.dialer import connect
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.messages import TransportError
@@ -62,22 +62,25 @@ class Origin:
         return f"unix://{self.path}" if self.path else f"{'https' if self.is_tls else 'http'}://{self.authority}"
 
 
-async def dial(origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]) -> P:
+async def dial(
+    origin: Origin,
+    context: ssl.SSLContext | None,
+    tls: ClientTLS | None,
+    make: Callable[[], P],
+    addresses: Sequence[str] = (),
+) -> P:
     """Connect to ``origin`` and return the asyncio protocol, which the factory ``make`` creates.
 
     TLS is used if the SSL ``context`` is given. The server's certificate must then have the name or URI that ``tls``
-    specifies, if any.
+    specifies, if any. If ``addresses`` are given, only they are dialled.
     """
-    loop = asyncio.get_running_loop()
     if origin.path:
-        _, protocol = await loop.create_unix_connection(make, origin.path)
-    elif context is None:
-        _, protocol = await loop.create_connection(make, origin.host, origin.port)
-    else:
-        name = tls.server_name if tls is not None else None
-        transport, protocol = await loop.create_connection(
-            make, origin.host, origin.port, ssl=context, server_hostname=name or origin.host
-        )
+        return (await asyncio.get_running_loop().create_unix_connection(make, origin.path))[1]
+    name = tls.server_name if tls is not None else None
+    transport, protocol = await connect(
+        make, origin.host, origin.port, addresses=addresses, context=context, server_name=name
+    )
+    if context is not None:
         check_server_uri(transport, tls)
     return protocol
 
@@ -96,12 +99,7 @@ async def dial_permitted(
     """
     if origin.path:
         return await dial(replace(origin, path=str(await egress.check_file(Path(origin.path)))), context, tls, make)
-    named = tls if tls is not None and tls.server_name else replace(tls or ClientTLS(), server_name=origin.host)
-    *others, last = await egress.resolve(origin.host, origin.port)
-    for address in others:
-        with suppress(OSError):  # as in create_connection, the next address is tried
-            return await dial(replace(origin, host=address), context, named, make)
-    return await dial(replace(origin, host=last), context, named, make)
+    return await dial(origin, context, tls, make, await egress.resolve(origin.host, origin.port))
 
 
 def check_server_uri(transport: asyncio.BaseTransport, tls: ClientTLS | None) -> None:

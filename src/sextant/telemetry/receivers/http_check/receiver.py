@@ -19,6 +19,7 @@ from sextant.telemetry.net.http_client import PostClient
 from sextant.telemetry.receivers.http_check.config import CATALOG, HTTPCheckConfig, Target
 from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
 from sextant.telemetry.receivers.scraping.controller import Controller
+from sextant.wire.dialer import open_stream
 from sextant.wire.http.messages import ClientStream, TransportError
 
 MAX_VALIDATED_BYTES: Final = 10 << 20
@@ -118,11 +119,11 @@ class HTTPCheck:
 
     async def _check_certificate(self, tls: ClientTLSConfig, url: str, about: Mapping[str, str]) -> None:
         parts = urlsplit(url)
-        _, writer = await asyncio.open_connection(
-            parts.hostname,
+        _, writer = await open_stream(
+            parts.hostname or "",
             parts.port or 443,
-            ssl=tls.made().context(),
-            server_hostname=tls.server_name_override or parts.hostname,
+            context=tls.made().context(),
+            server_name=tls.server_name_override,
         )
         encoded = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
         writer.transport.abort()

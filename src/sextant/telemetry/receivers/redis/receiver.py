@@ -19,6 +19,7 @@ from sextant.telemetry.receivers.scraping.settings import (
     MetricSettings,
     check_measures,
 )
+from sextant.wire.dialer import open_stream
 
 _MAX_REPLY_BYTES: Final = 4 << 20
 
@@ -82,8 +83,7 @@ class Redis(Controller):
             reader, writer = await asyncio.open_unix_connection(config.endpoint)
         else:
             context = None if tls.insecure and not (tls.ca_file or tls.ca_pem) else tls.made().context(())
-            name = (tls.server_name_override or self._address[0]) if context else None
-            reader, writer = await asyncio.open_connection(*self._address, ssl=context, server_hostname=name)
+            reader, writer = await open_stream(*self._address, context=context, server_name=tls.server_name_override)
         try:
             if config.password:
                 await _call(reader, writer, "AUTH", *filter(None, [config.username]), str(config.password))

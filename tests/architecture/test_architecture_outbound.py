@@ -1,0 +1,24 @@
+"""Every client trusts certificates through ``wire.trust`` and connects through ``wire.dialer``."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+PACKAGE = Path(__file__).resolve().parents[2] / "src" / "sextant"
+
+TRUST = r"create_default_context|\bSSLContext\((?!ssl\.PROTOCOL_TLS_SERVER)|load_default_certs|set_default_verify_paths"
+DIAL = r"\b(create_connection|open_connection|sock_connect|urlopen|build_opener|HTTPS?Connection)\("
+DIAL_ONE_ADDRESS = {
+    "node/dns/forward.py": "a name server's IP address",
+    "node/net/forwarder.py": "a Service's IP address, from a socket that it prepares",
+    "runtime/streaming/server.py": "loopback in a pod's network namespace",
+}
+
+
+@pytest.mark.parametrize(
+    ("calls", "owner", "exempt"), [(TRUST, "wire/trust.py", {}), (DIAL, "wire/dialer.py", DIAL_ONE_ADDRESS)]
+)
+def test_one_module_makes_the_calls(calls, owner, exempt):
+    callers = {str(path.relative_to(PACKAGE)) for path in PACKAGE.rglob("*.py") if re.search(calls, path.read_text())}
+    assert callers - set(exempt) == {owner}, f"use {owner}"
