@@ -1,39 +1,47 @@
 PY ?= python3
-BIN := .venv/bin
+VENV ?= .venv
+BIN := $(VENV)/bin
 NAME ?=
 WORKERS ?= 3
+TIER ?= quick
 PYTEST_FLAGS ?=
+PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test check native bench docs
+.PHONY: help up down peers test test-all check native bench docs
 
 help:            ## this list
-	@grep -E '^[a-z]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
+	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
 
-up: .venv/.stamp ## set up the environment and start the cluster in the background
+up: $(VENV)/.stamp ## set up the environment and start the cluster in the background
 	@$(BIN)/python -m compileall -q src
 	$(BIN)/python scripts/run_compiled.py $(BIN)/sextant up --detach --install
 
-down: .venv/.stamp ## stop the cluster and all its containers
+down: $(VENV)/.stamp ## stop the cluster and all its containers
 	$(BIN)/sextant down
 
-peers: .venv/.stamp ## install kubectl, helm, etcd, Prometheus and the other programs that tests run against
+peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other programs that tests run against
 	scripts/install_peers.sh $(BIN)/python
 
-test: .venv/.stamp $(if $(shell command -v npm),node_modules/.stamp) ## every test; what this machine cannot run is skipped with a reason
-	$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder $(PYTEST_FLAGS)
+test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot run is skipped with a reason
+	$(PYTEST) --tier $(TIER) $(PYTEST_FLAGS)
 
-check: .venv/.stamp node_modules/.stamp ## format, lint, types, layers, budgets, docs
+test-all: $(TEST_TOOLS) ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
+	SEXTANT_LONG=1 $(PYTEST) --tier all $(PYTEST_FLAGS)
+	scripts/test_other_pythons.sh $(BIN)/python
+
+check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budgets, docs
 	node_modules/.bin/biome ci . && node_modules/.bin/tsc
 	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" tests/architecture tests/docs
 
 native: build/native/.stamp ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
-bench: $(if $(NAME),build/native/.stamp,.venv/.stamp) $(if $(filter inference%,$(NAME)),.venv/.bench) ## measured scenarios, compiled: make bench NAME=store
+bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference%,$(NAME)),$(VENV)/.bench) ## measured scenarios, compiled: make bench NAME=store
 	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME)
 
-docs: .venv/.stamp ## regenerate the reference pages
+docs: $(VENV)/.stamp ## regenerate the reference pages
 	$(BIN)/python scripts/generate_docs.py
 
 # the checkers of the pages' JavaScript, and axe-core; only developers need Node
@@ -41,20 +49,20 @@ node_modules/.stamp: package-lock.json
 	npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
-.venv/.stamp: pyproject.toml requirements.lock package-lock.json
-	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) .venv
-	@echo "installing into .venv (about a minute on a fresh machine)"
+$(VENV)/.stamp: pyproject.toml requirements.lock package-lock.json
+	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV)
+	@echo "installing into $(VENV) (about a minute on a fresh machine)"
 	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
 	@# Python reads this file in the locale's encoding: a path with letters beyond ASCII becomes a relative one.
-	@for file in .venv/lib/*/site-packages/*sextant*.pth; do \
+	@for file in $(VENV)/lib/*/site-packages/*sextant*.pth; do \
 	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
 	touch $@
 
-.venv/.bench: .venv/.stamp
+$(VENV)/.bench: $(VENV)/.stamp
 	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[bench]' -c requirements.lock
 	touch $@
 
-build/native/.stamp: .venv/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')
+build/native/.stamp: $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')
 	rm -rf build/wheel build/native
 	SEXTANT_NATIVE=1 $(BIN)/python -m hatchling build -t wheel -d build/wheel
 	$(BIN)/python -m zipfile -e build/wheel/*.whl build/native

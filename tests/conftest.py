@@ -20,7 +20,7 @@ from tests.support.stalls import steady_time
 
 __all__ = ["api_cluster", "kubectl", "latest_release", "node_cluster", "page", "pods", "release", "steady_time"]
 
-pytest_plugins = ["tests.support.skips"]
+pytest_plugins = ["tests.support.tiers", "tests.support.cpu_times", "tests.support.skips"]
 
 # A shell's background job ignores SIGINT, and its children would inherit that. Tests send it to them as Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:

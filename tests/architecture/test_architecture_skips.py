@@ -6,12 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.effort import LONG_REASON
-
-TESTS = f"""
+TESTS = """
 import pytest
 
-@pytest.mark.skip(reason={LONG_REASON!r})
+@pytest.mark.skip(reason="otelcol is not installed")
 def test_listed(): ...
 
 @pytest.mark.xfail

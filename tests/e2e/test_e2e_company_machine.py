@@ -1,6 +1,6 @@
 """A node on a machine as companies hand them out: with Docker's firewall, systemd-resolved and a registry of their own.
 
-The machine is a network and a mount namespace, without a way out. SEXTANT_LONG=1 runs the tests.
+The machine is a network and a mount namespace, without a way out.
 """
 
 import json

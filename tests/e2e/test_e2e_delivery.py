@@ -97,6 +97,7 @@ def test_from_a_push_to_staging(tmp_path):
         assert deployed() == image
 
 
+@pytest.mark.ci
 def test_a_dockerfile_is_built_on_the_nodes_base_image_and_sees_the_proxy(tmp_path):
     peer("buildah")
     index, project = PackageIndex(tmp_path / "upstream"), tmp_path / "hello"

@@ -1,7 +1,4 @@
-"""The command on an ordinary day: restarts, full disks, proxies, other programs' files.
-
-SEXTANT_LONG=1 runs the tests.
-"""
+"""The command on an ordinary day: restarts, full disks, proxies, other programs' files."""
 
 import json
 import os

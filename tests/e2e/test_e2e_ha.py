@@ -88,7 +88,7 @@ def read(machine: Cluster, name: str) -> dict:
     return Kubectl(machine, "default").get(f"configmap {name}")["metadata"]
 
 
-@long_test
+@pytest.mark.ci
 def test_a_cluster_converts_grows_and_outlives_its_first_machine(machines: list[Cluster]) -> None:
     first, second, third = machines
     succeed(first, "up", "--detach", "--only", "control-plane", "--node-name", "cp1")

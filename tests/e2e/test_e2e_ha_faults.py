@@ -1,6 +1,6 @@
 """Three control planes and a worker under load and faults; tests/support/ha_workload.py has the invariants.
 
-With ``SEXTANT_LONG=1`` the first machine is lost and another is cut off from etcd's quorum. ``SEXTANT_FAULTS=50`` draws
+By default the first machine is lost and another is cut off from etcd's quorum. ``SEXTANT_FAULTS=50`` draws
 that many faults at random; ``SEXTANT_SEED`` chooses them, and ``SEXTANT_FAULT_NAMES`` the kinds to draw from. Such a
 run also requires writes to resume within ``SEXTANT_RESUME_SECONDS``, by default 10. ``pytest -s`` shows each fault.
 """

@@ -17,7 +17,7 @@ import pytest
 
 from sextant.testing.ports import free_port
 from tests.support.demos import ROOT
-from tests.support.effort import EFFORT, long_test
+from tests.support.effort import EFFORT
 from tests.support.peers import needs_peer
 
 # an environment may be made without pip
@@ -39,7 +39,7 @@ MANIFEST = '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"},
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(1500),
-    long_test,
+    pytest.mark.ci,
 ]
 
 

@@ -17,7 +17,6 @@ import pytest
 
 from tests.support.clusters import until
 from tests.support.demos import ROOT, demos, matches
-from tests.support.effort import LONG, LONG_REASON
 from tests.support.peers import PEERS
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
@@ -49,8 +48,6 @@ echo metric "$(ask 'http://127.0.0.1:9090/api/v1/query?query=visits_total' __nam
 
 
 def why_not() -> str:
-    if not LONG:
-        return LONG_REASON
     if sys.platform != "linux" or os.geteuid() != 0:
         return "needs root on Linux"
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
@@ -58,7 +55,7 @@ def why_not() -> str:
     return f"not here: {', '.join(missing)}" if missing else ""
 
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(why_not()), reason=why_not())]
+pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.skipif(bool(why_not()), reason=why_not())]
 
 
 @pytest.fixture
@@ -121,6 +118,7 @@ def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
 
 
 @pytest.mark.timeout(1500)
+@pytest.mark.ci
 def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
     readme = next(demo for demo in demos() if demo.page == "README.md")
     steps = [f"echo; echo '{MARKER}'\n{step.command}" for step in readme.steps]

@@ -1,4 +1,4 @@
-"""Three machines, each a network namespace. ``SEXTANT_LONG=1`` also cuts one off and renews certificates."""
+"""Three machines, each a network namespace. ``SEXTANT_LONG=1`` also cuts one off."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""The example shop with injected sidecars on a real node. ``SEXTANT_LONG=1`` adds the longer tests."""
+"""The example shop with injected sidecars on a real node."""
 
 import json
 import os
@@ -16,8 +16,9 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.mesh.ca.authority import Authority
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
-from tests.support.effort import LONG, long_test
+from tests.support.effort import long_test
 from tests.support.meshes import TokenIssuer, needs_envoy, obj, settings
+from tests.support.tiers import tier_of
 
 pytestmark = [
     *needs_node,
@@ -49,12 +50,13 @@ print(json.dumps([statuses, time.monotonic() - start]))
 
 
 @pytest.fixture(scope="module")
-def shop(tmp_path_factory):
+def shop(request, tmp_path_factory):
+    is_long = any(item.path == request.path and tier_of(item) == "long" for item in request.session.items)
     root = tmp_path_factory.mktemp("shop")
     with network_namespace() as prefix:
         cluster = Cluster(root, prefix)
         try:
-            cluster.start("--only", "node,mesh,metrics,telemetry" if LONG else "node,mesh", "--node-name", "node-1")
+            cluster.start("--only", "node,mesh,metrics,telemetry" if is_long else "node,mesh", "--node-name", "node-1")
             subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", root / "hello.tar"], check=True)
             assert cluster.sextant("image load", str(root / "hello.tar")).code == 0
             kubectl = Kubectl(cluster, "shop")
@@ -97,6 +99,7 @@ def applied(shop, *objects):
         shop.ok("delete -f -", stdin=text)
 
 
+@pytest.mark.ci
 def test_canary_strict_mtls_and_authorization(shop):
     shop.ok(f"apply -f {EXAMPLE / 'canary.yaml'} -f {EXAMPLE / 'security.yaml'}")
     until(lambda: "403" in call(shop, "payments"), PATIENCE)

@@ -1,6 +1,6 @@
 """Programs for Kubernetes, on our API server: helm, a controller-runtime operator, the original's controllers.
 
-``SEXTANT_LONG=1`` lets the operator be built, from modules on the network.
+The operator is built from modules on the network.
 """
 
 import asyncio
@@ -290,7 +290,7 @@ func main() {
 """  # noqa: E501
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 async def test_an_operator_of_controller_runtime(tmp_path_factory):
     """Protobuf for built-in kinds, its own caches with an index, a lease, owned objects, finalizers and apply."""

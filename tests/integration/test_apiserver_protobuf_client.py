@@ -1,6 +1,6 @@
 """Kubernetes' own Go clients, told to speak protobuf and nothing else.
 
-``SEXTANT_LONG=1`` lets the program be built, from modules on the network.
+The program is built from modules on the network.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import pytest
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.go_programs import built
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 MODULE = """module interop
 go 1.26

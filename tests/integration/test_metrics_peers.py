@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.clusters import until
-from tests.support.effort import LONG, LONG_REASON, scaled
+from tests.support.effort import scaled
 from tests.support.metrics_servers import CLOCK, OURS, Shop, exposing, job, running, server
 from tests.support.peers import peer
 
@@ -96,8 +96,6 @@ def output(*command, **options):
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
-    if not LONG:
-        pytest.skip(LONG_REASON)
     prometheus, root, shop = peer("prometheus"), tmp_path_factory.mktemp("beside"), Shop()
     (root / "rules.yml").write_text(RULES)
 
@@ -117,6 +115,7 @@ def pair(tmp_path_factory):
         yield SimpleNamespace(servers=(ours, theirs), span={"start": start, "end": start + SECONDS}, root=root)
 
 
+@pytest.mark.long
 def test_queries_give_the_same(pair):
     assert len(QUERIES) > 500
     assert all(pair.servers[0].query(name) for name in ("orders_total", "queue", "wait_bucket", "size"))
@@ -125,6 +124,7 @@ def test_queries_give_the_same(pair):
     assert_equal_answers(pair.servers, ranges + instants)
 
 
+@pytest.mark.long
 def test_rules_and_alerts_change_at_the_same_evaluations(pair):
     names = ("zone:orders:rate", "zone:size:rate", "ALERTS", "ALERTS_FOR_STATE")
     requests = [("query", {"query": f"{name}[{SECONDS - 15}s]", "time": pair.span["end"]}) for name in names]
@@ -132,6 +132,7 @@ def test_rules_and_alerts_change_at_the_same_evaluations(pair):
     assert_equal_answers(pair.servers, requests)
 
 
+@pytest.mark.long
 def test_grafanas_requests_get_the_same_json(pair):
     span, end = pair.span, pair.span["end"]
     requests = [
@@ -170,6 +171,7 @@ def shape(document):
 
 
 @pytest.mark.parametrize("path", ["rules", "targets", "status/buildinfo", "status/runtimeinfo", "status/tsdb", "query"])
+@pytest.mark.long
 def test_what_differs_by_nature_has_the_same_fields(pair, path):
     form = {"exclude_alerts": "true", "query": "queue", "stats": "all"}
     assert not (found := list(differences(*(shape(one.api(path, form)) for one in pair.servers)))), found
@@ -192,6 +194,7 @@ def test_a_node_exporter_is_scraped_and_written_to_prometheus(tmp_path, message)
             assert_equal_answers((ours, theirs), [("query", {"query": query, "time": time}) for query in queries])
 
 
+@pytest.mark.long
 def test_promtool_asks_ours(pair):
     promtool, (ours, theirs) = peer("promtool"), (f"http://{one.address}" for one in pair.servers)
     span = [f"--{name}={value}" for name, value in pair.span.items()]
@@ -206,6 +209,7 @@ def test_promtool_asks_ours(pair):
     output(promtool, "check", "metrics", input=pair.servers[0].fetch("/metrics")[1].decode())
 
 
+@pytest.mark.long
 def test_each_takes_over_the_samples_of_the_other(pair, tmp_path):
     output("cp", "-r", pair.root / "theirs", tmp_path / "taken")
     output(

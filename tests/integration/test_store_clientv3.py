@@ -1,6 +1,6 @@
 """etcd's own Go client on our server: sessions, mutexes, elections, software transactional memory, watches.
 
-``SEXTANT_LONG=1`` lets the program be built, from modules on the network.
+The program is built from modules on the network.
 """
 
 import subprocess
@@ -10,7 +10,7 @@ import pytest
 from tests.support.etcd_servers import sextant_server
 from tests.support.go_programs import built
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 MODULE = """module interop
 go 1.24

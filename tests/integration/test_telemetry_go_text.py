@@ -96,6 +96,7 @@ def ours(layout, text, zone):
     return f"{seconds} {nanoseconds}"
 
 
+@pytest.mark.long
 def test_times_are_parsed_as_in_go(ask):
     rng = random.Random(1)
     instants = [rng.choice(CLOCK_CHANGES) + rng.randrange(-30_000, 30_000) for _ in range(10_000)]
@@ -119,6 +120,7 @@ def test_times_are_parsed_as_in_go(ask):
     ("name", "allowed"),
     [("shift_jis", 0), ("euc-jp", 0), ("euc-kr", 0), ("gbk", 0), ("big5", 191), ("IBM1047", 0), ("windows-874", 0)],
 )
+@pytest.mark.long
 def test_characters_are_decoded_as_in_go(ask, name, allowed):
     """Python's Big5 tables lack some of Hong Kong's additions."""
     sequences = [bytes([first, second]) for first in range(0x80, 256) for second in range(0x20, 256)]

@@ -2,7 +2,7 @@
 
 Each test is skipped where its peer is absent.
 
-``SEXTANT_LONG=1`` lets the Go client be built, from modules on the network.
+The Go client is built from modules on the network.
 """
 
 import asyncio
@@ -268,6 +268,7 @@ def go_client(tmp_path_factory):
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", ["tcp", "unix", "tls"])
+@pytest.mark.long
 async def test_a_go_client(go_client, kind, tmp_path):
     authority = Authority(tmp_path)
     services = Services(message_bytes=17 << 20)

@@ -1,4 +1,8 @@
-"""How much the tests do: ``SEXTANT_LONG=1`` adds the long tests, ``SEXTANT_EFFORT=N`` multiplies repetitions."""
+"""How much the tests do.
+
+``SEXTANT_LONG=1`` selects all tiers, and a test that takes a sample takes everything. ``SEXTANT_EFFORT=N`` multiplies
+repetitions.
+"""
 
 import os
 
@@ -9,8 +13,7 @@ EFFORT = int(os.environ.get("SEXTANT_EFFORT") or 1)
 if EFFORT < 1:
     raise pytest.UsageError(f"SEXTANT_EFFORT must be 1 or more, not {EFFORT}")
 
-LONG_REASON = "takes minutes: SEXTANT_LONG=1 runs it"
-long_test = pytest.mark.skipif(not LONG, reason=LONG_REASON)
+long_test = pytest.mark.long
 
 
 def scaled(default: int) -> int:

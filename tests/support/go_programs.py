@@ -5,20 +5,15 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import pytest
-
-from tests.support.effort import LONG, LONG_REASON
 from tests.support.peers import peer
 
 
 def built(module: str, program: str, directory: Path) -> Path:
-    """Return the program built from the texts of ``go.mod`` and ``main.go``; only long runs build it."""
+    """Return the program built from ``go.mod`` and ``main.go``. That takes minutes: mark its tests ``long``."""
     name = hashlib.sha256((module + program).encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"sextant-interop-go-{name}"
     if path.exists():
         return path
-    if not LONG:
-        pytest.skip(LONG_REASON)
     go = peer("go")
     (directory / "go.mod").write_text(module)
     (directory / "main.go").write_text(program)

@@ -7,12 +7,8 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from tests.support.effort import LONG_REASON
-
 # (test file, reason), both as glob patterns
 EXPECTED = [
-    # CI has no time for these.
-    ("*", LONG_REASON),
     # Peers that `make peers` leaves out, because each takes minutes to build or download.
     ("*", "otelcol is not installed"),
     ("*/test_telemetry_kafka.py", "Apache Kafka is not installed"),
@@ -35,9 +31,8 @@ EXPECTED = [
     ("*/test_foundation_aio.py", "this system has no such writes: *"),
     ("*/test_foundation_aio.py", "the file system of * has no direct writes: *"),
     ("*/test_store_appending.py", "the system does not write by itself under *"),
-    # Covered by another test, or by the same test in the run on the sources.
+    # Covered by another test.
     ("*/test_docs_demos.py", "today's page shows the same, and is run"),
-    ("*/test_store_work.py", "compiled code cannot be traced"),
 ]
 
 

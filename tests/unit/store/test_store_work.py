@@ -25,8 +25,6 @@ from sextant.store.etcd_proto.encode import reply
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.transaction import Evaluation, Pending
 
-needs_sources = pytest.mark.skipif(not mvcc.__file__.endswith(".py"), reason="compiled code cannot be traced")
-
 
 @contextmanager
 def traced():
@@ -53,7 +51,7 @@ def write(state, *operations):
         state.apply(evaluation.commit)
 
 
-@needs_sources
+@pytest.mark.uncompiled
 def test_a_page_of_an_old_revision_does_not_read_the_keys_after_it():
     state = mvcc.State()
     write(state, *(PutRequest(b"%04d" % number) for number in range(4000)))
@@ -87,7 +85,7 @@ def test_commits_are_found_from_either_end_of_the_history():
         assert [commit.revision for commit in state.commits_since(first)] == list(range(max(first, 2), 1502))
 
 
-@needs_sources
+@pytest.mark.uncompiled
 def test_a_watch_from_the_last_read_does_not_go_through_the_history():
     """As each client opens one that waits for a lock."""
     state, passed = mvcc.State(), []
@@ -106,7 +104,7 @@ def test_a_watch_from_the_last_read_does_not_go_through_the_history():
     assert len(passed) == 1
 
 
-@needs_sources
+@pytest.mark.uncompiled
 async def test_a_renewal_does_not_look_at_the_keys_of_its_lease(store):
     await store.lease_grant(600, 7)
     await store.txn(TxnRequest(success=tuple(PutRequest(b"%d" % number, lease=7) for number in range(128))))
@@ -118,7 +116,7 @@ async def test_a_renewal_does_not_look_at_the_keys_of_its_lease(store):
     assert len(steps) < 400
 
 
-@needs_sources
+@pytest.mark.uncompiled
 def test_equal_replies_to_the_puts_of_a_transaction_are_encoded_once():
     plain = [PutResponse(5) for _ in range(50)]
     with traced() as steps:

@@ -1,0 +1,92 @@
+"""Each test is in one tier, the commands run the tiers that they promise, and no test is outside all of them."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.peers import needs_peer
+
+ROOT = Path(__file__).parents[2]
+TESTS = """
+import pytest
+
+def test_quick(): ...
+
+@pytest.mark.ci
+def test_ci(): ...
+
+@pytest.mark.long
+class TestLong:
+    def test_long(self): ...
+
+    @pytest.mark.ci
+    def test_promoted(self): ...
+"""
+EVERYTHING = {"quick", "ci", "long", "promoted"}
+
+
+def run_pytest(folder, source, *arguments, **variables):
+    """Return the output, and the fields of each line of ``--cpu-times``."""
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n ci\n long\n")
+    (folder / "test_a.py").write_text(source)
+    plugins = ["-p", "tests.support.tiers", "-p", "tests.support.cpu_times"]
+    command = [sys.executable, "-m", "pytest", "-q", *plugins, "--cpu-times=times", *arguments]
+    env = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **variables}
+    done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout, [line.split("\t") for line in (folder / "times").read_text().splitlines()]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "variables", "expected"),
+    [
+        (["."], {}, {"quick"}),
+        (["."], {"SEXTANT_LONG": "1"}, EVERYTHING),
+        (["--tier=ci"], {"SEXTANT_LONG": "1"}, {"ci", "promoted"}),
+        (["--tier=all"], {}, EVERYTHING),
+        (["test_a.py"], {}, EVERYTHING),
+        (["test_a.py::TestLong::test_long"], {}, {"long"}),
+        (["test_a.py", "--tier=quick"], {}, {"quick"}),
+    ],
+)
+def test_what_is_selected(tmp_path, arguments, variables, expected):
+    _, times = run_pytest(tmp_path, TESTS, *arguments, **variables)
+    assert {fields[-1].rpartition("test_")[2] for fields in times} == expected
+
+
+def test_an_expensive_quick_test_is_reported_with_its_children_and_passes(tmp_path):
+    source = """
+import subprocess, sys, pytest, tests.support.cpu_times
+tests.support.cpu_times.LIMIT_SECONDS = 0.05
+def burn(): subprocess.run([sys.executable, "-c", "import time\\nwhile time.process_time() < 0.15: pass"])
+def test_expensive(): burn()
+@pytest.mark.long
+def test_known_to_be(): burn()
+"""
+    output, times = run_pytest(tmp_path, source, "--tier=all")
+    assert re.findall(r"CPU seconds +(\S+)", output) == ["test_a.py::test_expensive"]
+    assert output.splitlines()[-1].startswith("2 passed")
+    assert [(float(cpu) > 0.1, tier) for cpu, _, tier, _, _ in times] == [(True, "quick"), (True, "long")]
+
+
+def pytest_arguments(target):
+    """Return what a target of the Makefile gives to pytest."""
+    recipe = subprocess.run(["make", "-n", target], cwd=ROOT, env={}, capture_output=True, text=True, check=True)
+    (arguments,) = re.findall(r"-m pytest (.*)", recipe.stdout)
+    return " ".join(arguments.split())
+
+
+@needs_peer("make")
+def test_no_test_is_outside_make_test_all():
+    assert re.fullmatch(r"-q -n \d+ --dist loadgroup --no-loadscope-reorder --tier all", pytest_arguments("test-all"))
+    faults = []
+    for path in (ROOT / "tests").rglob("*.py"):
+        text = re.sub(r'(?s)""".*?"""', "", path.read_text())
+        if not path.name.startswith("test_") and re.search(r"^(async )?def test_", text, re.MULTILINE):
+            faults.append(f"{path} has tests, but is not collected")
+        if re.search(r"mark\.skip\b|^collect_ignore|^__test__", text, re.MULTILINE):
+            faults.append(f"{path} turns a test off on every machine")
+    assert faults == []

@@ -1,0 +1,49 @@
+"""A pytest plugin that sorts the tests into three tiers by their markers, and selects among them.
+
+``quick`` (no marker) is ``make test``, ``ci`` is what ``.ci/run`` adds, and ``long`` is left to ``make test-all``.
+Without ``--tier``, a file or test that is named on the command line runs whatever its tier, and a folder gives its
+quick tests, or all of them with ``SEXTANT_LONG=1``.
+
+A test marked ``uncompiled`` is left out on the compiled form. ``--of-compiled-modules`` selects it, and the other tests
+that ``.ci/run`` repeats on the sources.
+"""
+
+from importlib.util import find_spec
+
+import pytest
+
+from tests.support.effort import LONG
+
+TIERS = ("quick", "ci", "long")
+IS_COMPILED = find_spec("sextant__mypyc") is not None
+OF_COMPILED_MODULES = ("tests/unit/store/", "tests/unit/telemetry/", "tests/unit/wire/", "tests/property/")
+
+
+def tier_of(item: pytest.Item) -> str:
+    """The marker closest to the test decides, so one test of a ``long`` file can be ``ci``."""
+    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), "quick")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--tier", action="append", choices=[*TIERS, "all"], help="run only this tier; may be repeated")
+    parser.addoption("--of-compiled-modules", action="store_true", help="run only the tests of what mypyc compiles")
+
+
+def is_selected(item: pytest.Item) -> bool:
+    needs_sources = item.get_closest_marker("uncompiled") is not None
+    if needs_sources and IS_COMPILED:
+        return False
+    is_of_compiled_module = needs_sources or item.nodeid.startswith(OF_COMPILED_MODULES)
+    if item.config.getoption("of_compiled_modules") and not is_of_compiled_module:
+        return False
+    if tiers := item.config.getoption("tier"):
+        return "all" in tiers or tier_of(item) in tiers
+    return LONG or tier_of(item) == "quick" or item.session.isinitpath(item.path)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    selected, deselected = [], []
+    for item in items:
+        (selected if is_selected(item) else deselected).append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
