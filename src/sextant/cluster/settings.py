@@ -19,8 +19,10 @@ ETCD_CLIENT_PORT, ETCD_PEER_PORT = 2379, 2380
 LOOPBACK = "127.0.0.1"
 ANY = "0.0.0.0"  # noqa: S104 - only where somebody asked for it
 POD_BRIDGE = "sextant0"
+# The defaults of a cluster's ranges. Code reads a cluster's own from its ``ClusterSettings``.
+CLUSTER_CIDR = "10.88.0.0/15"
+SERVICE_CIDR = "10.96.0.0/16"
 POD_CIDR = "10.88.0.0/16"
-# This machine's address on the pod bridge: pods reach the API server and cluster DNS there.
 GATEWAY = "10.88.0.1"
 _LOCK_SECONDS, _LOCK_PAUSE_SECONDS = 10, 0.01
 
@@ -54,10 +56,21 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     """The ``etcd://`` URL of the store, or "" for the embedded one."""
     ha: bool = False
     """Whether the supervisor runs an etcd member, which ``store`` then names."""
+    cluster_cidr: str = CLUSTER_CIDR
+    """The range of all pods. Its lower half is the first machine's ``pod_cidr``; others get a /24 of the upper half."""
+    service_cidr: str = SERVICE_CIDR
+    mtu: int = 0
+    """The MTU of this machine's pods, or 0 to follow the uplink."""
 
     @property
     def gateway(self) -> str:
+        """This machine's address on the pod bridge: pods reach the API server and cluster DNS there."""
         return str(IPv4Network(self.pod_cidr)[1])
+
+    @property
+    def dns_address(self) -> str:
+        """The cluster IP of cluster DNS."""
+        return str(IPv4Network(self.service_cidr)[10])
 
     @property
     def server_url(self) -> str:
@@ -95,6 +108,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
         own = socket.gethostname() if self.host == ANY else self.host
         return (
             self.gateway,
+            str(IPv4Network(self.service_cidr)[1]),
             *self.server_names,
             *(name for name in (own, self.advertise_address) if name not in ("", LOOPBACK)),
         )
