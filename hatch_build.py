@@ -5,7 +5,8 @@ fallbacks. SEXTANT_WEB_LIBRARIES=0 never fetches; SEXTANT_WEB_LIBRARIES=1 makes 
 
 Without a C compiler, or if compilation fails, the wheel is pure Python and one line says so. SEXTANT_NATIVE=0 never
 compiles; SEXTANT_NATIVE=1 makes a failure an error. Both wheels contain the sources, and Python prefers the compiled
-form of a module. Object files stay in ``build``, so a rebuild compiles only what has changed.
+form of a module. Object files are kept by the hash of their inputs, in ``build`` or in the folder SEXTANT_NATIVE_CACHE,
+so a rebuild compiles only what has changed.
 """
 
 import hashlib
@@ -18,12 +19,18 @@ import sys
 import sysconfig
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout, suppress
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-REQUIREMENTS = ["mypy>=2.4", "setuptools>=75", "types-PyYAML>=6.0"]
+BUILD_TOOLS = ("mypy", "setuptools", "types-")
+"""The prefixes of the requirements in the ``dev`` extra that compilation needs: the compiler and all stubs."""
+MYPY_FLAGS = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
+"""Users build with the newest mypy and dependencies. What those find in uncompiled modules must not stop a build."""
+UNUSED_SECONDS = 7 * 24 * 3600
+"""An object file is deleted if it was last used this long before the newest one."""
 WORK = Path("build/mypyc")
 LIBRARY = "sextant"
 """What the compiled modules share is in the extension module ``sextant__mypyc``."""
@@ -36,7 +43,8 @@ class NativeBuildHook(BuildHookInterface[Any]):
 
     def dependencies(self) -> list[str]:
         # the types of what the modules import decide what their code becomes
-        return [*REQUIREMENTS, *self.metadata.core.dependencies] if _is_wanted() else []
+        tools = [text for text in self.metadata.core.optional_dependencies["dev"] if text.startswith(BUILD_TOOLS)]
+        return [*tools, *self.metadata.core.dependencies] if _is_wanted() else []
 
     def _fetch_web_libraries(self) -> None:
         fetcher = runpy.run_path(str(Path(self.root, "scripts", "fetch_web_libraries.py")))
@@ -113,32 +121,47 @@ def _compile(modules: list[str]) -> dict[str, Path]:
 
         def build_extension(self, ext: Extension) -> None:
             headers = b"".join(path.read_bytes() for path in sorted(WORK.rglob("*.h")))
+            toolchain = repr(
+                (sys.version, metadata.version("mypy"), self.compiler.compiler_so, ext.extra_compile_args)
+            ).encode()
 
             def compiled(source: str) -> str:
-                found: list[str] = self.compiler.object_filenames([source], output_dir=self.build_temp)
-                known = Path(f"{found[0]}.sha256")
-                digest = hashlib.sha256(headers + Path(source).read_bytes() + repr(ext.extra_compile_args).encode())
-                if not known.exists() or known.read_text() != digest.hexdigest():
-                    self.compiler.compile(
+                cached = cache / f"{hashlib.sha256(toolchain + headers + Path(source).read_bytes()).hexdigest()}.o"
+                if not cached.exists():
+                    [object_file] = self.compiler.compile(
                         [source], self.build_temp, include_dirs=ext.include_dirs, extra_postargs=ext.extra_compile_args
                     )
-                    known.write_text(digest.hexdigest())
-                return found[0]
+                    # Other builds may share the cache, and see the file whole or not at all.
+                    Path(shutil.move(object_file, cached.with_suffix(f".{os.getpid()}"))).replace(cached)
+                cached.touch()
+                return str(cached)
 
             with ThreadPoolExecutor(os.cpu_count()) as pool:
                 ext.extra_objects = list(pool.map(compiled, sorted(ext.sources, key=os.path.getsize, reverse=True)))
             ext.sources = []
             super().build_extension(ext)
 
+    cache = Path(os.environ.get("SEXTANT_NATIVE_CACHE") or WORK / "cache")
+    cache.mkdir(parents=True, exist_ok=True)
     extensions = _translate([f"src/{module.replace('.', '/')}.py" for module in modules])
     command = ParallelBuild(Distribution({"name": LIBRARY, "ext_modules": extensions}))
     command.build_lib, command.build_temp = str(WORK / "lib"), str(WORK / "objects")
+    command.force = True  # times of files do not tell whether a library is of this build
     command.ensure_finalized()
     command.run()
+    _prune(cache)
     return {
         str(Path(path).relative_to(command.build_lib)): Path(path)
         for path in (command.get_ext_fullpath(extension.name) for extension in extensions)
     }
+
+
+def _prune(cache: Path) -> None:
+    last_uses = {path: path.stat().st_mtime for path in cache.glob("*.o")}
+    oldest_kept = max(last_uses.values()) - UNUSED_SECONDS
+    for path, last_use in last_uses.items():
+        if last_use < oldest_kept:
+            path.unlink(missing_ok=True)
 
 
 def _translate(files: list[str]) -> list[Any]:
@@ -150,7 +173,12 @@ def _translate(files: list[str]) -> list[Any]:
         with redirect_stdout(said):
             level = os.environ.get("SEXTANT_NATIVE_OPTIMIZATION", "2")
             return mypycify(
-                files, opt_level=level, debug_level="0", multi_file=True, target_dir=str(WORK / "c"), group_name=LIBRARY
+                [*MYPY_FLAGS, *files],
+                opt_level=level,
+                debug_level="0",
+                multi_file=True,
+                target_dir=str(WORK / "c"),
+                group_name=LIBRARY,
             )
     except SystemExit:
         sys.exit(said.getvalue())
