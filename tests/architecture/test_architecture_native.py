@@ -12,6 +12,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 HOOKS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]
 MODULES = HOOKS["custom"]["modules"]
+NOT_AS_DECLARED = {"remove_reader", "remove_writer"}
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -61,6 +62,8 @@ def mistakes(function: Function) -> Iterator[str]:
             yield f"{node.name}: a coroutine within a function fails when it is closed after its end"
         if isinstance(node, ast.AsyncWith) or (isinstance(node, ast.Try) and waits(node.finalbody)):
             yield "whoever waits in `finally` or leaving `async with` leaves its exception to others"
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in NOT_AS_DECLARED:
+            yield f"uvloop's {node.func.attr} does not return the declared type, which compiled code checks"
         if isinstance(node, ast.ExceptHandler):
             if waits(node.body):
                 yield "whoever waits in `except` shows its exception to others"

@@ -214,7 +214,9 @@ class GroupCommit:
         await self._idle.wait()
         if self._writer is not None and self._loop is not None:
             if self._log.begun >= 0:
-                self._loop.remove_reader(self._log.begun)
+                # uvloop returns None here, and compiled code would insist on the declared bool
+                remove_reader: Callable[[int], object] = self._loop.remove_reader
+                remove_reader(self._log.begun)
             self._jobs.put(None)
             await self._loop.run_in_executor(None, self._writer.join)
             self._writer = None
