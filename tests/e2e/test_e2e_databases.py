@@ -19,6 +19,7 @@ import pytest
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
+from sextant.foundation.syscalls import pidfd_open
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,
@@ -127,7 +128,7 @@ def kill(cluster: Cluster, victim: str) -> None:
     name = victim.partition(" ")[0]
     if name == "redis":
         assert redis(cluster, "save") == ["OK"]
-    with os.fdopen(os.pidfd_open(process_of(cluster, name))) as ending:
+    with os.fdopen(pidfd_open(process_of(cluster, name))) as ending:
         os.kill(process_of(cluster, victim), signal.SIGKILL)
         assert select.select([ending], [], [], 120)[0], f"{name} has not ended"
 

@@ -13,6 +13,8 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
+from sextant.foundation.syscalls import RWF_DSYNC
+
 PAGE_BYTES: Final = 4096
 """The alignment of offsets, sizes and memory buffers."""
 _CALLS: Final = {"x86_64": (206, 207, 208, 209), "aarch64": (0, 1, 4, 2)}
@@ -77,7 +79,7 @@ class DurableWriter:
             raise
         address = ctypes.addressof(ctypes.c_char.from_buffer(self._buffer))
         self._request = _Request(
-            write_flags=os.RWF_DSYNC,
+            write_flags=RWF_DSYNC,
             operation=_PWRITE,
             buffer=address,
             flags=_TELL_DESCRIPTOR,

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from sextant.foundation.aio import PAGE_BYTES, DurableWriter
+from sextant.foundation.syscalls import RWF_DSYNC
 from sextant.testing.power_loss import DiskStep, Step
 
 _FUNCTIONS: Final = (
@@ -100,7 +101,7 @@ class FaultyDisk:
         data = b"".join(pieces)
         data += bytes(-len(data) % PAGE_BYTES)
         try:
-            is_whole = self._pwritev(descriptor, [data], offset, os.RWF_DSYNC) == len(data)
+            is_whole = self._pwritev(descriptor, [data], offset, RWF_DSYNC) == len(data)
             self._outcome = None if is_whole else OSError(errno.EIO, os.strerror(errno.EIO))
         except OSError as exc:
             self._outcome = exc
@@ -137,7 +138,7 @@ class FaultyDisk:
 
     def _pwritev(self, descriptor: int, buffers: Any, offset: int, flags: int = 0) -> int:
         written = self._pwrite(descriptor, b"".join(buffers), offset)
-        if flags & os.RWF_DSYNC:
+        if flags & RWF_DSYNC:
             self._fdatasync(descriptor)
         return written
 

@@ -32,6 +32,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import search_path
+from sextant.foundation.syscalls import pidfd_open, pidfd_send_signal
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
 from sextant.node.net.localports import LocalPortPublisher
 from sextant.runtime.net.netns import open_socket
@@ -186,11 +187,11 @@ def stop_node(layout: Layout) -> None:
     keeper = lock_holder(layout.keeper_lock)
     if keeper is None:
         return
-    handle = os.pidfd_open(keeper)
+    handle = pidfd_open(keeper)
     try:
         if problem := _stop_containers(keeper, layout):
             click.echo(f"containers are killed, they could not be stopped: {problem}", err=True)
-        signal.pidfd_send_signal(handle, signal.SIGKILL)
+        pidfd_send_signal(handle, signal.SIGKILL)
         select.select([handle], [], [])
     finally:
         os.close(handle)

@@ -8,6 +8,7 @@ from pathlib import Path
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.cluster.supervision.process_status import ProcessState, load_states
+from sextant.foundation.syscalls import pidfd_open, pidfd_send_signal
 
 STOP_SECONDS = 20.0
 
@@ -40,15 +41,15 @@ def stop_leftovers(layout: Layout) -> list[ProcessState]:
 def stop_process(pid: int, seconds: float) -> bool:
     """Terminate a process, killing it after ``seconds``; return whether it exited gracefully."""
     try:
-        handle = os.pidfd_open(pid)
+        handle = pidfd_open(pid)
     except ProcessLookupError:
         return True
     try:
-        signal.pidfd_send_signal(handle, signal.SIGTERM)
-        signal.pidfd_send_signal(handle, signal.SIGCONT)
+        pidfd_send_signal(handle, signal.SIGTERM)
+        pidfd_send_signal(handle, signal.SIGCONT)
         if select.select([handle], [], [], seconds)[0]:
             return True
-        signal.pidfd_send_signal(handle, signal.SIGKILL)
+        pidfd_send_signal(handle, signal.SIGKILL)
         select.select([handle], [], [], seconds)
     except ProcessLookupError:
         return True

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.foundation.syscalls import pwritev_durably
 from sextant.store.disk.frame import decode_rows, encode_frame, size_of
 from sextant.store.disk.segment import HEADER_BYTES, Header, OpenFile, Segment, new_salt, open_segment
 from sextant.store.log import TOMBSTONE, Row
@@ -117,9 +118,9 @@ def write_all(
     write is continued, since only the next attempt reports its cause, such as a full disk.
     """
     left = sum(map(len, pieces))
-    flags = os.RWF_DSYNC if durably else 0
+    write = pwritev_durably if durably else os.pwritev
     while left:
-        written = os.pwritev(file.descriptor, pieces, at, flags)
+        written = write(file.descriptor, pieces, at)
         left, at = left - written, at + written
         if left:
             pieces = [b"".join(pieces)[written:]]

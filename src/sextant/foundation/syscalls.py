@@ -1,0 +1,60 @@
+"""Linux system calls that a build of Python may lack.
+
+Python offers only what the C library of its build machine declared, and conda-forge and uv build on an old one for
+portability. These functions work on every build. Ruff bans the standard library's names for them everywhere else.
+"""
+
+import ctypes
+import os
+from collections.abc import Sequence
+from functools import cache
+from typing import Final
+
+RWF_DSYNC: Final = 0x2
+"""The flag of pwritev2(2) and io_submit(2) that makes one write durable."""
+_PIDFD_SEND_SIGNAL: Final = 424
+_PIDFD_OPEN: Final = 434
+"""Calls that were added since Linux 5.1 have the same number on all common architectures."""
+_HAS_PWRITEV2: Final = hasattr(os, "RWF_DSYNC")
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that refers to a process and becomes readable when it exits.
+
+    Raises:
+        ProcessLookupError: there is no such process.
+
+    """
+    return _syscall(_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """Send a signal to the process of ``pidfd``, and never to another that has reused its pid.
+
+    Raises:
+        ProcessLookupError: the process has exited and was waited for.
+
+    """
+    _syscall(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def pwritev_durably(descriptor: int, buffers: Sequence[bytes | bytearray | memoryview], offset: int) -> int:
+    """Like ``os.pwritev``, but the bytes that it reports as written are on the disk."""
+    if _HAS_PWRITEV2:
+        return os.pwritev(descriptor, buffers, offset, RWF_DSYNC)
+    written = os.pwritev(descriptor, buffers, offset)
+    os.fdatasync(descriptor)
+    return written
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _syscall(*words: int) -> int:
+    result: int = _libc().syscall(*map(ctypes.c_long, words))
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return result
