@@ -12,12 +12,17 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
-from pcodec import ChunkConfig, standalone
 
+from sextant.foundation.native import missing_instructions
 from sextant.metrics.model.histogram_table import FIRST_BUCKET, BucketSchema, HistogramTable
 from sextant.metrics.model.samples import ABSENT, ABSENT_BITS, STALE, STALE_BITS
 from sextant.metrics.tsdb.core.series_set import Times, Values
+from sextant.metrics.tsdb.disk import portable_pco
 from sextant.prometheus.model.histogram import Histogram
+
+_RUNS_PCODEC: Final = not missing_instructions()
+if _RUNS_PCODEC:
+    from pcodec import ChunkConfig, standalone
 
 PAGE_VALUES: Final = 4096
 """Target samples per page. Smaller pages compress badly, and larger ones waste reads."""
@@ -36,7 +41,10 @@ class PageEncoding(IntEnum):
 
 
 def pack(numbers: NDArray[Any], level: int) -> bytes:
-    return bytes(standalone.simple_compress(np.ascontiguousarray(numbers), ChunkConfig(compression_level=level)))
+    numbers = np.ascontiguousarray(numbers)
+    if not _RUNS_PCODEC:
+        return portable_pco.compress(numbers)
+    return bytes(standalone.simple_compress(numbers, ChunkConfig(compression_level=level)))
 
 
 def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDArray[Any]:
@@ -46,6 +54,8 @@ def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDA
         ValueError: ``data`` does not hold exactly ``count`` numbers.
 
     """
+    if count and not _RUNS_PCODEC:
+        return portable_pco.decompress(bytes(data), count, dtype)
     numbers = np.empty(count, dtype)
     if count:
         progress = standalone.simple_decompress_into(bytes(data), numbers)
