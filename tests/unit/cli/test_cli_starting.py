@@ -171,9 +171,9 @@ def test_a_missing_extra_is_told_before_the_choice_is_kept(tmp_path, monkeypatch
     monkeypatch.setitem(sys.modules, extras.EXTRAS["wasm"], None)
     result = CliRunner().invoke(up, ["--only", "policies", "--data-dir", str(tmp_path)])
     assert result.exit_code == 1
-    assert 'pip install ".[wasm]"' in result.output
+    assert "install wasmtime==" in result.output
     assert load_settings(Layout(tmp_path)) is None
-    assert 'pip install ".[wasm]"' in CliRunner().invoke(doctor).output
+    assert "install wasmtime==" in CliRunner().invoke(doctor).output
 
 
 def test_a_system_that_a_running_cluster_lacks_is_an_error(tmp_path):

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,11 +31,13 @@ def init(directory: Path, operator: bool = False) -> int:
       sextant init --operator greeter && pytest greeter
     """
     from sextant.dev.scaffold import create_operator_project, create_project
+    from sextant.foundation.installer import install_command, module_command
 
     for file in create_operator_project(directory) if operator else create_project(directory):
         click.echo(f"created {file}")
     if operator:
-        click.echo(f"test it with: pytest {shlex.quote(str(directory))}", err=True)
+        install = "" if find_spec("pytest_asyncio") else f"{install_command(['pytest', 'pytest-asyncio'])} && "
+        click.echo(f"test it with: {install}{module_command('pytest', str(directory))}", err=True)
     click.echo(f"run it with: {to_type('dev', str(directory))}", err=True)
     return exit_codes.OK
 

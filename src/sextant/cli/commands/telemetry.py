@@ -26,9 +26,11 @@ def telemetry() -> None:
 )
 def new(kind: str, name: str, directory: Path) -> int:
     """Write a Python project with a working component and its test."""
+    from sextant.foundation.installer import install_command, module_command
     from sextant.telemetry.scaffold import new_component
 
     for path in new_component(kind, name, directory):
         click.echo(f"created {path}")
-    click.echo(f"next: cd {shlex.quote(str(directory / name))} && pip install -e '.[dev]' && pytest", err=True)
+    install = install_command(["pytest", "pytest-asyncio"], editable=".")
+    click.echo(f"next: cd {shlex.quote(str(directory / name))} && {install} && {module_command('pytest')}", err=True)
     return exit_codes.OK

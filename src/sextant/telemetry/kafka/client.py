@@ -8,6 +8,7 @@ from importlib import import_module
 from typing import Any, TypeVar
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.extras import how_to_install
 
 T = TypeVar("T")
 
@@ -26,7 +27,7 @@ def library(module: str = "confluent_kafka") -> Any:
     try:
         return import_module(module)
     except ImportError as error:
-        raise KafkaError('Kafka needs the package confluent-kafka: pip install "sextant-cloud[kafka]"') from error
+        raise KafkaError(f"Kafka needs the package confluent-kafka: {how_to_install('kafka')}") from error
 
 
 class ClientThread:
