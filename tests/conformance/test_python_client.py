@@ -3,6 +3,8 @@
 import contextlib
 import sys
 import threading
+from unittest import mock
+from urllib.parse import urlsplit
 
 import kubernetes
 import pytest
@@ -162,27 +164,42 @@ def test_access_reviews_and_tokens(core: client.CoreV1Api, connection, namespace
     assert client.AuthorizationV1Api(connection).create_subject_access_review(access).status.allowed is False
 
 
+def listable_paths(connection) -> set[str]:
+    """The collections that the server's discovery promises."""
+    groups = client.ApisApi(connection).get_api_versions().groups
+    prefixes = ["/api/v1", *(f"/apis/{version.group_version}" for group in groups for version in group.versions)]
+    discovery = dynamic.DynamicClient(connection)
+    return {
+        f"{prefix}/{resource['name']}"
+        for prefix in prefixes
+        for resource in discovery.request("get", prefix).to_dict()["resources"]
+        if "list" in resource["verbs"]
+    }
+
+
 def test_every_api_group_of_the_client_can_be_listed(connection) -> None:
-    """Each list call for the whole cluster that the client has, of the groups that the server serves."""
-    served = {group.preferred_version.group_version for group in client.ApisApi(connection).get_api_versions().groups}
-    listed = 0
+    """Each list call for the whole cluster that the client has works if, and only if, discovery names its resource."""
+    promised, listed, missing = listable_paths(connection), set(), set()
     for name in sorted(dir(client)):
         group = getattr(client, name)
-        if not name.endswith("Api") or not isinstance(group, type):
+        if not name.endswith("Api") or not isinstance(group, type) or group is client.CustomObjectsApi:
             continue
         for method in dir(group):
             if not method.startswith("list_") or method.endswith("_with_http_info") or "namespaced" in method:
                 continue
-            if "custom_object" in method or "cluster_custom" in method:
-                continue
-            try:
-                getattr(group(connection), method)(limit=1)
-                listed += 1
-            except ApiException as error:
-                if error.status != 404:
-                    raise
-    assert "apps/v1" in served
-    assert listed >= 50
+            with mock.patch.object(connection, "call_api", wraps=connection.call_api) as sent:
+                try:
+                    getattr(group(connection), method)(limit=1)
+                    outcome = listed
+                except ApiException as error:
+                    if error.status != 404:
+                        raise
+                    outcome = missing
+            outcome.add(urlsplit(sent.call_args.args[1]).path)
+    assert missing & promised == set()
+    assert listed <= promised
+    assert {"/api/v1/pods", "/apis/apps/v1/deployments"} <= listed
+    assert len(listed) >= 50
 
 
 def test_custom_resources(connection, namespace: str) -> None:

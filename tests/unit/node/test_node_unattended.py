@@ -86,9 +86,12 @@ async def test_a_missing_log_is_reopened(tmp_path):
 def test_a_log_stays_bounded_if_the_node_ends_in_the_middle_of_a_rotation(tmp_path):
     log = Log(str(tmp_path / "0.log"), max_bytes=100, max_files=3)
     (tmp_path / "0.log").rename(tmp_path / "0.log.20000101-000000.000000")
-    for _ in range(50):
-        log.feed(STDOUT, b"line\n")
+    for number in range(50):
+        log.feed(STDOUT, b"%d\n" % number)
     log.close()
+    files = [*sorted(tmp_path.glob("0.log.*")), tmp_path / "0.log"]
+    kept = [int(line.split()[-1]) for path in files for line in path.read_text().splitlines()]
+    assert kept == list(range(42, 50)), "two full files of three lines, and the current one"
     assert sum(path.stat().st_size for path in tmp_path.iterdir()) < 3 * 150
 
 

@@ -110,8 +110,10 @@ def test_confusing_manifests_are_refused(document: object, kind: str, why: str) 
 
 
 def test_a_manifest_may_have_four_mebibytes() -> None:
+    largest = orjson.dumps({"config": descriptor(), "layers": [descriptor(OTHER)]}).ljust(4 << 20)
+    assert parse_manifest(largest, OCI_MANIFEST).layers[0].digest == OTHER
     with pytest.raises(ImageError, match="limit"):
-        parse_manifest(b" " * ((4 << 20) + 1))
+        parse_manifest(largest + b" ", OCI_MANIFEST)
 
 
 def test_chain_ids_follow_the_specification() -> None:

@@ -417,15 +417,23 @@ def test_targets_that_would_break_the_head_are_refused(bad):
         request_head("GET", bad, [])
 
 
+# What the inputs that end within a request lack.
+REST = {
+    "no reason to wait for more": b"T / HTTP/1.1\r\nHost: a\r\n\r\n",
+    "length": b" / HTTP/1.1\r\nHost: a\r\n\r\n",
+    "incomplete body": b"c",
+    "not the end yet": b"\r\n",
+}
+
+
 @pytest.mark.parametrize("first", sorted(GOOD))
 @pytest.mark.parametrize("second", sorted(GOOD))
 def test_a_request_means_the_same_whatever_came_before(first, second):
     """The parser keeps the fields of the last request: they must never colour the next one."""
     (before, _), (data, _) = GOOD[first], GOOD[second]
     parser = RequestParser(LIMITS)
-    warm = events_of(parser, [GET + b"\r\n", GET + b"\r\n", before])
-    if parser.buffered or parser.is_in_message:
-        return
+    assert events_of(parser, [GET + b"\r\n", GET + b"\r\n", before + REST.get(first, b"")])[-1] is END
+    assert (parser.buffered, parser.is_in_message) == (0, False)
     warm = events_of(parser, [data])
     assert repr(warm) == repr(events_of(RequestParser(LIMITS), [data]))
 

@@ -162,7 +162,12 @@ async def test_two_budgets_for_one_pod_are_an_error(api, pods):
     await run(api)
     await budget(api, "a", 1)
     await budget(api, "b", 1)
-    assert (await api.post(f"{PODS}/p/eviction", EVICTION)).code == 500
+    refused = await api.post(f"{PODS}/p/eviction", EVICTION)
+    assert refused.code == 500
+    assert refused.body["message"].endswith(
+        "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
+    )
+    assert "deletionTimestamp" not in (await api.get(f"{PODS}/p")).body["metadata"]
 
 
 async def test_a_pod_that_does_no_work_needs_no_budget(api, pods):

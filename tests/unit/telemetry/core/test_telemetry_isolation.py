@@ -54,8 +54,19 @@ async def test_the_sender_hears_of_a_refusal_and_of_a_total_loss(sent, error):
 
 
 async def test_the_search_is_bounded_when_each_piece_repeats_a_large_resource():
+    sizes = []
+
+    class Measuring(Marking):
+        def process(self, payload):
+            sizes.append(payload.size)
+            return super().process(payload)
+
+    sink, sent = Sink(), spans("a", *["bad"] * 200, service="x" * 100_000)
     with pytest.raises(KeyError):
-        await Marking(Sink()).consume(spans("a", *["bad"] * 200, service="x" * 100_000))
+        await Measuring(sink).consume(sent)
+    whole, *pieces = sizes
+    assert 60 * whole < sum(pieces) <= 64 * whole, "searching to the end would take 400 times the payload's size"
+    assert not sink.payloads
 
 
 @pytest.mark.parametrize("error", [KeyError("downstream"), RefusedError("full")])
