@@ -1,8 +1,7 @@
 """Printing errors in kubectl's format: ``Error from server (NotFound): pods "x" not found``."""
 
-import click
-
 from sextant.apimachinery.status import StatusError
+from sextant.cli.output import show
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError
 
@@ -33,7 +32,7 @@ def report(error: BaseException, doing: str = "") -> None:
     text = explain(error, doing)
     if text is None:
         raise error
-    click.echo(text, err=True)
+    show(text, err=True)
 
 
 def _refusal(error: StatusError, doing: str) -> str:

@@ -13,6 +13,7 @@ import click
 from sextant import __version__
 from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
+from sextant.cli.output import show
 from sextant.foundation import exit_codes
 
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
@@ -142,10 +143,10 @@ def main(arguments: list[str] | None = None) -> None:
         code: Any = cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
     except click.UsageError as error:
         path = error.ctx.command_path if error.ctx else "sextant"
-        click.echo(f"error: {error.format_message()}\nSee '{path} --help' for usage.", err=True)
+        show(f"error: {error.format_message()}\nSee '{path} --help' for usage.", err=True)
         sys.exit(exit_codes.USAGE)
     except click.ClickException as error:
-        click.echo(f"error: {error.format_message()}", err=True)
+        show(f"error: {error.format_message()}", err=True)
         sys.exit(error.exit_code)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(exit_codes.INTERRUPTED)
@@ -176,7 +177,7 @@ def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     if wants_traceback(arguments):
         traceback.print_exception(error)
     text = explain(error)
-    click.echo(text or f"error: unexpected {type(error).__name__}: {error} (-v shows where)", err=True)
+    show(text or f"error: unexpected {type(error).__name__}: {error} (-v shows where)", err=True)
     sys.exit(exit_codes.FAILURE)
 
 

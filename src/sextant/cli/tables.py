@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from sextant.foundation.terminal import escape_terminal
+
 PADDING = 3
 MIN_WIDTH = 6
 
@@ -13,7 +15,8 @@ class Columns:
         self._widths: list[int] = []
 
     def format(self, rows: Sequence[Sequence[str]]) -> str:
-        """Format rows as aligned lines. The last cell of a row is not padded."""
+        """Format rows as aligned lines, with control characters escaped. The last cell of a row is not padded."""
+        rows = [[escape_terminal(cell) for cell in row] for row in rows]
         for row in rows:
             self._widths += [0] * (len(row) - len(self._widths))
             for index, cell in enumerate(row):

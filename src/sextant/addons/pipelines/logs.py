@@ -10,6 +10,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.terminal import escape_terminal
 
 _POLL_SECONDS = 0.5
 _LINE_BYTES = 1 << 16
@@ -53,17 +54,17 @@ class LogFollower:
         try:
             ended = await self.follow(KINDS[child["kind"]], child["name"], f"{label} : ")
         except StatusError as problem:
-            self.show(f"[{label}] {problem}".encode())
+            self.show(escape_terminal(f"[{label}] {problem}").encode())
         else:
             if not has_succeeded(ended):
-                self.show(f"[{label}] {condition_of(ended)['message']}".encode())
+                self.show(escape_terminal(f"[{label}] {condition_of(ended)['message']}").encode())
 
     async def _step(self, pod: str, container: str, prefix: bytes) -> None:
         query, rest = [("container", container), ("follow", "true")], b""
         try:
             stream = await self.client.stream("GET", PODS.path(self.namespace, pod, "log"), query, accept="*/*")
         except StatusError as problem:
-            self.show(prefix + f"no log: {problem}".encode())
+            self.show(prefix + escape_terminal(f"no log: {problem}").encode())
             return
         try:
             while piece := await stream.read():

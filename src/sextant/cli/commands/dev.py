@@ -10,6 +10,7 @@ import click
 
 from sextant.cli.commands.supply.registries import build_arg_option
 from sextant.cli.options import Connection, connection_options
+from sextant.cli.output import show
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.foundation import exit_codes
@@ -185,7 +186,7 @@ async def _run(options: "DevOptions", target: "Target", *, once: bool, delete: b
     assert task is not None
     for number in (signal.SIGTERM, signal.SIGHUP):  # end as after Ctrl-C: builders run in sessions of their own
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    cache = open_build_cache(target.layout, Access(user_credentials()), lambda line: click.echo(line, err=True))
+    cache = open_build_cache(target.layout, Access(user_credentials()), lambda line: show(line, err=True))
     client = connect(target.config, user_agent="sextant-dev")
     pipeline = Pipeline(options, target, client, cache)
     try:

@@ -15,10 +15,12 @@ import msgspec
 
 from sextant.cli.kubectl import session
 from sextant.cli.options import Connection, connection_options
+from sextant.cli.output import show
 from sextant.cli.tables import format_table
 from sextant.cluster.manifests import read_manifests
 from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.terminal import escape_terminal
 
 _ALIASES = {"ps": "proxy-status", "pc": "proxy-config", "kube-inject": "inject"}
 _LEVELS = click.Choice(["Info", "Warning", "Error"], case_sensitive=False)
@@ -149,6 +151,7 @@ def _body_of(answer: bytes, proxy: str) -> str:
 
 
 def _show(output: str, data: object, text: str) -> None:
+    text = escape_terminal(text)
     click.echo(json.dumps(data, indent=2) if output == "json" else yamlio.dump(data) if output == "yaml" else text)
 
 
@@ -223,7 +226,7 @@ def validate(files: Sequence[str]) -> int:
     found = [
         f"{problem.origin}: {reason}" for problem in configs_of(_documents(files)) for reason in file_problems(problem)
     ]
-    click.echo("\n".join(found) or "validation succeeded", err=bool(found))
+    show("\n".join(found) or "validation succeeded", err=bool(found))
     return exit_codes.FAILURE if found else exit_codes.OK
 
 

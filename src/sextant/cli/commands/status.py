@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from sextant.cli.output import show
 from sextant.cli.tables import format_table
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
@@ -61,7 +62,7 @@ def status(data_dir: Path, output: str | None) -> int:
         return exit_codes.FAILURE
     reason = _why_no_quorum(layout) if settings.ha else ""
     reason = reason or why_not_ready(layout)
-    click.echo(f"not ready: {reason}" if reason else f"ready: {settings.server_url}")
+    show(f"not ready: {reason}" if reason else f"ready: {settings.server_url}")
     _warn_of_backups(layout)
     if settings.node and os.geteuid() != 0:
         click.echo("the node is rootless: no limits of CPU and memory, services reachable from pods only")

@@ -15,6 +15,7 @@ from sextant.cli.errors import report
 from sextant.cli.kubectl.printing.formats import printer_for
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified
+from sextant.cli.output import show
 from sextant.client.discovery import UnknownResourceError
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.response_status import is_not_found
@@ -49,20 +50,22 @@ class ApplyOptions:
 async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOptions, *, recursive: bool) -> int:
     """Apply each object in order, continuing after failures."""
     code = exit_codes.OK
-    show = printer_for(options.output) if options.output else None
+    printer = printer_for(options.output) if options.output else None
     for manifest in await fetch_manifests(files, recursive=recursive):
         try:
             resource, obj = await locate(session, manifest)
             result, verdict = await _apply(session, resource, obj, options)
         except UnknownResourceError as error:
-            click.echo(_unknown(manifest, error), err=True)
+            show(_unknown(manifest, error), err=True)
             code = exit_codes.FAILURE
         except StatusError as error:
             _refused(error, manifest)
             code = exit_codes.FAILURE
         else:
-            text = show(result) if show else f"{qualified(resource, manifest.name)} {verdict}{options.suffix}\n"
-            click.echo(text, nl=False)
+            if printer:
+                click.echo(printer(result), nl=False)
+            else:
+                show(f"{qualified(resource, manifest.name)} {verdict}{options.suffix}")
     return code
 
 
@@ -103,7 +106,7 @@ async def _apply(
         unknown = _unknown_fields(error)
         if options.validate != "strict" and (known := _without(obj, unknown)) != obj:
             for field_path in unknown if options.validate == "warn" else ():
-                click.echo(f'Warning: unknown field "{field_path}"', err=True)
+                show(f'Warning: unknown field "{field_path}"', err=True)
             return await _apply(session, resource, known, options)
         # An atomic field conflicts if the manifest omits its defaults, though applying it would change nothing.
         if (
@@ -180,7 +183,7 @@ def _is_field_conflict(error: StatusError) -> bool:
 
 def _refused(error: StatusError, manifest: Manifest) -> None:
     if _is_field_conflict(error):
-        click.echo(f"error: {error}\n{CONFLICT_HELP}", err=True)
+        show(f"error: {error}\n{CONFLICT_HELP}", err=True)
         return
     if unknown := _unknown_fields(error):
         # in the words of kubectl's own apply, which is not server-side

@@ -9,6 +9,7 @@ from sextant.cli.errors import report
 from sextant.cli.kubectl.apply import locate
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified, resolve, scope, spoken
+from sextant.cli.output import show
 from sextant.client.discovery import UnknownResourceError
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
@@ -72,11 +73,11 @@ class Deleter:
     async def run(self, session: Session, words: tuple[str, ...]) -> int:
         victims = await (self._from_files(session) if self._request.files else self._from_words(session, words))
         if self._request.force and self._request.grace_seconds == 0:
-            click.echo(FORCE_WARNING, err=True)
+            show(FORCE_WARNING, err=True)
         asked = [(victim, await self._delete(session, victim)) for victim in victims]
         gone = [(victim, uid) for victim, uid in asked if uid is not None]
         if not victims and not self._failed:
-            click.echo("No resources found", err=True)
+            show("No resources found", err=True)
         if self._request.wait and self._request.dry_run == "none" and not self._request.force:
             await self._wait(session, gone)
         return exit_codes.FAILURE if self._failed else exit_codes.OK
@@ -88,7 +89,7 @@ class Deleter:
                 resource, obj = await locate(session, manifest)
             except UnknownResourceError as error:
                 self._failed = self._failed or not self._request.ignore_not_found
-                click.echo(f'error: unable to recognize "{manifest.source}": {error}', err=True)
+                show(f'error: unable to recognize "{manifest.source}": {error}', err=True)
             else:
                 found.append(DeletionTarget(resource, obj["metadata"].get("namespace", ""), manifest.name))
         return found
@@ -133,7 +134,7 @@ class Deleter:
                 self._failed = True
                 report(error)
             return None
-        click.echo(self._verdict(victim))
+        show(self._verdict(victim))
         return uid
 
     def _verdict(self, victim: DeletionTarget) -> str:

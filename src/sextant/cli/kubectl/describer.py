@@ -2,8 +2,6 @@
 
 from collections.abc import Awaitable, Callable
 
-import click
-
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import controller_of
 from sextant.apimachinery.status import StatusError
@@ -17,6 +15,7 @@ from sextant.cli.kubectl.describe.text import Lines
 from sextant.cli.kubectl.describe.workloads import describe_deployment, describe_workload
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import Target, resolve, scope
+from sextant.cli.output import show
 from sextant.client.resources import CORE_EVENTS, ENDPOINTSLICES, LEASES, PODS, REPLICASETS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import Selection
@@ -53,10 +52,10 @@ async def describe_words(
         else:
             texts += [await _describe(session, target, obj, show_events=show_events) for obj in found]
     if texts:
-        click.echo(SEPARATOR.join(texts), nl=False)
+        show(SEPARATOR.join(texts), nl=False)
     elif code == exit_codes.OK:
         where = "" if all_namespaces else f" in {session.namespace} namespace."
-        click.echo(f"No resources found{where}", err=True)
+        show(f"No resources found{where}", err=True)
     return code
 
 

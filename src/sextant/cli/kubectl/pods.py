@@ -1,10 +1,9 @@
 """Resolving arguments (``x``, ``pod/x``, ``deploy/x``) and selectors to pods and containers."""
 
-import click
-
 from sextant.apimachinery.labels import selector_from_label_selector, selector_from_set
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import resolve
+from sextant.cli.output import show
 from sextant.client.resources import PODS
 from sextant.client.rest import Selection
 from sextant.foundation.errors import SextantError
@@ -29,7 +28,7 @@ async def named_pods(session: Session, word: str) -> list[JSONObject]:
     if not pods:
         raise PodChoiceError(f"no pods found for {word}")
     if len(pods) > 1:
-        click.echo(f"Found {len(pods)} pods, using pod/{pods[0]['metadata']['name']}", err=True)
+        show(f"Found {len(pods)} pods, using pod/{pods[0]['metadata']['name']}", err=True)
     return pods
 
 
@@ -76,7 +75,7 @@ def choose_container(pod: JSONObject, wanted: str) -> str:
         return str(annotated)
     names = container_names(pod, init=False)
     if len(container_names(pod)) > 1:
-        click.echo(f'Defaulted container "{names[0]}" out of: {_listed(pod)}', err=True)
+        show(f'Defaulted container "{names[0]}" out of: {_listed(pod)}', err=True)
     return names[0]
 
 

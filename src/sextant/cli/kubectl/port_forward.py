@@ -14,6 +14,7 @@ import click
 from sextant.cli.kubectl.pods import named_pods
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import resolve
+from sextant.cli.output import show
 from sextant.client.resources import PODS, SERVICES
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import timeout
@@ -131,7 +132,7 @@ async def _listen(session: Session, path: str, forward: Forward) -> asyncio.Serv
         try:
             await _carry(session, path, forward.remote, reader, writer)
         except (TransportError, UpgradeRefusedError, OSError) as error:
-            click.echo(f"error: port {forward.remote}: {error}", err=True)
+            show(f"error: port {forward.remote}: {error}", err=True)
         finally:
             writer.close()
 
@@ -175,6 +176,6 @@ async def _received(socket: WebSocket, port: int) -> AsyncIterator[bytes]:
             announced.add(channel)
             content = content[2:]
         if channel == ERROR and content:
-            click.echo(f"error: an error occurred forwarding port {port}: {content.decode(errors='replace')}", err=True)
+            show(f"error: an error occurred forwarding port {port}: {content.decode(errors='replace')}", err=True)
         elif channel == DATA and content:
             yield content

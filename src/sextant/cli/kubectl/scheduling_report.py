@@ -5,13 +5,13 @@ from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
-import click
 import msgspec
 import orjson
 
 from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
 from sextant.cli.kubectl.session import Session
+from sextant.cli.output import show
 from sextant.cli.tables import format_table
 from sextant.client.resources import PODS, SCHEDULERPROFILES
 from sextant.cluster.manifests import fetch_manifests
@@ -38,8 +38,8 @@ async def explain_pod(session: Session, name: str, output: str, config: Path | N
     if output == "json":
         sys.stdout.buffer.write(orjson.dumps(found.verdicts, option=orjson.OPT_INDENT_2) + b"\n")
         return exit_codes.OK
-    click.echo(f"pod {key_of(document)} {found.summary}")
-    click.echo(_verdict_table(found.verdicts, found.node))
+    show(f"pod {key_of(document)} {found.summary}")
+    show(_verdict_table(found.verdicts, found.node))
     return exit_codes.OK
 
 
@@ -95,10 +95,10 @@ def _tell(moves: Sequence[Move], nothing: str) -> int:
     Return the exit code, which is a failure if any pod is unschedulable.
     """
     if not moves:
-        click.echo(nothing)
+        show(nothing)
         return exit_codes.OK
     rows = [[move.pod.key, move.source or "-", move.target or "nowhere", move.reason] for move in moves]
-    click.echo(format_table(["POD", "FROM", "TO", "WHY"], rows))
+    show(format_table(["POD", "FROM", "TO", "WHY"], rows))
     lost = sum(not move.target for move in moves)
-    click.echo(f"{len(moves) - lost} of {len(moves)} pods find a place", err=True)
+    show(f"{len(moves) - lost} of {len(moves)} pods find a place", err=True)
     return exit_codes.FAILURE if lost else exit_codes.OK

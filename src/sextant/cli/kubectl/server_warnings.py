@@ -3,8 +3,7 @@
 import re
 from collections.abc import Iterable
 
-import click
-
+from sextant.cli.output import show
 from sextant.wire.http.messages import ClientResponse, ClientStream, Headers, RawStream, Transport, WebSocket
 
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
@@ -50,4 +49,4 @@ class WarningTransport:
                 text = re.sub(r"\\(.)", r"\1", quoted)
                 if text not in self._told:
                     self._told.add(text)
-                    click.echo(f"Warning: {text}", err=True)
+                    show(f"Warning: {text}", err=True)

@@ -10,6 +10,7 @@ from sextant.apimachinery import jsonpath
 from sextant.apimachinery.status import StatusError
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import Target, qualified, resolve, scope
+from sextant.cli.output import show
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import Selection
 from sextant.foundation import exit_codes
@@ -95,7 +96,7 @@ async def wait_for(session: Session, words: tuple[str, ...], request: WaitReques
             if session.clock.monotonic() >= deadline:
                 raise click.ClickException(f"timed out waiting for the condition on {target.type.plural}/{name}")
             await session.clock.sleep(POLL_SECONDS)
-        click.echo(f"{label} condition met")
+        show(f"{label} condition met")
     return exit_codes.OK
 
 

@@ -23,10 +23,11 @@ from sextant.console.diagnosis.urls import URL
 from sextant.console.diagnosis.wording import listing, shorten
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
+from sextant.foundation.terminal import escape_terminal
 
 _LOCAL_PROMETHEUS = "http://127.0.0.1:9090"
 _LOCAL_TRACES = "http://127.0.0.1:16686"
-_CONTROL = re.compile(r"\x1b\[[0-9;]*m|[\x00-\x08\x0a-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,7 @@ async def explain(session: Session, request: WhyRequest) -> int:
         document = {"findings": findings, "unreadable": snapshot.unreadable}
         click.echo(orjson.dumps(document, option=orjson.OPT_INDENT_2))
     else:
-        for line in format_findings(findings) if findings else [_all_clear(snapshot, target)]:
+        for line in format_findings(findings) if findings else [_printable(_all_clear(snapshot, target))]:
             click.echo(line)
         for line in _gaps(snapshot):
             click.echo(_printable(line), err=True)
@@ -87,8 +88,8 @@ def _field(label: str, text: str) -> Iterator[str]:
 
 
 def _printable(text: str) -> str:
-    """Remove what a terminal would interpret: logs and events are written by others."""
-    return _CONTROL.sub("", text)
+    """Return text from logs and events as one line, without its colours and with other control characters escaped."""
+    return escape_terminal(_COLOUR.sub("", text).replace("\n", " "))
 
 
 def _affected(finding: Finding) -> str:

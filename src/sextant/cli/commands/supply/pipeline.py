@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant.cli.options import Connection, connection_options
+from sextant.cli.output import show
 from sextant.cluster.layout import data_dir_option
 from sextant.foundation import exit_codes
 
@@ -84,12 +85,12 @@ def init(connection: Connection, install: bool, **options: Any) -> int:
     from sextant.dev.delivery.initialization import Options, initialize
 
     async def with_cluster(opened: "Session") -> int:
-        await initialize(Options(**options), opened.namespace, opened.client, click.echo)
+        await initialize(Options(**options), opened.namespace, opened.client, show)
         return exit_codes.OK
 
     if install:
         return session.run(connection, with_cluster)
-    asyncio.run(initialize(Options(**options), connection.namespace or "default", None, click.echo))
+    asyncio.run(initialize(Options(**options), connection.namespace or "default", None, show))
     return exit_codes.OK
 
 
@@ -127,7 +128,7 @@ def logs(run: str, connection: Connection, last: bool = False) -> int:
     async def follow(opened: "Session") -> int:
         follower = LogFollower(opened.client, opened.namespace, click.echo)
         ended = await follower.follow(resource, name or await follower.newest(resource))
-        click.echo("{reason}: {message}".format_map(condition_of(ended)), err=True)
+        show("{reason}: {message}".format_map(condition_of(ended)), err=True)
         return exit_codes.OK if has_succeeded(ended) else exit_codes.FAILURE
 
     return session.run(connection, follow)

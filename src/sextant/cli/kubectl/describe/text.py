@@ -5,6 +5,7 @@ from typing import Any
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.table import human_duration
+from sextant.foundation.terminal import escape_terminal
 
 PADDING = 2
 
@@ -17,7 +18,7 @@ class Lines:
         self._lines: list[str] = []
 
     def put(self, text: str, level: int = 0) -> None:
-        self._lines.append("  " * level + text)
+        self._lines.append("  " * level + escape_terminal(text))
 
     def field(self, name: str, value: object, level: int = 0) -> None:
         """Write ``Name: value``, with ``<none>`` for an empty value. The lines of a multi-line value are aligned."""

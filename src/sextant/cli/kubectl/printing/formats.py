@@ -14,6 +14,7 @@ from sextant.apimachinery import jsonpath
 from sextant.cli.kubectl.printing.custom_columns import custom_columns
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.terminal import escape_terminal
 
 Printer = Callable[[JSONObject], str]
 
@@ -80,7 +81,7 @@ def _yaml(document: JSONObject) -> str:
 
 
 def _name(document: JSONObject) -> str:
-    return "".join(f"{_qualified(obj)}\n" for obj in items_of(document))
+    return "".join(f"{escape_terminal(_qualified(obj))}\n" for obj in items_of(document))
 
 
 def _qualified(obj: JSONObject) -> str:

@@ -70,14 +70,13 @@ class TableWriter:
 
 
 def _text(cell: Any) -> str:
-    """Format a cell on one line, neutralising terminal control characters."""
+    """Format a cell on one line."""
     if cell is None:
         return "<none>"
     if isinstance(cell, bool):
         return str(cell).lower()
     first, newline, _ = str(cell).partition("\n")
-    printable = "".join(char if char.isprintable() else f"\\x{ord(char):02x}" for char in first)
-    return printable + "..." if newline else printable
+    return first.replace("\t", " ") + ("..." if newline else "")
 
 
 def table_of(document: JSONObject, now: float) -> JSONObject:

@@ -1,0 +1,18 @@
+"""Escaping of text that others have written, before a terminal shows it.
+
+Upstream counterpart: cli-runtime's ``printers/terminal.go``.
+"""
+
+import re
+
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_AS_KUBECTL = {"\x1b": "^[", "\r": "\\r"}
+
+
+def escape_terminal(text: str) -> str:
+    r"""Return ``text`` with each control character but the line feed and the tab in a visible form.
+
+    As in kubectl, the escape character becomes ``^[`` and a carriage return ``\r``. The other C0 and C1 controls and
+    the overrides of the writing direction, which kubectl lets through, become ``\x07`` or ``\u202e``.
+    """
+    return _CONTROL.sub(lambda match: _AS_KUBECTL.get(match[0]) or match[0].encode("unicode_escape").decode(), text)
