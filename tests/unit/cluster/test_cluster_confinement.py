@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant.cluster.confinement import declarations, process, sandbox
 from sextant.cluster.confinement import follower as follower_module
-from sextant.cluster.confinement import process, sandbox
 from sextant.cluster.confinement.follower import Follower
 from sextant.cluster.confinement.profile import profile_of
 from sextant.cluster.layout import Layout
@@ -173,6 +173,8 @@ def test_where_namespaces_are_refused_the_system_runs_with_a_warning(layout, mon
         ("telemetry", "exporters: ${file:included}", ["included", "z"], []),
         ("telemetry", "processors: {python: {path: [.]}}", ["included", "q", "x", "z"], []),
         ("telemetry", "{a: {directory: q}, b: {ca_file: q/link}}", [], ["q"]),
+        ("telemetry", "receivers: {journald/a: {directory: q}}", ["q"], []),
+        ("telemetry", "extensions: {file_storage: {directory: q, compaction: {directory: other}}}", [], ["q"]),
         ("mesh", "patch: ['x:Stamp']", ["x"], []),
         ("inference", "{model_repository: x, image_policy: z}", ["x", "z"], []),
         ("registry", "serve_node_images: true", ["data/runtime/content", "data/runtime/images"], []),
@@ -196,6 +198,49 @@ def test_the_paths_that_a_configuration_names(layout, tmp_path, monkeypatch, nam
     put(layout.root / (system.confinement.configuration or f"{name}.yaml"), text)
     added = {(str(g.path.relative_to(tmp_path)), g.is_writable) for g in profile_of(system, layout).grants - always}
     assert added == {(path, False) for path in readable} | {(path, True) for path in writable}
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("telemetry", "exporters: {file/a: {path: o/a, rotation: {}}, debug: {output_paths: [b]}}"),
+        ("telemetry", "exporters: {explorer: {directory: a}}"),
+        ("telemetry", "extensions: {pprof: {save_to_file: a}, file_storage: '${file:included}'}"),
+        ("telemetry", "service: {telemetry: {logs: {output_paths: [a], error_output_paths: [b]}}}"),
+        ("metrics", "{global: {query_log_file: ../a}, scrape_configs: [{scrape_failure_log_file: ../b}]}"),
+        ("mesh", "directory: a"),
+        ("registry", "directory: a"),
+        ("inference", "sources: [{results: a}]"),
+    ],
+)
+def test_the_outputs_of_built_in_components_are_declared(layout, tmp_path, monkeypatch, name, text):
+    monkeypatch.chdir(tmp_path)
+    put(tmp_path / "included", "directory: b")
+    system = BY_NAME[name]
+    always = profile_of(system, layout).grants
+    put(layout.root / (system.confinement.configuration or f"{name}.yaml"), text)
+    profile = profile_of(system, layout)
+    assert (any(grant.is_writable for grant in profile.grants - always), profile.warnings) == (True, ())
+
+
+def test_another_packages_component_keeps_its_output_and_can_declare_its_paths(layout, tmp_path, monkeypatch):
+    def access():
+        declarations._declarations.cache_clear()
+        profile = profile_of(BY_NAME["telemetry"], layout)
+        declarations._declarations.cache_clear()
+        return {g.path.name: g.is_writable for g in profile.grants if g.path.name in "ab"}, profile.warnings
+
+    put(layout.root / "telemetry.yaml", f"exporters: {{spool/x: {{directory: {tmp_path}/a, sink: {tmp_path}/b}}}}")
+    grants, (warning,) = access()
+    assert (grants, "the setting exporters.spool/x.directory" in warning) == ({"a": True}, True)
+    for verb in ("write", "read"):
+        put(layout.root / "confinement.yaml", f"telemetry: {{{verb}: [{tmp_path}/a]}}")
+        assert access() == ({"a": verb == "write"}, ())
+    (layout.root / "confinement.yaml").unlink()
+    points = "[sextant.confinement]\nexporters.spool.directory = read\nexporters.spool.sink = write_file\n"
+    put(tmp_path / "site/spool-1.dist-info/entry_points.txt", points)
+    monkeypatch.syspath_prepend(tmp_path / "site")
+    assert access() == ({"a": False, "b": True}, ())
 
 
 @pytest.mark.parametrize(

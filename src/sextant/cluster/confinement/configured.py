@@ -1,6 +1,7 @@
 """Derives the host files and privileges that a sandboxed system needs from its configuration file.
 
-File paths are recognised by their key names, which follow the same conventions in all systems.
+Access to a path is what its component declares. A setting without a declaration is readable if its name follows the
+conventions for files. If its name suggests an output it is writable, and reported in ``Needs.undeclared``.
 """
 
 import glob
@@ -10,11 +11,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sextant.cluster.confinement.declarations import PathAccess, declared_access
 from sextant.foundation import yamlio
 from sextant.images.oci.documents import as_utf8
 
 _WRITTEN_DIRECTORIES = re.compile(r"(.*\.)?directory")
-_WRITTEN_FILES = re.compile(r"(.*\.)?(\w+_log_file|\w*output_paths|save_to_file|results)|exporters\.file\b[^.]*\.path")
+_WRITTEN_FILES = re.compile(r"(.*\.)?(\w+_log_file|\w*output_paths|save_to_file|results)")
 _ROTATING = re.compile(r"exporters\.[^.]+\.(?=rotation|group_by)")
 _INCLUDED = re.compile(r"(.*\.)?(kubeconfig|kubeconfig_file|kube_config_path|scrape_config_files|config_file)")
 _READ = re.compile(
@@ -52,31 +54,46 @@ class Needs:
     has_privileged_port: bool = False
     obstacle: str = ""
     """The reason why the system cannot run in a sandbox at all, or ""."""
+    undeclared: dict[Path, str] = field(default_factory=dict)
+    """The paths that count as written only because of the name of their setting, each with that setting."""
 
 
-def needs_of(file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_") -> Needs:
+@dataclass(frozen=True, slots=True)
+class _Configuration:
+    """A configuration file, with the base of its relative paths and the key under which its content is included."""
+
+    file: Path
+    base: Path
+    key: str = ""
+
+
+def needs_of(
+    file: Path, base: Path, untrusted: tuple[Path, ...] = (), variable_prefix: str = "SEXTANT_", system: str = ""
+) -> Needs:
     """Compute the host paths and privileges that a system's configuration file requires in its sandbox.
 
     Included files are read too, as are overriding environment variables, whose names begin with ``variable_prefix``.
     Relative paths are resolved against ``base``. Included files at or below ``untrusted`` are not read: the system may
-    write there, and must not widen its own access.
+    write there, and must not widen its own access. ``system`` selects the declarations of the top-level settings.
     """
-    needs, pending = Needs(), [(file, base)]
+    needs, pending = Needs(), [_Configuration(file, base)]
     variables = [
         (name.removeprefix(variable_prefix).lower(), value)
         for name, value in os.environ.items()
         if name.startswith(variable_prefix)
     ]
     while pending:
-        current, start = pending.pop()
+        configuration = pending.pop()
+        current = configuration.file
         if current in needs.configurations or (current != file and any(map(current.is_relative_to, untrusted))):
             continue
         needs.configurations.add(current)
-        values = [*_values(current), *(variables if current == file else ())]
+        values = [*_values(current, configuration.key), *(variables if current == file else ())]
         values += _default_kubeconfigs(values)
         rotating = {found[0] for key, _ in values if (found := _ROTATING.match(key))}
         for key, value in values:
-            pending += _note(needs, key, value, start, is_rotated=key.removesuffix("path") in rotating)
+            access, is_rotated = declared_access(system, key), key.removesuffix("path") in rotating
+            pending += _note(needs, key, value, configuration.base, access, is_rotated=is_rotated)
             for rule, reason in _UNCONFINABLE.items():
                 if rule.fullmatch(f"{key}={value}"):
                     needs.obstacle = f"{key} in {current} {reason}"
@@ -108,13 +125,15 @@ def fixed_part(pattern: Path) -> Path:
     return next(path for path in (pattern, *pattern.parents) if not _WILDCARD.search(str(path)) or path.exists())
 
 
-def _note(needs: Needs, key: str, value: str, base: Path, *, is_rotated: bool) -> list[tuple[Path, Path]]:
+def _note(
+    needs: Needs, key: str, value: str, base: Path, access: PathAccess | None, *, is_rotated: bool
+) -> list[_Configuration]:
     """Add to ``needs`` the host paths and privileges that one configuration ``key`` and ``value`` require.
 
-    A relative path is resolved against ``base``. ``is_rotated`` marks a rotated output file, whose whole directory must
-    be writable. Return the configuration files that the value includes, each with its own base path.
+    A relative path is resolved against ``base``. ``access`` is the key's declaration. ``is_rotated`` marks a rotated
+    output file, whose whole directory must be writable. Return the configuration files that the value includes.
     """
-    included = [(_absolute(name, base), base) for name in _FILE_REFERENCE.findall(value)]
+    included = [_Configuration(_absolute(name, base), base, key) for name in _FILE_REFERENCE.findall(value)]
     if _LISTENERS.fullmatch(key) and (port := _LOCAL_PORT.fullmatch(value)) and 0 < int(port[1]) < 1024:
         needs.has_privileged_port = True
     if value.lower() in ("true", "1", "yes", "on"):
@@ -124,29 +143,39 @@ def _note(needs: Needs, key: str, value: str, base: Path, *, is_rotated: bool) -
     if included or value in ("", "stdout", "stderr") or "://" in value or _NOT_FILES.fullmatch(key):
         return included
     path = _absolute(value.rpartition(":")[0] or value if key == "patch" else value, base)
-    if _WRITTEN_DIRECTORIES.fullmatch(key) or is_rotated:
-        needs.written_directories.add(fixed_part(path.parent) if is_rotated else path)
-    elif _WRITTEN_FILES.fullmatch(key):
+    if access is None and (access := _guess_output(key, is_rotated=is_rotated)):
+        needs.undeclared[fixed_part(path.parent) if is_rotated else path] = key
+    if access is PathAccess.WRITE_DIRECTORY:
+        needs.written_directories.add(path)
+    elif access is PathAccess.WRITE_FILE and is_rotated:
+        needs.written_directories.add(fixed_part(path.parent))
+    elif access is PathAccess.WRITE_FILE:
         needs.written_files.add(path)
-    elif _INCLUDED.fullmatch(key):
+    elif access is None and _INCLUDED.fullmatch(key):
         needs.read.add(path)
-        return [(match, match.parent) for match in expand(path)]
-    elif _READ.fullmatch(key):
+        return [_Configuration(match, match.parent) for match in expand(path)]
+    elif access is PathAccess.READ or (access is None and _READ.fullmatch(key)):
         needs.read.add(path)
     return []
+
+
+def _guess_output(key: str, *, is_rotated: bool) -> PathAccess | None:
+    if _WRITTEN_DIRECTORIES.fullmatch(key):
+        return PathAccess.WRITE_DIRECTORY
+    return PathAccess.WRITE_FILE if is_rotated or _WRITTEN_FILES.fullmatch(key) else None
 
 
 def _absolute(name: str, base: Path) -> Path:
     return Path(os.path.normpath(base / os.path.expanduser(name)))  # noqa: PTH111 - leaves an unknown user as it is
 
 
-def _values(file: Path) -> Iterator[tuple[str, str]]:
+def _values(file: Path, prefix: str) -> Iterator[tuple[str, str]]:
     """Yield each scalar of a YAML file with its dotted key, with environment variables expanded.
 
-    Keys do not include list indexes.
+    Keys begin with ``prefix``, and do not include list indexes.
     """
     try:
-        pending: list[tuple[str, object]] = [("", yamlio.load(as_utf8(file.read_bytes()), []))]
+        pending: list[tuple[str, object]] = [(prefix, yamlio.load(as_utf8(file.read_bytes()), []))]
     except (OSError, yamlio.YAMLError, UnicodeError):
         return  # it names nothing; the system itself reports what is wrong with the file
     for _ in range(_MAX_VALUES):

@@ -31,7 +31,7 @@ def confine(system: System, layout: Layout) -> None:
         return
     sandbox.drop_privileges(profile.capabilities)
     _use_scratch(scratch)
-    for problem in profile.problems:
+    for problem in (*profile.problems, *profile.warnings):
         _warn(problem)
     for capability, reason in profile.capabilities.items():
         _warn(f"{system.name} keeps {capability}: {reason}")

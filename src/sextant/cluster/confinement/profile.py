@@ -54,6 +54,8 @@ class Profile:
     """Errors for configured output paths that could not be created. Those paths are not mounted."""
     inputs: frozenset[Path] = frozenset()
     """The configuration files that were read, and the directories in which patterns were expanded."""
+    warnings: tuple[str, ...] = ()
+    """A line for each path that is writable although no component has declared that."""
 
 
 def load_overrides(layout: Layout) -> dict[str, Override]:
@@ -96,7 +98,8 @@ def profile_of(
     # Configurations of earlier releases name the administrator's kubeconfig: the system finds its own there.
     aliases = {layout.kubeconfig: system.kubeconfig(layout)} if system.api_rules else {}
     base = file.parent if declared.paths_start_at_file else Path.cwd()
-    needs = needs_of(file, base, (*own, *aliases), f"SEXTANT_{system.name.upper()}_")
+    needs = needs_of(file, base, (*own, *aliases), f"SEXTANT_{system.name.upper()}_", system.name)
+    warnings = _settle_undeclared(needs, override, system, layout)
     switched = [name for switch in needs.switches for name in declared.reads_if_enabled.get(switch, ())]
     needs.read |= {*named_by_objects, *(layout.root / name for name in (*override.read, *switched))}
     needs.written_directories |= {layout.root / name for name in override.write}
@@ -115,7 +118,20 @@ def profile_of(
     grants |= {Grant(path, source=str(source)) for path, source in aliases.items()}
     obstacle = needs.obstacle if override.enabled else f"{layout.root / OVERRIDES_FILE} says so"
     inputs = frozenset({layout.root / OVERRIDES_FILE, *needs.configurations, *map(fixed_part, needs.read)})
-    return Profile(frozenset(grants), _capabilities(needs, grants), obstacle, tuple(sorted(problems)), inputs)
+    return Profile(frozenset(grants), _capabilities(needs, grants), obstacle, tuple(sorted(problems)), inputs, warnings)
+
+
+def _settle_undeclared(needs: Needs, override: Override, system: System, layout: Layout) -> tuple[str, ...]:
+    """Let ``confinement.yaml`` decide on the paths that are only guessed to be written, and warn of the others."""
+    read, written = ({layout.root / name for name in names} for names in (override.read, override.write))
+    needs.written_directories -= read & needs.undeclared.keys()
+    needs.written_files -= read & needs.undeclared.keys()
+    return tuple(
+        f"{system.name} may write to {path} only because of the name of the setting {key}, which no component "
+        f"declares: list the path under read or write in {layout.root / OVERRIDES_FILE}"
+        for path, key in sorted(needs.undeclared.items())
+        if path not in read and written.isdisjoint((path, *path.parents))
+    )
 
 
 def _registry_hosts() -> set[Path]:
