@@ -37,7 +37,7 @@ def init(directory: Path, operator: bool = False) -> int:
     for file in create_operator_project(directory) if operator else create_project(directory):
         click.echo(f"created {file}")
     if operator:
-        install = "" if find_spec("pytest_asyncio") else f"{install_command(['pytest', 'pytest-asyncio'])} && "
+        install = "" if find_spec("pytest") else f"{install_command(['pytest'])} && "
         click.echo(f"test it with: {install}{module_command('pytest', str(directory))}", err=True)
     click.echo(f"run it with: {to_type('dev', str(directory))}", err=True)
     return exit_codes.OK

@@ -11,7 +11,7 @@ import click
 from sextant.cli.tables import format_table
 from sextant.foundation import exit_codes, extras
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
-from sextant.foundation.native import code_form
+from sextant.foundation.native import code_form, missing_instructions
 from sextant.foundation.programs import find_program
 
 
@@ -53,6 +53,7 @@ def look() -> list[Finding]:
     return [
         Finding("python", sys.version_info >= (3, 11), platform.python_version(), "install Python 3.11 or newer"),
         Finding("code", True, code_form()),
+        _processor(),
         Finding("linux", sys.platform == "linux", platform.release(), "containers need Linux"),
         _module("overlayfs", "overlay", "images are copied for each container"),
         _module("nf_conntrack", "nf_conntrack"),
@@ -61,6 +62,12 @@ def look() -> list[Finding]:
         *([Finding("isolation", True, "full")] if os.geteuid() == 0 else _rootless()),
         *map(_extra, extras.EXTRAS),
     ]
+
+
+def _processor() -> Finding:
+    lacking = ", ".join(missing_instructions())
+    note = f" without {lacking}: stored metrics are larger and slower to read" if lacking else ""
+    return Finding("processor", True, platform.machine() + note)
 
 
 def _module(check: str, module: str, loss: str = "") -> Finding:
