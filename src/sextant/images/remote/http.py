@@ -1,11 +1,14 @@
 """The HTTP client for registries, token servers and blob storage, with proxy support and keep-alive."""
 
+import asyncio
 import os
 import ssl
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from typing import BinaryIO
 
 from sextant.foundation.clock import Clock, timeout
+from sextant.images.errors import ImageError
 from sextant.images.remote.hosts import RegistryHost
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
@@ -17,8 +20,20 @@ from sextant.wire.trust import client_context
 
 IDLE_SECONDS = 60.0
 MAX_IDLE = 8
+_PIECE_BYTES = 256 << 10
 
 Pairs = Sequence[tuple[str, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class FileBody:
+    """A request body that is streamed from the first ``size`` bytes of a seekable file."""
+
+    file: BinaryIO
+    size: int
+
+    def __len__(self) -> int:
+        return self.size
 
 
 class RegistryTLS:
@@ -92,15 +107,16 @@ class RegistryHttp:
                 connection.abort()
         self._idle.clear()
 
-    async def send(self, method: str, url: str, headers: Pairs, body: bytes = b"") -> RegistryReply:
+    async def send(self, method: str, url: str, headers: Pairs, body: bytes | FileBody = b"") -> RegistryReply:
         """Send one HTTP request and return the streaming response once its headers arrive.
 
         Raises:
             TransportError: no response arrived.
 
         """
+        address = url.partition("?")[0]  # the query of a storage URL is its signature, which errors must not show
         try:
-            origin = Origin.parse(url.partition("?")[0])
+            origin = Origin.parse(address)
             way = self._route(Origin(origin.host, origin.port, "", "", origin.is_tls))
             head = way.request_head(method, url, headers, len(body))
             connection, was_kept = await self._take(way)
@@ -111,27 +127,42 @@ class RegistryHttp:
                     raise
             return await self._exchange(way.origin, await self._connect(way), method, head, body)
         except TimeoutError as problem:
-            raise TransportError(f"{method} {url}: no answer within {self._silence:g} s", sent=True) from problem
+            raise TransportError(f"{method} {address}: no answer within {self._silence:g} s", sent=True) from problem
         except (BrokenConnectionError, OSError, ValueError) as problem:
-            raise TransportError(f"{method} {url}: {problem}", sent=True) from problem
+            raise TransportError(f"{method} {address}: {problem}", sent=True) from problem
 
     def _route(self, origin: Origin) -> Route:
         url = proxy_for(origin, os.environ)
         return replace(Route.through(url, origin) if url else Route(origin), egress=self._egress)
 
     async def _exchange(
-        self, origin: Origin, connection: ClientConnection, method: str, head: bytes, body: bytes
+        self, origin: Origin, connection: ClientConnection, method: str, head: bytes, body: bytes | FileBody
     ) -> RegistryReply:
         reply = RegistryReply(self, origin, connection, self._silence)
         try:
+            connection.send(method, head, b"" if isinstance(body, FileBody) else body)
+            if isinstance(body, FileBody):
+                await self._stream(connection, body)
             async with timeout(self.clock, self._silence):
-                connection.send(method, head, body)
                 answer = await connection.head()
         except BaseException:
             connection.abort()
             raise
         reply.status, reply.headers = answer.status, answer.headers
         return reply
+
+    async def _stream(self, connection: ClientConnection, body: FileBody) -> None:
+        """Send a file piece by piece. The timeout applies to each piece, and an early answer ends the upload."""
+        body.file.seek(0)
+        left = body.size
+        while left:
+            piece = await asyncio.to_thread(body.file.read, min(left, _PIECE_BYTES))
+            if not piece:
+                raise ImageError(f"the file to upload has only {body.size - left} of {body.size} bytes")
+            left -= len(piece)
+            async with timeout(self.clock, self._silence):
+                if not await connection.send_more(piece):
+                    return
 
     async def _take(self, way: Route) -> tuple[ClientConnection, bool]:
         idle = self._idle.get(way.origin, [])

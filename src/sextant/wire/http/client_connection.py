@@ -31,6 +31,7 @@ class ClientConnection(asyncio.Protocol):
         self._is_lost = False
         self._keep_alive = True
         self._is_at_end = True
+        self._is_cut_short = False
         self._ended = asyncio.Event()
         self._transport: asyncio.Transport
         self._outbound: WriteBuffer
@@ -44,6 +45,7 @@ class ClientConnection(asyncio.Protocol):
         return (
             self._keep_alive
             and self._is_at_end
+            and not self._is_cut_short
             and not self._is_lost
             and not self._parser.buffered
             and not self._transport.is_closing()
@@ -67,6 +69,19 @@ class ClientConnection(asyncio.Protocol):
         self._outbound.write(head)
         self._outbound.write(body)
         self._outbound.flush()
+
+    async def send_more(self, piece: bytes) -> bool:
+        """Send the next piece of the request's body, and wait until the server takes more.
+
+        Return False if it has begun to answer or has hung up. The rest of the body must not be sent then.
+        """
+        self._outbound.write(piece)
+        self._outbound.flush()
+        while not (self._outbound.is_clear or self.has_received or self._is_lost):
+            self._outbound.on_empty = self._wake
+            await self._wait()
+        self._is_cut_short = self.has_received or self._is_lost
+        return not self._is_cut_short
 
     async def head(self) -> ResponseHead:
         head = await self._event()
@@ -146,11 +161,14 @@ class ClientConnection(asyncio.Protocol):
             if self._is_lost:
                 raise BrokenConnectionError(self._reason(None))
             self._read_on()
-            self._waiter = self._loop.create_future()
-            try:
-                await self._waiter
-            finally:
-                self._waiter = None
+            await self._wait()
+
+    async def _wait(self) -> None:
+        self._waiter = self._loop.create_future()
+        try:
+            await self._waiter
+        finally:
+            self._waiter = None
 
     def _reason(self, error: Exception | None) -> str:
         if self._error is not None and not isinstance(self._error, ConnectionAbortedError):
