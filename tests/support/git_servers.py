@@ -21,10 +21,15 @@ class Repository:
     directory: Path
     address: str = ""
     password: str = ""
+    moved_to: str = ""
+    scheme: str = "http"
+    gate: threading.Semaphore | None = None
+    """If set, each request waits for it."""
+    requests: int = 0
 
     @property
     def url(self) -> str:
-        return f"http://{self.address}/{self.directory.name}"
+        return f"{self.scheme}://{self.address}/{self.directory.name}"
 
     def commit(self, files: dict[str, str]) -> str:
         for name, text in files.items():
@@ -36,8 +41,8 @@ class Repository:
 
 
 @contextlib.contextmanager
-def serving_git(directory: Path):
-    """Yield a new repository in ``directory``. ``/moved`` redirects to it."""
+def serving_git(directory: Path, tls=None):
+    """Yield a new repository in ``directory``. ``/moved`` redirects to it. ``tls`` is a server's context."""
     repository = Repository(directory)
     git(directory.parent, "init", "--initial-branch=main", directory)
     git(directory, "config", "uploadpack.allowFilter", "true")
@@ -45,8 +50,11 @@ def serving_git(directory: Path):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             login = base64.b64decode(self.headers.get("authorization", "Basic ")[6:]).decode()
+            repository.requests += 1
+            with repository.gate or contextlib.nullcontext():
+                location = f"{repository.moved_to or repository.url}{self.path[6:]}"
             if self.path.startswith("/moved"):
-                self.wfile.write(f"HTTP/1.0 302 Found\r\nLocation: {repository.url}{self.path[6:]}\r\n\r\n".encode())
+                self.wfile.write(f"HTTP/1.0 301 Moved\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n".encode())
             elif login.partition(":")[2] != repository.password:
                 self.send_error(401)
             else:
@@ -57,7 +65,8 @@ def serving_git(directory: Path):
                 env |= {"GIT_PROTOCOL": self.headers.get("git-protocol", "")}
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 done = subprocess.run(["git", "http-backend"], input=body, env=env, capture_output=True, check=False)
-                self.wfile.write(b"HTTP/1.0 200 OK\r\n" + done.stdout)
+                length = len(done.stdout.partition(b"\r\n\r\n")[2])
+                self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n" % length + done.stdout)
 
         do_POST = do_GET  # noqa: N815 - the name that http.server calls
 
@@ -66,6 +75,8 @@ def serving_git(directory: Path):
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         repository.address = f"localhost:{server.server_port}"
+        if tls:
+            server.socket, repository.scheme = tls.wrap_socket(server.socket, server_side=True), "https"
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         try:
             yield repository

@@ -10,6 +10,7 @@ import ssl
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 FILE_VARIABLE, DIRECTORIES_VARIABLE = "SSL_CERT_FILE", "SSL_CERT_DIR"
@@ -62,9 +63,10 @@ def system_roots(environment: Mapping[str, str]) -> list[bytes]:
     return certificates_in(bundle, *directories.split(":"))
 
 
-def system_bundle(environment: Mapping[str, str]) -> bytes:
-    """Return the system's roots as one PEM file, for another program or a container."""
-    return "".join(map(ssl.DER_cert_to_PEM_cert, _well_formed(system_roots(environment)))).encode()
+@lru_cache(maxsize=2)
+def pem_bundle(certificates: tuple[bytes, ...]) -> bytes:
+    """Return DER-encoded certificates as one PEM file, for another program or a container."""
+    return "".join(map(ssl.DER_cert_to_PEM_cert, _well_formed(certificates))).encode()
 
 
 def certificates_in(*paths: str) -> list[bytes]:
@@ -85,7 +87,7 @@ def _files_of(path: Path) -> list[Path]:
         return []
 
 
-def _well_formed(certificates: list[bytes]) -> Iterator[bytes]:
+def _well_formed(certificates: tuple[bytes, ...]) -> Iterator[bytes]:
     """Yield the certificates that OpenSSL parses. curl refuses a whole bundle for one that it does not."""
     parser = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for certificate in certificates:

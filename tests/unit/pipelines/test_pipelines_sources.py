@@ -104,7 +104,7 @@ async def test_the_git_resolver(cluster, tmp_path):
         assert first["status"]["provenance"]["refSource"] == source
         assert first["status"]["taskSpec"]["steps"][0]["computeResources"] == LIMITS
         assert (definition_name(first), builder_id(first)) == ("t", "urn:tekton:taskrun:default/first")
-        await run("moved", "302", url=f"http://{repository.address}/moved")
+        await run("moved", resolved, url=f"http://{repository.address}/moved")
         await run("absent", "does not exist", pathInRepo="absent")
         await run("big", "larger than", pathInRepo="big")
         await run("kind", "holds no Task", pathInRepo="p.yaml")

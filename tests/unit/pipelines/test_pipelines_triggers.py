@@ -1,9 +1,12 @@
 """Webhooks and pollers create runs: authentication, filters, templates and the service account's rights."""
 
+import asyncio
 import hashlib
 import hmac
 import json
 import socket
+import threading
+import tracemalloc
 
 import pytest
 
@@ -22,7 +25,7 @@ from sextant.wire.http.messages import Headers
 from tests.support.egress import allow
 from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create
-from tests.support.waits import becomes
+from tests.support.waits import becomes, until
 
 RBAC = "rbac.authorization.k8s.io"
 RUN = {
@@ -122,8 +125,9 @@ async def test_only_a_signed_push_to_the_branch_starts_a_run(cluster):
         assert (status, len(json.loads(text)["created"])) == (202, 1)
     assert (await post(payload + b" ", delivery("github", payload)))[0] == 403
     assert await commits(cluster) == [f'{forge}", "x": "$$(uid)' for forge in sorted(forges)]
-    assert [(await post(*case))[0] for case in [(b"a=b",), (b"[]",), (b"{}", {}, "/default/x")]] == [400, 400, 404]
-    assert (await post(b'{"a":' * 1000 + b"1" + b"}" * 1000))[0] == 400
+    for junk in (b"a=b", b"[]", b'{"a":' * 1000 + b"1" + b"}" * 1000):
+        assert (await post(junk, delivery("github", junk)))[0] == 400
+    assert (await post(b"{}", {}, "/default/x"))[0] == 404
     await warns(cluster, "does not match the webhook's secret")
 
 
@@ -146,6 +150,39 @@ async def test_a_replayed_or_late_push_starts_no_run_of_an_old_commit(cluster, t
         git(repository.directory, "reset", "--hard", first)
         assert [await push(commit) for commit in (first, newest)] == [(202, 1, False), (202, 0, True)]
     assert await commits(cluster) == sorted([first, newest, first])
+
+
+async def test_an_unsigned_delivery_is_refused_without_being_parsed(cluster):
+    checks = [interceptor("cel", filter="has(body.a)"), interceptor("github", **SECRET)]
+    post = await listen(cluster, triggers=[{"interceptors": checks, **TARGET}])
+    assert (await post(b"not JSON"))[0] == 403
+    payload = b'{"a": [' + b"{}," * 2_700_000 + b"{}]}"
+    tracemalloc.start()
+    try:
+        answers = await asyncio.gather(*(post(payload, delivery("github", payload, "guess")) for _ in range(4)))
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert [status for status, _ in answers] == [403] * 4
+    assert peak < 16 * len(payload)
+
+
+async def test_a_push_is_not_lost_when_its_sender_hangs_up(cluster, tmp_path, monkeypatch):
+    await grant(cluster)
+    with serving_git(tmp_path / "repository") as repository:
+        await allow(cluster.client(), repository.address)
+        checks = [interceptor("git-head", url=repository.url)]
+        post, commit = await listen(cluster, triggers=[{"interceptors": checks, **TARGET}]), repository.commit({})
+        repository.gate = threading.Semaphore(0)
+        sender = asyncio.create_task(post(json.dumps({"ref": "refs/heads/main", "after": commit}).encode()))
+        await until(lambda: repository.requests)
+        sender.cancel()
+        await asyncio.wait([sender])
+        monkeypatch.setattr("sextant.addons.pipelines.triggers.listener.MAX_PENDING", 1, raising=False)
+        status, _ = await post(b"{}")
+        repository.gate.release()
+        await becomes(lambda: commits(cluster), [commit])
+        assert status == 503
 
 
 async def test_objects_are_created_with_the_rights_of_the_service_account(cluster):

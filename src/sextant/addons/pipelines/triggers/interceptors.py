@@ -116,13 +116,24 @@ async def intercept(
     return extensions
 
 
-async def _check_delivery(forge: Forge, params: _ForgeParams, event: Event, read_secret: SecretReader) -> None:
+async def authenticate(trigger: JSONObject, event: Event, read_secret: SecretReader) -> None:
+    """Check every secret that a trigger's interceptors ask for. It does not need the event's parsed body."""
+    for interceptor in trigger.get("interceptors", ()):
+        if isinstance(params := parse_interceptor(interceptor), _ForgeParams):
+            await _check_proof(FORGES[interceptor["ref"]["name"]], params, event, read_secret)
+
+
+async def _check_proof(forge: Forge, params: _ForgeParams, event: Event, read_secret: SecretReader) -> None:
     if params.secret_ref:
         if not (shown := event.headers.get(forge.proof_header)):
             raise UnauthenticatedError(f"no {forge.proof_header} header set")
         secret = await read_secret(params.secret_ref.secret_name, params.secret_ref.secret_key)
         if not hmac.compare_digest(shown.encode(errors="replace"), forge.proof(secret, event.payload)):
             raise UnauthenticatedError(f"{forge.proof_header} does not match the webhook's secret")
+
+
+async def _check_delivery(forge: Forge, params: _ForgeParams, event: Event, read_secret: SecretReader) -> None:
+    await _check_proof(forge, params, event, read_secret)
     if params.event_types is not None and (kind := event.headers.get(forge.event_header)) not in params.event_types:
         raise FilteredError(f"event type {kind!r:.100} is not allowed")
 

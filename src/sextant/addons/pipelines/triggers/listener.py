@@ -1,7 +1,8 @@
 """The HTTP server of all EventListeners, each at ``/NAMESPACE/NAME``. Its port is open only while one exists."""
 
 import asyncio
-from dataclasses import dataclass
+import logging
+from dataclasses import dataclass, replace
 
 import orjson
 
@@ -9,15 +10,21 @@ from sextant.addons.pipelines.cluster import Cluster
 from sextant.addons.pipelines.triggers.event import Event
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS
 from sextant.addons.pipelines.triggers.sink import Outcome, Sink, ready_condition
+from sextant.apimachinery.meta import key_of
 from sextant.client.controller.runner import Result
-from sextant.foundation.errors import SextantError
+from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.urls import join_host_port
 
+logger = logging.getLogger(__name__)
+
 MAX_PAYLOAD_BYTES = 8 << 20
+MAX_PENDING, MAX_PENDING_BYTES = 256, 64 << 20
+"""The limits of the deliveries in progress, which outlast their connections."""
+_NOT_JSON = "the body must be a JSON object: set the hook's type to application/json"
 _RETRY_SECONDS = 10.0
 
 
@@ -37,8 +44,14 @@ class Listeners:
         self._cache = cluster.caches[EVENTLISTENERS]
         self._changed = asyncio.Event()
         self._binding: asyncio.Future[_Binding] = asyncio.get_running_loop().create_future()
+        self._deliveries = asyncio.TaskGroup()
+        self._pending: dict[asyncio.Task[Response], int] = {}
 
     async def serve(self) -> None:
+        async with self._deliveries:
+            await self._listen()
+
+    async def _listen(self) -> None:
         while True:
             await self._until(is_needed=True)
             server = HttpServer(self._handle, [self._address], clock=self._cluster.client.clock)
@@ -79,22 +92,40 @@ class Listeners:
             return Response(405, [("allow", "POST")])
         try:
             payload = await request.body(MAX_PAYLOAD_BYTES)
-            body = orjson.loads(payload)
-            orjson.dumps(body)  # refuses more than 255 levels, which triggers could not walk
         except BodyTooLargeError:
             return _answer(413, errorMessage=f"an event may have {MAX_PAYLOAD_BYTES} bytes")
-        except (orjson.JSONDecodeError, orjson.JSONEncodeError):
-            body = None
-        if not isinstance(body, dict):
-            return _answer(400, errorMessage="the body must be a JSON object: set the hook's type to application/json")
+        if len(self._pending) >= MAX_PENDING or sum(self._pending.values()) + len(payload) > MAX_PENDING_BYTES:
+            return _answer(503, errorMessage="too many deliveries are in progress: send this one again later")
         url = request.path + (f"?{request.raw_query}" if request.raw_query else "")
-        event, own = Event(payload, body, request.headers, url), listener["metadata"]
-        outcome = await self._sink.deliver(
-            {"apiVersion": EVENTLISTENERS.api_version, "kind": EVENTLISTENERS.kind, **listener}, event
-        )
-        status, details = _verdict(outcome)
+        source = {"apiVersion": EVENTLISTENERS.api_version, "kind": EVENTLISTENERS.kind, **listener}
+        delivery = self._deliveries.create_task(self._deliver(source, Event(payload, {}, request.headers, url)))
+        self._pending[delivery] = len(payload)
+        delivery.add_done_callback(self._pending.pop)
+        return await asyncio.shield(delivery)  # Git hosts hang up after 5 or 10 s, and do not send it again
+
+    async def _deliver(self, listener: JSONObject, unparsed: Event) -> Response:
+        """Run the listener's triggers. Parsing is costly, so it waits until one of them has accepted the signature."""
+        try:
+            if (outcome := await self._sink.screen(listener, unparsed)) is None:
+                if (body := _parse(unparsed.payload)) is None:
+                    return _answer(400, errorMessage=_NOT_JSON)
+                outcome = await self._sink.deliver(listener, replace(unparsed, body=body))
+        except Exception as problem:
+            logger.exception("event %s of EventListener %s is lost", unparsed.id, key_of(listener))
+            outcome = Outcome(failed=[one_sentence(problem)])
+            self._cluster.events.warning(listener, "TriggerFailed", outcome.failed[0])
+        (status, details), own = _verdict(outcome), listener["metadata"]
         names = {"eventListener": own["name"], "namespace": own["namespace"], "eventListenerUID": own["uid"]}
-        return _answer(status, **names, eventID=event.id, **details)
+        return _answer(status, **names, eventID=unparsed.id, **details)
+
+
+def _parse(payload: bytes) -> JSONObject | None:
+    try:
+        body = orjson.loads(payload)
+        orjson.dumps(body)  # refuses more than 255 levels, which triggers could not walk
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+        return None
+    return body if isinstance(body, dict) else None
 
 
 def _verdict(outcome: Outcome) -> tuple[int, JSONObject]:

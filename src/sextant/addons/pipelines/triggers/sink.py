@@ -1,5 +1,7 @@
 """Runs the triggers of an EventListener or a GitPoller, and creates their objects as its service account."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -8,7 +10,7 @@ from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.model.runs import RunError, child_name
 from sextant.addons.pipelines.triggers import templates
 from sextant.addons.pipelines.triggers.event import Event, FilteredError, TriggerError, UnauthenticatedError
-from sextant.addons.pipelines.triggers.interceptors import intercept
+from sextant.addons.pipelines.triggers.interceptors import authenticate, intercept
 from sextant.addons.pipelines.triggers.kinds import BINDINGS, CLUSTERBINDINGS, GROUP, TEMPLATES, TRIGGERS
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import rfc3339
@@ -36,6 +38,18 @@ class Outcome:
         """Whether a trigger has refused the event's credentials, and none has acted on it."""
         return bool(self.unauthenticated) and not (self.created or self.failed or self.filtered)
 
+    @contextmanager
+    def noting(self, trigger: str) -> Iterator[None]:
+        """Catch and note the reason for which a trigger creates nothing."""
+        try:
+            yield
+        except FilteredError as reason:
+            self.filtered.append(f"trigger {trigger}: {reason}")
+        except UnauthenticatedError as reason:
+            self.unauthenticated.append(f"trigger {trigger}: {reason}")
+        except (TriggerError, GitError, RunError, StatusError, UnknownResourceError) as problem:
+            self.failed.append(f"trigger {trigger}: {problem}")
+
 
 class Sink:
     def __init__(self, cluster: Cluster) -> None:
@@ -43,19 +57,33 @@ class Sink:
         self._discovery = Discovery(cluster.client)
         self._reviews = ReviewClient(cluster.client)
 
+    async def screen(self, source: JSONObject, event: Event) -> Outcome | None:
+        """Check only an event's credentials. Return the recorded outcome if no trigger accepts them, else None."""
+        outcome, read_secret = Outcome(), partial(self._cluster.secret_value, source["metadata"]["namespace"])
+        for entry in await self._entries(source):
+            with outcome.noting(entry["name"]):
+                await authenticate(await self._trigger(source, entry), event, read_secret)
+                return None
+        return self._record(source, event, outcome)
+
     async def deliver(self, source: JSONObject, event: Event) -> Outcome:
         """Run each trigger of ``source``, and record the outcome as its events. A failure does not stop the rest."""
-        outcome, events = Outcome(), self._cluster.events
-        for index, entry in enumerate([*source["spec"].get("triggers", ()), *await self._selected(source)]):
-            name = entry.get("name") or entry.get("triggerRef") or str(index)
-            try:
-                await self._fire(source, entry | {"name": name}, event, outcome.created)
-            except FilteredError as reason:
-                outcome.filtered.append(f"trigger {name}: {reason}")
-            except UnauthenticatedError as reason:
-                outcome.unauthenticated.append(f"trigger {name}: {reason}")
-            except (TriggerError, GitError, RunError, StatusError, UnknownResourceError) as problem:
-                outcome.failed.append(f"trigger {name}: {problem}")
+        outcome = Outcome()
+        for entry in await self._entries(source):
+            with outcome.noting(entry["name"]):
+                await self._fire(source, entry, event, outcome.created)
+        return self._record(source, event, outcome)
+
+    async def _entries(self, source: JSONObject) -> list[JSONObject]:
+        entries = enumerate([*source["spec"].get("triggers", ()), *await self._selected(source)])
+        return [entry | {"name": entry.get("name") or entry.get("triggerRef") or str(at)} for at, entry in entries]
+
+    async def _trigger(self, source: JSONObject, entry: JSONObject) -> JSONObject:
+        namespace = source["metadata"]["namespace"]
+        return await self._spec(TRIGGERS, entry["triggerRef"], namespace) if "triggerRef" in entry else entry
+
+    def _record(self, source: JSONObject, event: Event, outcome: Outcome) -> Outcome:
+        events = self._cluster.events
         if outcome.created:
             events.normal(source, "Triggered", f"event {event.id} created {', '.join(outcome.created)}")
         if outcome.failed:
@@ -73,7 +101,7 @@ class Sink:
 
     async def _fire(self, source: JSONObject, entry: JSONObject, event: Event, created: list[str]) -> None:
         namespace = source["metadata"]["namespace"]
-        trigger = await self._spec(TRIGGERS, entry["triggerRef"], namespace) if "triggerRef" in entry else entry
+        trigger = await self._trigger(source, entry)
         read_secret = partial(self._cluster.secret_value, namespace)
         extensions = await intercept(trigger, event, read_secret, partial(self._references, source))
         template = trigger["template"].get("spec") or await self._spec(TEMPLATES, trigger["template"]["ref"], namespace)
