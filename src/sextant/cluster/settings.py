@@ -64,7 +64,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
     @property
     def gateway(self) -> str:
-        """This machine's address on the pod bridge: pods reach the API server and cluster DNS there."""
+        """The machine's address on the pod bridge: pods reach the API server and cluster DNS there."""
         return str(IPv4Network(self.pod_cidr)[1])
 
     @property
