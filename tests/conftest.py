@@ -15,10 +15,21 @@ from xdist.scheduler.loadscope import LoadScopeScheduling
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
-from tests.support.releases import latest_release, release
+from tests.support.releases import each_release, first_release, last_release, second_release
 from tests.support.stalls import steady_time
 
-__all__ = ["api_cluster", "kubectl", "latest_release", "node_cluster", "page", "pods", "release", "steady_time"]
+__all__ = [
+    "api_cluster",
+    "each_release",
+    "first_release",
+    "kubectl",
+    "last_release",
+    "node_cluster",
+    "page",
+    "pods",
+    "second_release",
+    "steady_time",
+]
 
 pytest_plugins = ["tests.support.tiers", "tests.support.cpu_times", "tests.support.skips"]
 

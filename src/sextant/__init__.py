@@ -3,8 +3,8 @@
 Importing this package costs nothing: no third-party module is loaded until a system is used.
 """
 
-from sextant import moved
+from sextant import compat
 
 __version__ = "0.1.0"
 
-moved.install()
+compat.install()

@@ -11,6 +11,7 @@ SOURCES = sorted((ROOT / "src" / "sextant").rglob("*.py"))
 
 MAX_FUNCTION_LINES = 60
 MAX_FILE_LINES = 600
+TABLES = {ROOT / "src/sextant/compat/modules.py", ROOT / "src/sextant/compat/names.py"}
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -49,7 +50,7 @@ def test_no_file_is_over_budget() -> None:
     long = {
         str(path.relative_to(ROOT)): lines
         for path in SOURCES
-        if (lines := path.read_text().count("\n")) > MAX_FILE_LINES and path.name != "moved.py"  # a table
+        if (lines := path.read_text().count("\n")) > MAX_FILE_LINES and path not in TABLES
     }
     assert long == {}
 

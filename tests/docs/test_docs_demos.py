@@ -54,12 +54,12 @@ RELEASED_PAGES = [
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("name", RELEASED_PAGES)
-def test_what_the_last_release_showed_still_happens(name, release, demo_shell):
-    (demo,) = (one for one in demos(release) if one.page == name)
+def test_what_the_last_release_showed_still_happens(name, last_release, demo_shell):
+    (demo,) = (one for one in demos(last_release) if one.page == name)
     if demo in demos():
         pytest.skip("today's page shows the same, and is run")
     if reason := missing_for(demo):
         pytest.skip(reason)
-    for step, seen in zip(demo.steps, demo_shell.run(demo, release), strict=False):
+    for step, seen in zip(demo.steps, demo_shell.run(demo, last_release), strict=False):
         # a command may say more than it did
         assert set(normal(step.expected)) - {"...", *normal(seen)} == set(), f"$ {step.command}\n{seen}"

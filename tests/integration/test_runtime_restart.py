@@ -200,10 +200,8 @@ async def test_a_container_whose_sandbox_is_lost_does_not_keep_the_runtime_from_
         assert (await cri.call("ListContainers")) == {"containers": []}
 
 
-async def test_containers_of_the_last_release_are_taken_over(daemon: Daemon, tmp_path: Path, release: Path) -> None:
-    with daemon.up(source=release / "src") as cri:
-        with pytest.raises(CRICallError, match="Unimplemented"):
-            await cri.call("ListPlugins")
+async def test_containers_of_each_release_are_taken_over(daemon: Daemon, tmp_path: Path, each_release: Path) -> None:
+    with daemon.up(source=each_release / "src") as cri:
         await load(cri, tmp_path)
         sandbox = await cri.sandbox("p")
         old = await cri.run(sandbox, "old", ["sleep", "1000"])

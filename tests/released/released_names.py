@@ -1,8 +1,9 @@
 """Prints each module, name, class member and argument of a release's source that today's package lacks.
 
-A dataclass or a named tuple must still be one, with its fields in their places.
+A dataclass or a named tuple must still be one, with its fields in their places. Callers unpack a named tuple, so it may
+not gain a field either.
 
-Usage: released_names.py SRC. It runs in a process of its own because it imports every module.
+Usage: released_names.py SRC... It runs in a process of its own because it imports every module.
 """
 
 import ast
@@ -10,6 +11,7 @@ import dataclasses
 import inspect
 import re
 import sys
+import warnings
 from importlib import import_module
 from pathlib import Path
 
@@ -62,6 +64,8 @@ def missing_protocol(path, node, kind):
     if any(ast.unparse(base).endswith("NamedTuple") for base in node.bases):
         if issubclass(kind, tuple) and hasattr(kind, "_fields"):
             yield from missing_fields(path, node, kind, kind._fields, list(kind._fields))
+            released = sum(isinstance(statement, ast.AnnAssign) for statement in node.body)
+            yield from (f"{path}:+{name}" for name in kind._fields[released:])
         else:
             yield f"{path}:NamedTuple"
     elif options is not None and not dataclasses.is_dataclass(kind):
@@ -83,7 +87,7 @@ def missing_protocol(path, node, kind):
 
 def missing_members(path, body, owner, renamed):
     for name, node in definitions(body):
-        value = getattr(owner, name, MISSING)
+        value = getattr(owner, name, inspect.getattr_static(owner, name, MISSING))
         if value is MISSING:
             if not any(name in vars(base).get("__annotations__", ()) for base in getattr(owner, "__mro__", [owner])):
                 yield f"{path}.{name}"
@@ -94,15 +98,21 @@ def missing_members(path, body, owner, renamed):
             yield from missing_arguments(f"{path}.{name}", node, value, renamed)
 
 
-def main(source):
-    rows = import_module("sextant.moved").RENAMED
+def main(sources):
+    warnings.filterwarnings("ignore", r"sextant\.\S+ is deprecated", DeprecationWarning)
+    rows = import_module("sextant.compat.members").RENAMED_MEMBERS
     renamed = {(row.partition(":")[0], row.partition("(")[2][:-1]) for row in rows}
-    for file in sorted(source.rglob("*.py")):
-        name = ".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
-        if file.stem != "__main__":
-            for line in missing_members(name, ast.parse(file.read_text()).body, import_module(name), renamed):
-                sys.stdout.write(f"{line}\n")
+    modules = {
+        (".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__"), file.read_text())
+        for source in sources
+        for file in source.rglob("*.py")
+        if file.stem != "__main__"
+    }
+    missing = set()
+    for name, text in sorted(modules):
+        missing.update(missing_members(name, ast.parse(text).body, import_module(name), renamed))
+    sys.stdout.writelines(f"{line}\n" for line in sorted(missing))
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main([Path(argument) for argument in sys.argv[1:]])

@@ -1,4 +1,4 @@
-"""A cluster that the last release ran goes on with today's code: objects, keys, images, volumes and routes."""
+"""A cluster that a release ran goes on with today's code: objects, keys, images, volumes and routes."""
 
 import sys
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.clusters import IMAGE, Cluster, Kubectl, Lines, needs_kubectl, needs_node, network_namespace, until
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.timeout(240)]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(240)]
 
 OBJECTS = f"""
 apiVersion: v1
@@ -39,10 +39,10 @@ def routes(kubectl):
     return {*kubectl.ok_json("get --raw /")["paths"], *kubectl.ok("api-resources -o name").split()}
 
 
-def test_the_data_directory_and_the_operator_of_the_release_go_on(release, tmp_path):
-    examples = release / "examples"
+def test_the_data_directory_and_the_operator_of_each_release_go_on(each_release, tmp_path):
+    examples = each_release / "examples"
     with network_namespace() as prefix:
-        old, new = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={release / 'src'}"]), Cluster(tmp_path, prefix)
+        old, new = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={each_release / 'src'}"]), Cluster(tmp_path, prefix)
         kubectl = Kubectl(new, "default")
         try:
             old.start("--node-name", "node-1")

@@ -10,7 +10,7 @@ from datetime import UTC
 
 import pytest
 
-from sextant.telemetry.processors.tail_sampling.decision_cache import Decided, Waiting
+from sextant.telemetry.processors.tail_sampling.decision_cache import CachedDecision, PendingTrace
 from sextant.telemetry.processors.tail_sampling.fragments import Arrival, Fragment
 from sextant.telemetry.processors.tail_sampling.trace import Trace
 from sextant.telemetry.receivers.file_log.reader import Record
@@ -24,11 +24,11 @@ SYSLOG = dict.fromkeys(["has_octet_counts", "may_lack_priority", "takes_rfc3339"
 MUTABLE = [
     (Fragment, {"head": b"h"}, {"scopes": []}, {"scopes": [(b"s", [b"a"])]}),
     (Arrival, {}, {"fragments": [], "span_count": 0, "size": 0, "has_root": False}, {"size": 3}),
-    (Waiting, {"due": 1, "arrived_at": 2.5}, {"fragments": [], "span_count": 0, "size": 0}, {"due": 3}),
+    (PendingTrace, {"due": 1, "arrived_at": 2.5}, {"fragments": [], "span_count": 0, "size": 0}, {"due": 3}),
     (Entry, {}, {**ENTRY, "trace_id": b"", "span_id": b"", "flags": 0, "scope": ""}, {"attributes": {"a": [1]}}),
 ]
 FROZEN = [
-    (Decided, {"is_sampled": True, "at": 2.5}, {"is_cached": False}, {"is_cached": True}),
+    (CachedDecision, {"is_sampled": True, "at": 2.5}, {"is_cached": False}, {"is_cached": True}),
     (Trace, {"id": b"i", "message": "m", "span_count": 1, "size": 2}, {}, {"size": 3}),
     (Piece, {"begin": 1, "end": 2, "next": 3}, {}, {"next": 4}),
     (Record, {"body": "b", "begin": 1, "next": 3}, {}, {"body": "c"}),

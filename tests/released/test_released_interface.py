@@ -1,11 +1,15 @@
 """The public interface only grows."""
 
+import ast
 import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
+
+from tests.released.released_names import missing_protocol
 
 HERE = Path(__file__).parent
 REQUIRED = " required"
@@ -17,8 +21,9 @@ def breaks(promised: set[str], present: set[str]) -> list[str]:
     return sorted(gone + demanded)
 
 
-def test_every_promised_name_argument_and_flag_is_there():
-    printed = subprocess.check_output([sys.executable, HERE.parents[1] / "scripts/public_interface.py"], text=True)
+def test_every_promised_name_argument_and_flag_is_there_without_a_warning():
+    script = HERE.parents[1] / "scripts/public_interface.py"
+    printed = subprocess.check_output([sys.executable, "-W", "error::DeprecationWarning", script], text=True)
     assert breaks(set((HERE / "interface.txt").read_text().splitlines()), set(printed.splitlines())) == []
 
 
@@ -35,25 +40,30 @@ def test_what_counts_as_a_break(present, is_broken):
     assert bool(breaks({"f", "f a 0 required"}, present)) is is_broken
 
 
-def test_every_module_of_the_release_can_be_imported(release):
-    files = [path.relative_to(release / "src") for path in (release / "src").rglob("*.py") if path.stem != "__main__"]
-    names = sorted(".".join(file.with_suffix("").parts).removesuffix(".__init__") for file in files)
-    done = subprocess.run(
-        [sys.executable, "-c", f"import {', '.join(names)}"], capture_output=True, text=True, check=False
-    )
-    assert (done.returncode, done.stderr) == (0, "")
-
-
 @pytest.mark.slow
-def test_every_name_of_the_latest_release_is_there(latest_release):
+def test_every_module_and_name_of_each_release_is_there(first_release, second_release, last_release):
+    sources = [release / "src" for release in (first_release, second_release, last_release)]
     done = subprocess.run(
-        [sys.executable, HERE / "released_names.py", latest_release / "src"],
-        capture_output=True,
-        text=True,
-        check=False,
+        [sys.executable, HERE / "released_names.py", *sources], capture_output=True, text=True, check=False
     )
-    removed = [line for line in (HERE / "removed.txt").read_text().splitlines() if line and not line.startswith("#")]
-    assert (done.returncode, sorted(done.stdout.split()), done.stderr) == (0, sorted(removed), "")
+    superseded = [line for line in (HERE / "superseded.txt").read_text().splitlines() if not line.startswith("#")]
+    assert (done.returncode, done.stdout.split(), done.stderr) == (0, superseded, "")
+
+
+def test_a_new_field_in_a_released_named_tuple_is_refused():
+    (released,) = ast.parse("class Point(NamedTuple):\n  x: int\n  y: int = 0").body
+
+    class Same(NamedTuple):
+        x: int
+        y: int = 0
+
+    class Grown(NamedTuple):
+        x: int
+        y: int = 0
+        z: int = 0
+
+    assert list(missing_protocol("Point", released, Same)) == []
+    assert list(missing_protocol("Point", released, Grown)) == ["Point:+z"]
 
 
 def logger_names(source: Path) -> set[str]:
@@ -66,6 +76,7 @@ def logger_names(source: Path) -> set[str]:
     return names
 
 
-def test_loggers_keep_their_released_names(latest_release):
+def test_loggers_keep_their_released_names(second_release, last_release):
     """Log filters and logging configurations name loggers, so a logger does not follow its module when that moves."""
-    assert logger_names(latest_release / "src") - logger_names(HERE.parents[1] / "src") == set()
+    released = logger_names(second_release / "src") | logger_names(last_release / "src")
+    assert released - logger_names(HERE.parents[1] / "src") == set()

@@ -1,12 +1,20 @@
 """The import hook behind old module paths and names."""
 
+import subprocess
 import sys
 from importlib import import_module, resources
 from unittest import mock
 
 import pytest
 
-from sextant import moved
+from sextant.compat import aliases, resolver
+
+pytestmark = pytest.mark.filterwarnings(r"ignore:sextant\.\S+ is deprecated:DeprecationWarning")
+
+
+def run(program):
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    return done.stdout, done.stderr
 
 
 def test_an_old_module_is_the_new_one():
@@ -31,9 +39,9 @@ def test_old_names_members_and_keywords_work(tmp_path, monkeypatch):
         "from dataclasses import dataclass\n@dataclass\nclass New:\n  max_size: int\n"
         "  def grow(self, by): return self.max_size + by"
     )
-    rows = {"Old": "New", "New(most)": "max_size", "New.most": "max_size", "New.more": "grow", "Path": "pathlib:Path"}
-    monkeypatch.setattr(moved, "RENAMED", {f"sextant.sample:{old}": new for old, new in rows.items()})
-    monkeypatch.setattr(sys, "meta_path", [moved.MovedModules(), *sys.meta_path])
+    members = {"New(most)": "max_size", "New.most": "max_size", "New.more": "grow", "New.show": "pprint:pformat"}
+    monkeypatch.setitem(resolver._RENAMES, "sextant.sample", {"Old": "New", "Path": "pathlib:Path"})
+    monkeypatch.setitem(aliases._MEMBERS, "sextant.sample", members)
     monkeypatch.setattr("sextant.__path__", [str(tmp_path)])
     sample = import_module("sextant.sample")
     del sys.modules["sextant.sample"], sys.modules["sextant"].sample
@@ -45,6 +53,14 @@ def test_old_names_members_and_keywords_work(tmp_path, monkeypatch):
     with mock.patch.object(value, "more", abs):
         assert value.grow is abs
     assert value.more(4) == 7
+    assert value.show() == "New(max_size=3)"
+    with pytest.warns(DeprecationWarning, match="is deprecated") as caught:
+        assert sample.Old(most=2).most == 2
+    assert [(str(warning.message), warning.filename) for warning in caught] == [
+        ("sextant.sample.Old is deprecated: use sextant.sample.New", __file__),
+        ("sextant.sample.New(most) is deprecated: use the argument max_size", __file__),
+        ("sextant.sample.New.most is deprecated: use max_size", __file__),
+    ]
 
 
 def test_an_old_subpackage_keeps_its_old_submodules():
@@ -70,3 +86,36 @@ def test_patching_an_old_name_patches_the_new_one():
 
 def test_an_old_package_has_its_data_files():
     assert resources.files("sextant.pipelines").joinpath("catalogue.yaml").is_file()
+
+
+def test_a_program_is_told_the_new_place_at_its_own_line():
+    _, warned = run("import sextant.store.crc32c\nfrom sextant.store.hashing import BLOCK_BYTES")
+    assert [line for line in warned.splitlines() if line.startswith("<")] == [
+        "<string>:1: DeprecationWarning: sextant.store.crc32c is deprecated: use sextant.foundation.crc32c",
+        (
+            "<string>:2: DeprecationWarning: sextant.store.hashing.BLOCK_BYTES is deprecated:"
+            " it is only kept for old programs, as sextant.compat.store.BLOCK_BYTES"
+        ),
+    ]
+
+
+def test_the_tables_are_not_loaded_until_an_old_name_is_asked_for():
+    program = """
+import sys, sextant.cli.main, sextant.wire.http.server
+from sextant.client.controller import *
+from sextant.foundation import aio
+print(*sorted(name for name in sys.modules if name.startswith("sextant.compat.")))
+"""
+    assert run(program) == ("sextant.compat.aliases sextant.compat.members\n", "")
+
+
+def test_a_module_that_a_compiled_module_imported_has_its_old_names():
+    program = "import sextant.wire.http.h2.connection, sextant.wire.http.h2.frames as f; print(f.MOST_WINDOW)"
+    assert run(program)[0] == f"{2**31 - 1}\n"
+
+
+def test_the_former_home_of_the_tables_is_importable():
+    from sextant import moved
+
+    assert moved.MOVED["sextant.scrape"] == "sextant.prometheus"
+    assert moved.RENAMED["sextant.wire.http.h2.frames:MOST_WINDOW"] == "MAX_WINDOW"

@@ -1,4 +1,4 @@
-"""A cluster with all optional systems, written by the latest release and opened by today's code.
+"""A cluster with all optional systems, written by the last release and opened by today's code.
 
 The same cluster shows that the systems are confined, that their roles suffice, and that the documented ports are the
 real ones.
@@ -24,7 +24,13 @@ from tests.support.clusters import (
 from tests.support.onnxmodels import put, question, times
 from tests.support.wasmmodules import call, data
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.timeout(600), pytest.mark.xdist_group("released-systems")]
+pytestmark = [
+    *needs_kubectl,
+    *needs_node,
+    pytest.mark.ci,
+    pytest.mark.timeout(600),
+    pytest.mark.xdist_group("released-systems"),
+]
 
 OPTIONAL = ("policies", "inference", "pipelines", "registry")
 CONFINED = ("mesh", "metrics", "telemetry", *OPTIONAL)
@@ -139,13 +145,13 @@ def stored(kubectl):
 
 
 @pytest.fixture(scope="module")
-def upgraded(latest_release, tmp_path_factory):
+def upgraded(last_release, tmp_path_factory):
     """Today's cluster on the release's data directory, and what the release had stored."""
     root = tmp_path_factory.mktemp("upgraded")
     put(root / "repository/local.onnx", times(2))
     put(root / "data/inference.yaml", f"model_repository: {root}/repository".encode())
     with network_namespace() as prefix:
-        old, new = Cluster(root, [*prefix, "env", f"PYTHONPATH={latest_release / 'src'}"]), Cluster(root, prefix)
+        old, new = Cluster(root, [*prefix, "env", f"PYTHONPATH={last_release / 'src'}"]), Cluster(root, prefix)
         try:
             old.start("--node-name", "node-1", "--with", ",".join(OPTIONAL))
             fill(old, Kubectl(new, "default"))

@@ -1,4 +1,4 @@
-"""Objects that the latest release stored under laxer rules: no workload rolls out, and invalid ones stay usable."""
+"""Objects that the second release stored under laxer rules: no workload rolls out, and invalid ones stay usable."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 from sextant.testing.ports import free_port
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 
-pytestmark = [*needs_kubectl, pytest.mark.timeout(240), pytest.mark.xdist_group("released-workloads")]
+pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.timeout(240), pytest.mark.xdist_group("released-workloads")]
 
 WORKLOADS = "deployments,statefulsets,daemonsets,jobs"
 # The release stored these zero values; today's server drops them.
@@ -75,10 +75,10 @@ def rollout_state(kubectl):
 
 
 @pytest.fixture(scope="module")
-def upgraded(latest_release, tmp_path_factory):
+def upgraded(second_release, tmp_path_factory):
     """Today's control plane on the release's data directory, and the pods and revisions that the release made."""
     root = tmp_path_factory.mktemp("workloads")
-    old, new = Cluster(root, ["env", f"PYTHONPATH={latest_release / 'src'}"]), Cluster(root)
+    old, new = Cluster(root, ["env", f"PYTHONPATH={second_release / 'src'}"]), Cluster(root)
     kubectl, flags = Kubectl(new, "default"), ("--only", "control-plane", "--port", str(free_port()))
     try:
         old.start(*flags)

@@ -6,20 +6,29 @@ from pathlib import Path
 
 import pytest
 
-RELEASE = "a68e1eb"
-LATEST_RELEASE = "0e09729"
+RELEASES = {"first": "a68e1eb", "second": "0e09729", "last": "2acaf782"}
+"""Role to commit. At a release, the last one gets its ordinal and a fixture, and the new one becomes the last."""
 
 
 @pytest.fixture(scope="session")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The first release's tree."""
-    return extract(RELEASE, tmp_path_factory)
+def first_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return extract(RELEASES["first"], tmp_path_factory)
 
 
 @pytest.fixture(scope="session")
-def latest_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The latest release's tree."""
-    return extract(LATEST_RELEASE, tmp_path_factory)
+def second_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return extract(RELEASES["second"], tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return extract(RELEASES["last"], tmp_path_factory)
+
+
+@pytest.fixture(scope="session", params=RELEASES)
+def each_release(request: pytest.FixtureRequest) -> Path:
+    """The tree of every release in turn."""
+    return request.getfixturevalue(f"{request.param}_release")
 
 
 def extract(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Path:

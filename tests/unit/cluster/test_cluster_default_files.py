@@ -48,9 +48,9 @@ def test_the_default_collector_is_not_given_the_users_kubeconfig(layout, monkeyp
     assert list(map(str, needs_of(file, layout.root).read)) == ["/admin.conf"]
 
 
-def test_the_defaults_of_the_last_release_are_replaced(layout, latest_release):
+def test_the_defaults_of_the_second_release_are_replaced(layout, second_release):
     (layout.root / "cluster.json").write_text("{}")
-    environment = os.environ | {"PYTHONPATH": str(latest_release / "src")}
+    environment = os.environ | {"PYTHONPATH": str(second_release / "src")}
     subprocess.run([sys.executable, "-c", WRITE, layout.root], env=environment, check=True)
     assert "otlp_http/metrics" not in (layout.root / "telemetry.yaml").read_text()
     assert "otlp_http/metrics" in config_files.telemetry_configuration(layout).read_text()

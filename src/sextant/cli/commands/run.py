@@ -301,10 +301,3 @@ def _host_port(text: str) -> tuple[str, int]:
 
 
 run.add_command(run_console)
-
-
-def __getattr__(name: str) -> click.Command | None:
-    """Provide the module attribute ``etcd`` for backward compatibility. The command is now a registered program."""
-    if name != "etcd":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return run.get_command(click.Context(run), name)

@@ -1,0 +1,10 @@
+"""What only earlier releases' callers of the command line's modules need."""
+
+import click
+
+from sextant.cli.commands.run import run
+
+NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
+ORIGINALS = {"etcd": ("run", "etcd"), "etcdctl": ("store",)}
+etcd = run.get_command(click.Context(run), "etcd")
+"""The command ``sextant run etcd``, which is a registered program today."""
