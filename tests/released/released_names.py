@@ -3,7 +3,8 @@
 A dataclass or a named tuple must still be one, with its fields in their places. Callers unpack a named tuple, so it may
 not gain a field either.
 
-Usage: released_names.py SRC... It runs in a process of its own because it imports every module.
+Usage: released_names.py SRC... [PACKAGE...]; packages such as sextant.store narrow it.
+It runs in a process of its own because it imports every module.
 """
 
 import ast
@@ -98,7 +99,7 @@ def missing_members(path, body, owner, renamed):
             yield from missing_arguments(f"{path}.{name}", node, value, renamed)
 
 
-def main(sources):
+def main(sources, packages):
     warnings.filterwarnings("ignore", r"sextant\.\S+ is deprecated", DeprecationWarning)
     rows = import_module("sextant.compat.members").RENAMED_MEMBERS
     renamed = {(row.partition(":")[0], row.partition("(")[2][:-1]) for row in rows}
@@ -109,10 +110,11 @@ def main(sources):
         if file.stem != "__main__"
     }
     missing = set()
-    for name, text in sorted(modules):
+    for name, text in sorted(module for module in modules if module[0].startswith(packages)):
         missing.update(missing_members(name, ast.parse(text).body, import_module(name), renamed))
     sys.stdout.writelines(f"{line}\n" for line in sorted(missing))
 
 
 if __name__ == "__main__":
-    main([Path(argument) for argument in sys.argv[1:]])
+    chosen = tuple(argument for argument in sys.argv[1:] if re.fullmatch(r"sextant[.\w]*", argument))
+    main([Path(argument) for argument in sys.argv[1:] if argument not in chosen], chosen or ("sextant",))
