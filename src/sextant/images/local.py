@@ -118,11 +118,7 @@ async def fetch_process(repository: Repository, platform: Platform) -> JSONObjec
 
 async def _platform_manifest(repository: Repository, platform: Platform) -> tuple[Descriptor, bytes, Manifest]:
     top, data = await repository.manifest(repository.reference.target)
-    if isinstance(manifest := parse_manifest(data, top.media_type), Index):
-        top, data = await repository.manifest(select(manifest.manifests, platform).digest)
-    if isinstance(manifest := parse_manifest(data, top.media_type), Index):
-        raise ImageError(f"the index of {repository.reference} points at another index")
-    return top, data, manifest
+    return await repository.platform_manifest(top, data, platform)
 
 
 def load_image(source: Path, content: ContentStore) -> LocalImage:

@@ -8,7 +8,6 @@ import subprocess
 import pytest
 
 from sextant.images.errors import VerificationError
-from sextant.images.remote import repository
 from sextant.testing.ports import free_port
 from tests.support.clusters import until
 from tests.support.peers import peer
@@ -73,12 +72,11 @@ async def test_skopeo_copies_in_out_and_across(served):
     assert seen["RepoTags"] == ["oci", "saved"]
 
 
-async def test_a_registry_without_the_referrers_api_takes_chunks_and_signatures(tmp_path, monkeypatch):
+async def test_a_registry_without_the_referrers_api_takes_images_and_signatures(tmp_path):
     def listens():
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
-    monkeypatch.setattr(repository, "CHUNK_BYTES", 100)
     port = free_port()
     other = Served(f"127.0.0.1:{port}", tmp_path)
     settings = {

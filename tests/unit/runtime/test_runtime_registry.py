@@ -436,9 +436,8 @@ async def test_each_habit_of_token_servers_by_itself(registry: FakeRegistry, cli
     ("text", "seconds"),
     [
         ("7", 7),
-        ("900", 30),
+        ("90", 90),
         ("Wed, 21 Oct 2015 07:28:00 GMT", 0),
-        ("Fri, 21 Oct 2095 07:28:00 GMT", 30),
         ("soon", 0.4),
         ("", 0.4),
     ],

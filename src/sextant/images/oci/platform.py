@@ -5,11 +5,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from sextant.images.errors import ImageError
-from sextant.images.oci.manifest import Descriptor
+from sextant.images.oci.manifest import DOCKER_CONFIG, INDEX_TYPES, MANIFEST_TYPES, OCI_CONFIG, Descriptor
 
+MAX_NESTING = 8
+"""How many indexes and manifests may lie on the way to an image."""
 _ARCHITECTURES = {
     "x86_64": ("amd64", ""),
     "aarch64": ("arm64", "v8"),
+    "armv8l": ("arm", "v8"),
     "armv7l": ("arm", "v7"),
     "armv6l": ("arm", "v6"),
     "i686": ("386", ""),
@@ -17,6 +20,9 @@ _ARCHITECTURES = {
     "ppc64le": ("ppc64le", ""),
     "s390x": ("s390x", ""),
 }
+_ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
+_WITH_FIXED_VARIANT = {"i386": ("386", ""), "armhf": ("arm", "v7"), "armel": ("arm", "v6")}
+_DEFAULT_VARIANTS = {("amd64", "v1"): "", ("arm64", ""): "v8", ("arm64", "v8.0"): "v8", ("arm", ""): "v7"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +44,15 @@ def host_platform() -> Platform:
 
 
 def normalize(os: str, architecture: str, variant: str) -> Platform:
-    """Return a normalised Platform, with the default variant filled in: v8 for arm64, v7 for arm."""
-    if architecture == "arm64" and variant in ("", "8"):
-        variant = "v8"
-    if architecture == "arm" and not variant:
-        variant = "v7"
-    return Platform(os, architecture, variant)
+    """Return a Platform in one spelling of those that containerd takes as equal.
+
+    The default variant is v8 for arm64, v7 for arm and none for amd64.
+    """
+    architecture, variant = architecture.lower(), variant.lower()
+    architecture, variant = _WITH_FIXED_VARIANT.get(architecture, (_ALIASES.get(architecture, architecture), variant))
+    if architecture in ("arm", "arm64") and variant[:1].isdigit():
+        variant = f"v{variant}"
+    return Platform(os.lower() or "linux", architecture, _DEFAULT_VARIANTS.get((architecture, variant), variant))
 
 
 def acceptable(host: Platform) -> list[Platform]:
@@ -54,29 +63,41 @@ def acceptable(host: Platform) -> list[Platform]:
         return [Platform(host.os, "arm", f"v{number}") for number in range(level, 4, -1)]
     if host.architecture == "arm64":
         return [own, *(Platform(host.os, "arm", f"v{number}") for number in range(8, 4, -1))]
-    return [own, Platform(host.os, "386")] if host.architecture == "amd64" else [own]
+    if host.architecture == "amd64":
+        levels = (f"v{number}" for number in range(int(own.variant.lstrip("v") or "1"), 0, -1))
+        return [*(normalize(host.os, "amd64", level) for level in levels), Platform(host.os, "386")]
+    return [own]
 
 
-def select(manifests: Sequence[Descriptor], host: Platform) -> Descriptor:
-    """Select the manifest of an image index that best matches the ``host`` platform.
+def select(manifests: Sequence[Descriptor], host: Platform, foreign: Sequence[Platform] = ()) -> Descriptor:
+    """Select the entry of an image index that best matches the ``host`` platform, else a ``foreign`` one.
 
-    The first wins a tie; attestation manifests (unknown/unknown) are never selected.
+    The first wins a tie. The last choice is an image or index without a platform, whose own content then decides.
+    Attestations and other artifacts are never selected.
     """
     offered: list[tuple[Platform, Descriptor]] = []
+    unspecified: list[Descriptor] = []
     for entry in manifests:
-        at = entry.platform
-        if at and at.get("os") != "unknown":
-            found = normalize(str(at.get("os", "")), str(at.get("architecture", "")), str(at.get("variant", "")))
-            offered.append((found, entry))
-    for wanted in acceptable(host):
-        for found, entry in offered:
-            if found == wanted:
-                return entry
-    if not offered and len(manifests) == 1:
-        return manifests[0]  # an index without platforms: the image's own config is checked instead
-    names = ", ".join(str(found) for found, _ in offered) or "none"
+        os, architecture, variant = (str(entry.platform.get(key) or "") for key in ("os", "architecture", "variant"))
+        if os == "unknown" or entry.annotations.get("vnd.docker.reference.type") == "attestation-manifest":
+            continue
+        if architecture:
+            offered.append((normalize(os, architecture, variant), entry))
+        elif len(manifests) == 1 or _may_be_image(entry):
+            unspecified.append(entry)
+    matches = [entry for wanted in acceptable(host) for platform, entry in offered if platform == wanted]
+    others = {(platform.os, platform.architecture) for platform in foreign}
+    matches += [entry for platform, entry in offered if (platform.os, platform.architecture) in others]
+    if choices := matches or unspecified:
+        return choices[0]
+    names = ", ".join(str(platform) for platform, _ in offered) or "none"
     message = f"no match for platform {host} in manifest: it has {names}"
     raise ImageError(message)
+
+
+def _may_be_image(entry: Descriptor) -> bool:
+    is_manifest = entry.media_type in (*INDEX_TYPES, *MANIFEST_TYPES)
+    return is_manifest and entry.artifact_type in ("", OCI_CONFIG, DOCKER_CONFIG)
 
 
 def check_config(os: str, architecture: str, variant: str, host: Platform) -> None:

@@ -1,9 +1,11 @@
-"""Registry access settings: Docker credential files, mirrors and plain-HTTP hosts."""
+"""Registry access settings: Docker's logins and credential helpers, mirrors and plain-HTTP hosts."""
 
+import logging
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from sextant.foundation.clock import Clock, SystemClock
@@ -12,7 +14,8 @@ from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import decode, from_base64
 from sextant.images.oci.reference import DEFAULT_HOST, Reference
 from sextant.images.remote.auth import Credentials
-from sextant.images.remote.hosts import hosts_of, is_configured
+from sextant.images.remote.credential_helpers import ask_helper
+from sextant.images.remote.hosts import canonical_host, hosts_of, is_configured
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Registry
 from sextant.wire.egress import EgressPolicy, entry_for
@@ -21,12 +24,14 @@ from sextant.wire.http.proxies import is_loopback
 HOSTS_DIRECTORIES = (Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d"))
 HUB_NAMES = (DEFAULT_HOST, "index.docker.io", "registry-1.docker.io")
 
+logger = logging.getLogger("sextant.images.remote")
+
 
 @dataclass(frozen=True, slots=True)
 class Access:
     """Registry access settings.
 
-    ``credentials`` are keyed by host or ``host/path``. Loopback and ``insecure`` hosts use plain HTTP.
+    ``credentials`` are keyed by host or ``host/path``. Loopback and ``insecure`` hosts may use plain HTTP.
     """
 
     credentials: Mapping[str, Credentials] = field(default_factory=dict)
@@ -35,25 +40,46 @@ class Access:
     clock: Clock = field(default_factory=SystemClock)
     egress: EgressPolicy | None = None
     """The egress policy for an image named by a tenant. It covers the registry, its token server and its redirects."""
+    helpers: Mapping[str, str] = field(default_factory=dict)
+    """The credential helper of each host; that of "" serves all others. Only a user's own commands have any."""
+
+    async def login(self, host: str, path: str) -> Credentials:
+        """Return the credentials for the repository ``path`` on ``host``: its helper's, else the closest entry's."""
+        host = canonical_host(host)
+        if (helper := self.helpers.get(host, self.helpers.get(""))) and (login := await ask_helper(helper, host)):
+            return login
+        return self._entry(host, path)
+
+    def _entry(self, host: str, path: str) -> Credentials:
+        entries = {_entry_key(key): login for key, login in self.credentials.items() if login != Credentials()}
+        fitting = [key for key in entries if f"{canonical_host(host)}/{path}/".startswith(f"{key}/")]
+        return entries[max(fitting, key=len)] if fitting else Credentials()
 
     @asynccontextmanager
     async def open(self, reference: Reference) -> AsyncIterator[Repository]:
-        """Yield the repository of ``reference``. Credentials go to the registry itself, never to its mirrors."""
+        """Yield the repository of ``reference``. Each host, mirror or redirect target gets only its own login."""
         host = reference.host
         plain = is_loopback(host) or host in self.insecure
         directories = [directory for directory in self.hosts_directories if os.access(directory, os.X_OK)]
         servers = hosts_of(host, directories, plain_http=plain)
-        fitting = [place for place in self.credentials if f"{reference.repository}/".startswith(f"{place}/")]
+        logins = partial(self.login, path=reference.path)
         async with AsyncExitStack() as stack:
             registries = []
             for server in servers:
-                shown = self.credentials[max(fitting, key=len)] if fitting and server.serves(host) else Credentials()
-                is_last = server is servers[-1]
-                egress = self.egress
+                entry, egress = self._entry(server.host, reference.path), self.egress
                 if egress is not None and (not server.serves(host) or is_configured(host, directories)):
                     egress = egress.trusting(entry_for(server.origin))  # the administrator's choice
                 registries.append(
-                    Registry(host, shown, self.clock, plain_http=plain, server=server, is_last=is_last, egress=egress)
+                    Registry(
+                        host,
+                        entry if entry.registry_token else Credentials(),  # a token waits for no challenge
+                        self.clock,
+                        plain_http=plain,
+                        server=server,
+                        is_last=server is servers[-1],
+                        egress=egress,
+                        logins=logins,
+                    )
                 )
                 stack.push_async_callback(registries[-1].close)
             yield Repository(reference, registries)
@@ -64,22 +90,58 @@ class _DockerConfig:
     auths: dict[str, JSONObject] | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class _HelperConfig:
+    credsStore: str | None = None  # noqa: N815 - Docker's name
+    credHelpers: dict[str, str] | None = None  # noqa: N815 - Docker's name
+
+
+def _entry_key(url: str) -> str:
+    """Return ``host`` or ``host/path`` for a key of Docker's ``config.json``, which may be a URL."""
+    host, slash, path = url.rpartition("://")[2].rstrip("/").removesuffix("/v1").removesuffix("/v2").partition("/")
+    return canonical_host(host) + slash + path
+
+
 def parse_docker_config(data: bytes, place: str) -> dict[str, Credentials]:
-    found = {}
+    logins: dict[str, Credentials] = {}
     for url, entry in (decode(data, _DockerConfig, place).auths or {}).items():
-        host, slash, path = url.rpartition("://")[2].rstrip("/").removesuffix("/v1").removesuffix("/v2").partition("/")
         tokens = {"identityToken": entry.get("identitytoken"), "registryToken": entry.get("registrytoken")}
         try:
-            found[(DEFAULT_HOST if host in HUB_NAMES else host) + slash + path] = Credentials.from_cri(entry | tokens)
+            login = Credentials.from_cri(entry | tokens)
         except ValueError as problem:
             raise InvalidArgumentError(f"{place}: auths[{url!r}].auth is not base64") from problem
-    return found
+        if login != Credentials() or _entry_key(url) not in logins:
+            logins[_entry_key(url)] = login
+    return logins
+
+
+def _user_config() -> tuple[bytes, str]:
+    """Return the content and the path of the current user's ``config.json``. A missing or blank one is empty."""
+    file = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
+    try:
+        data = file.read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        data = b""
+    except OSError as problem:
+        logger.warning("the logins in %s are not used: %s", file, problem.strerror)
+        data = b""
+    return data if data.strip() else b"{}", str(file)
 
 
 def user_credentials() -> dict[str, Credentials]:
     """Return the current user's registry credentials from Docker's ``config.json``, as written by ``docker login``."""
-    file = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
-    return parse_docker_config(file.read_bytes(), str(file)) if os.access(file, os.R_OK) else {}
+    return parse_docker_config(*_user_config())
+
+
+def user_access(insecure: Sequence[str] = (), hosts_directories: Sequence[Path] = HOSTS_DIRECTORIES) -> Access:
+    """Return the access settings for a user's own command, with ``docker login`` and credential helpers."""
+    data, file = _user_config()
+    config = decode(data, _HelperConfig, file)
+    helpers = {_entry_key(url): name for url, name in (config.credHelpers or {}).items()}
+    helpers |= {"": config.credsStore} if config.credsStore else {}
+    if paths := [name for name in helpers.values() if "/" in name]:
+        raise InvalidArgumentError(f"{file}: the credential helper {paths[0]!r} is a path, want its name")
+    return Access(parse_docker_config(data, file), insecure, hosts_directories, helpers=helpers)
 
 
 def secret_credentials(secrets: Iterable[JSONObject | None]) -> dict[str, Credentials]:

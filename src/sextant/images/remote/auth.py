@@ -7,24 +7,26 @@ import asyncio
 import base64
 import logging
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
 
 import orjson
 
+from sextant import __version__
 from sextant.foundation.clock import Clock
 from sextant.images.errors import ImageError, PermissionDeniedError
 from sextant.images.remote.http import RegistryHttp, RegistryReply
+from sextant.images.remote.retries import OVERLOADED, REDIRECTED, RegistryStatusError, Retries, printable, read_reason
 from sextant.wire.http.basic_auth import basic_header
 
 BEARER, BASIC = "bearer", "basic"
 MAX_TOKEN_BYTES = 1 << 20
+USER_AGENT = f"sextant/{__version__}"
 _TOKEN_SLACK_SECONDS = 5.0
 _DEFAULT_SECONDS = 60.0
-_ATTEMPTS = 4
-_RETRIED = frozenset({408, 429, 500, 502, 503, 504})
+_REDIRECTS = 10
 # registries whose token server knows only one of the two ways
 _OTHER_WAY = frozenset({400, 401, 404, 405})
 _PART = re.compile(r'([\w!#$%&\'*+.^`|~-]+)(\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*)))?')
@@ -45,9 +47,15 @@ class Credentials:
     def from_cri(cls, auth: dict[str, Any]) -> "Credentials":
         username, password = str(auth.get("username") or ""), str(auth.get("password") or "")
         if auth.get("auth"):
-            decoded = base64.b64decode(str(auth["auth"])).decode(errors="replace").rstrip("\0")
+            decoded = base64.b64decode(f"{auth['auth']}==").decode(errors="replace").rstrip("\0")  # padding is optional
             username, _, password = decoded.partition(":")
         return cls(username, password, str(auth.get("identityToken") or ""), str(auth.get("registryToken") or ""))
+
+    def to_cri(self) -> dict[str, str]:
+        """Return the CRI AuthConfig of these credentials; empty for anonymous access."""
+        auth = {"username": self.username, "password": self.password}
+        auth |= {"identityToken": self.identity_token, "registryToken": self.registry_token}
+        return {name: value for name, value in auth.items() if value}
 
     @property
     def basic(self) -> str:
@@ -76,16 +84,47 @@ def parse_challenges(fields: Iterable[str]) -> list[Challenge]:
     return sorted(found, key=lambda one: one.scheme != BEARER)
 
 
-class Authorizer:
-    """Obtains and caches tokens for one pull from one host. ``is_tls`` says whether that host uses TLS."""
+def merge_scopes(scopes: Iterable[str]) -> list[str]:
+    """Return token scopes with one for each resource, which has all the actions that were asked for on it."""
+    actions: dict[str, set[str]] = {}
+    for scope in scopes:
+        resource, colon, names = scope.rpartition(":")
+        actions.setdefault(resource if colon else scope, set()).update(names.split(",") if colon else ())
+    return [f"{resource}:{','.join(sorted(names))}" if names else resource for resource, names in actions.items()]
 
-    def __init__(self, credentials: Credentials, http: RegistryHttp, clock: Clock, *, is_tls: bool) -> None:
+
+class Authorizer:
+    """Obtains and caches the tokens of one host. ``is_tls`` says whether that host uses TLS.
+
+    ``header`` is sent to its token server. A host that ``is_redirect_target`` has its own names for repositories, so
+    the scope of its challenge is all that is asked for.
+    """
+
+    def __init__(
+        self,
+        credentials: Credentials,
+        http: RegistryHttp,
+        clock: Clock,
+        *,
+        is_tls: bool,
+        header: Sequence[tuple[str, str]] = (),
+        is_redirect_target: bool = False,
+    ) -> None:
         self._credentials = credentials
         self._http = http
         self._clock = clock
         self._is_tls = is_tls
+        self._header = header
+        self._is_redirect_target = is_redirect_target
         self._known: dict[str, tuple[float, str]] = {}
+        self._challenges: dict[str, list[str]] = {}
         self._lock = asyncio.Lock()
+
+    async def authorization(self, scope: str) -> str:
+        """Like ``header``, but an expired token is renewed first, so that no upload is sent in vain."""
+        if scope in self._challenges and not self.header(scope):
+            await self.answer(self._challenges[scope], scope, "")
+        return self.header(scope)
 
     def header(self, scope: str) -> str:
         """Return the ``Authorization`` header for ``scope``, or "" before the first challenge."""
@@ -101,13 +140,15 @@ class Authorizer:
 
         Raises:
             PermissionDeniedError: there are no other credentials to try.
+            UnavailableError: the token server fails.
 
         """
         async with self._lock:
             if self.header(scope) not in ("", refused):
                 return  # another request of this pull has just had the same answer
             self._known.pop(scope, None)
-            challenges = parse_challenges(fields)
+            self._challenges[scope] = list(fields)
+            challenges = parse_challenges(self._challenges[scope])
             for challenge in challenges:
                 if challenge.scheme == BEARER:
                     self._known[scope] = await self._fetch(challenge.parameters, scope)
@@ -122,55 +163,90 @@ class Authorizer:
 
     async def _fetch(self, parameters: dict[str, str], scope: str) -> tuple[float, str]:
         realm = urlsplit(parameters.get("realm", ""))
-        if realm.scheme not in ("http", "https") or (self._is_tls and realm.scheme != "https"):
-            raise PermissionDeniedError(f"authorization failed: token server {realm.geturl()!r} without TLS")
-        scopes = list(dict.fromkeys([*parameters.get("scope", "").split(), scope]))
-        document: dict[str, Any] = {}
-        if self._credentials.identity_token:
-            form = {"grant_type": "refresh_token", "refresh_token": self._credentials.identity_token}
+        named = parameters.get("scope", "").split()
+        scopes = merge_scopes(named if named and self._is_redirect_target else [*named, scope])
+        credentials, reply = self._credentials, None
+        if refresh_token := credentials.identity_token or ("" if credentials.username else credentials.password):
+            form = {"grant_type": "refresh_token", "refresh_token": refresh_token}
             form |= {"service": parameters.get("service", ""), "client_id": "sextant", "scope": " ".join(scopes)}
-            status, document = await self._ask("POST", realm.geturl(), urlencode(form).encode())
-            if status != 200 and not (status in _OTHER_WAY and self._credentials.basic):
-                raise _refused(realm.netloc, status)
-        if not document:
+            reply = await self._ask(realm.geturl(), urlencode(form).encode())
+            if reply.status in _OTHER_WAY and credentials.username and credentials.password:
+                await reply.close()
+                reply = None
+        if reply is None:
             query = [*parse_qsl(realm.query, keep_blank_values=True), *(("scope", scope) for scope in scopes)]
             query += [("service", parameters["service"])] if parameters.get("service") else []
-            status, document = await self._ask("GET", realm._replace(query=urlencode(query)).geturl(), b"")
-            if status != 200:
-                raise _refused(realm.netloc, status)
-        token = document.get("token") or document.get("access_token") or ""
-        if not token:
-            raise PermissionDeniedError(f"authorization failed: token server {realm.netloc} gave no token")
-        seconds = float(document.get("expires_in") or _DEFAULT_SECONDS)
+            reply = await self._ask(realm._replace(query=urlencode(query)).geturl(), b"")
+        token, seconds = await _read_token(reply, realm.netloc)
         return self._clock.monotonic() + max(seconds - _TOKEN_SLACK_SECONDS, seconds / 2), f"Bearer {token}"
 
-    async def _ask(self, method: str, url: str, body: bytes) -> tuple[int, dict[str, Any]]:
-        """Request a token and return the status and body, retrying while the token server is overloaded."""
-        headers = [("user-agent", "sextant")]
-        if body:
-            headers.append(("content-type", "application/x-www-form-urlencoded; charset=utf-8"))
-        elif self._credentials.basic:
-            headers.append(("authorization", self._credentials.basic))
-        for attempt in range(_ATTEMPTS):
-            reply = await self._http.send(method, url, headers, body)
-            try:
-                data = await read_all(reply, MAX_TOKEN_BYTES)
-            finally:
-                await reply.close()
-            if reply.status not in _RETRIED or attempt + 1 == _ATTEMPTS:
-                break
-            await self._clock.sleep(0.2 * 2**attempt)
-        if reply.status != 200:
-            return reply.status, {}
-        try:
-            document = orjson.loads(data)
-        except orjson.JSONDecodeError as problem:
-            raise PermissionDeniedError(f"authorization failed: the token server's answer: {problem}") from problem
-        return 200, document if isinstance(document, dict) else {}
+    async def _ask(self, url: str, form: bytes) -> RegistryReply:
+        """Request a token, by POST if there is a ``form``, and retry while the token server is overloaded."""
+        retries = Retries(self._clock)
+        while (reply := await self._follow(url, form)).status in OVERLOADED:
+            reason, retry_after = await read_reason(reply), reply.headers.get("retry-after")
+            if not await retries.wait(retry_after):
+                raise RegistryStatusError(
+                    _refusal(urlsplit(url).netloc, reply.status, reason), reply.status, retry_after
+                )
+        return reply
+
+    async def _follow(self, url: str, form: bytes) -> RegistryReply:
+        """Send a token request. The login does not follow a redirect to another server."""
+        own = [("content-type", "application/x-www-form-urlencoded; charset=utf-8")] if form else []
+        own += [("authorization", self._credentials.basic)] if self._credentials.basic and not form else []
+        first = urlsplit(url)
+        for _ in range(_REDIRECTS):
+            parts = urlsplit(url)
+            if parts.scheme != "https" and (self._is_tls or parts.scheme != "http"):
+                address = printable(url.partition("?")[0])
+                raise PermissionDeniedError(f"authorization failed: token server {address!r} without TLS")
+            is_first = (parts.scheme, parts.netloc) == (first.scheme, first.netloc)
+            if form and not is_first:
+                raise PermissionDeniedError(
+                    f"authorization failed: token server {first.netloc} redirects the login to {parts.netloc}"
+                )
+            headers = request_headers(self._header, own) if is_first else request_headers((), ())
+            reply = await self._http.send("POST" if form else "GET", url, headers, form)
+            if reply.status not in REDIRECTED:
+                return reply
+            await reply.close()
+            url = urljoin(url, reply.headers.get("location"))
+        raise PermissionDeniedError(
+            f"authorization failed: token server {first.netloc} redirects more than {_REDIRECTS} times"
+        )
 
 
-def _refused(server: str, status: int) -> PermissionDeniedError:
-    return PermissionDeniedError(f"authorization failed: token server {server} answered {status}")
+def request_headers(configured: Sequence[tuple[str, str]], own: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return a request's ``own`` headers, then the ``configured`` and the default ones that it does not set itself."""
+    headers = list(own)
+    for further in (configured, [("user-agent", USER_AGENT), ("accept-encoding", "identity")]):
+        names = {name.lower() for name, _ in headers}
+        headers += [(name, value) for name, value in further if name.lower() not in names]
+    return headers
+
+
+async def _read_token(reply: RegistryReply, server: str) -> tuple[str, float]:
+    """Read and close a token server's response, and return the token with its lifetime in seconds."""
+    if reply.status >= 300:
+        raise PermissionDeniedError(f"authorization failed: {_refusal(server, reply.status, await read_reason(reply))}")
+    try:
+        document = orjson.loads(await read_all(reply, MAX_TOKEN_BYTES))
+    except orjson.JSONDecodeError as problem:
+        raise PermissionDeniedError(
+            f"authorization failed: the answer of token server {server}: {problem}"
+        ) from problem
+    finally:
+        await reply.close()
+    token = (document.get("token") or document.get("access_token")) if isinstance(document, dict) else None
+    if not token or not isinstance(token, str):
+        raise PermissionDeniedError(f"authorization failed: token server {server} gave no token")
+    seconds = document.get("expires_in")
+    return token, seconds if isinstance(seconds, int | float) and seconds > 0 else _DEFAULT_SECONDS
+
+
+def _refusal(server: str, status: int, reason: str) -> str:
+    return f"token server {server} answered {status}: {reason or 'no reason given'}"
 
 
 async def read_all(reply: RegistryReply, limit: int) -> bytes:

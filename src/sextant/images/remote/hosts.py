@@ -20,6 +20,7 @@ from sextant.images.oci.reference import DEFAULT_HOST
 PULL, RESOLVE, PUSH = "pull", "resolve", "push"
 _CAPABILITIES = frozenset({PULL, RESOLVE, PUSH, "referrers"})
 _HUB = "registry-1.docker.io"
+_HUB_ALIASES = (_HUB, "index.docker.io")
 
 logger = logging.getLogger("sextant.images.remote")
 
@@ -28,7 +29,8 @@ logger = logging.getLogger("sextant.images.remote")
 class RegistryHost:
     """A registry host or mirror.
 
-    ``client_pairs`` are certificate and key files; ``header`` is sent with every request.
+    ``client_pairs`` are certificate and key files; ``header`` is sent with every request. A plain-HTTP host that
+    ``may_use_tls`` is spoken to over TLS if it turns out to need that.
     """
 
     host: str
@@ -40,6 +42,7 @@ class RegistryHost:
     skip_verify: bool = False
     header: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     dial_seconds: float = 30.0
+    may_use_tls: bool = False
 
     @property
     def origin(self) -> str:
@@ -47,11 +50,19 @@ class RegistryHost:
 
     def serves(self, registry: str) -> bool:
         """Whether this is the registry itself, not a mirror."""
-        return self.host == registry or (self.host, registry) == (_HUB, DEFAULT_HOST)
+        return canonical_host(self.host) == canonical_host(registry)
+
+
+def canonical_host(host: str) -> str:
+    """Return the one spelling of a registry's host: lower case, without port 443, and ``docker.io`` for Docker Hub."""
+    name = host.lower().removesuffix(":443")
+    return DEFAULT_HOST if name in _HUB_ALIASES else name
 
 
 def default_host(registry: str, *, plain_http: bool) -> RegistryHost:
-    return RegistryHost(_HUB if registry == DEFAULT_HOST else registry, "http" if plain_http else "https")
+    """Return the registry's own host. One that may speak plain HTTP may also have a certificate that nobody signed."""
+    host = _HUB if registry == DEFAULT_HOST else registry
+    return RegistryHost(host, "http", skip_verify=True, may_use_tls=True) if plain_http else RegistryHost(host)
 
 
 def hosts_of(registry: str, directories: Sequence[Path], *, plain_http: bool) -> list[RegistryHost]:
@@ -166,4 +177,5 @@ def _with_certificates(directory: Path, own: RegistryHost) -> RegistryHost:
     certificates = sorted(directory.glob("*.cert"))
     keys = (certificate.with_suffix(".key") for certificate in certificates)
     pairs = tuple((one, key if key.exists() else one) for one, key in zip(certificates, keys, strict=True))
-    return replace(own, ca_files=tuple(sorted(directory.glob("*.crt"))), client_pairs=pairs)
+    authorities = tuple(sorted(directory.glob("*.crt")))
+    return replace(own, ca_files=authorities, client_pairs=pairs, skip_verify=own.skip_verify and not authorities)

@@ -6,28 +6,33 @@ import logging
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import BinaryIO, Protocol, TypeVar
-from urllib.parse import urljoin
 
 from sextant.images.content import ContentStore
-from sextant.images.errors import CodedError, ImageError, NotFoundError, UnavailableError
+from sextant.images.errors import CodedError, ImageError, NotFoundError, PermissionDeniedError, UnavailableError
 from sextant.images.oci.manifest import (
     MAX_MANIFEST_BYTES,
     OCI_INDEX,
     Descriptor,
     Index,
+    Manifest,
     describe_referrer,
     digest_of,
     parse_manifest,
     write_index,
 )
+from sextant.images.oci.platform import MAX_NESTING, Platform, select
 from sextant.images.oci.reference import Reference
-from sextant.images.remote.auth import read_all
 from sextant.images.remote.hosts import PULL, PUSH, RESOLVE
-from sextant.images.remote.resolver import Registry
-from sextant.wire.http.messages import Headers, TransportError
+from sextant.images.remote.http import FileBody
+from sextant.images.remote.resolver import Answer, Registry
+from sextant.images.remote.retries import OVERLOADED, RegistryStatusError, broke_off
+from sextant.wire.http.messages import TransportError
 
 CHUNK_BYTES = 32 << 20
+"""The size of a chunk, for a registry that refuses a whole blob as too large."""
 _REFERRER_PAGES = 16
+_NO_REFERRERS_API = frozenset({400, 405, 406})
+"""What some registries answer in place of the specified 404."""
 _NEXT_PAGE = re.compile(r'<([^<>]*)>\s*;\s*rel="?next')
 _OCTETS = ("content-type", "application/octet-stream")
 T = TypeVar("T")
@@ -86,9 +91,24 @@ class Repository:
         descriptor, _ = await self.manifest(self.reference.target)
         return descriptor
 
+    async def platform_manifest(
+        self, top: Descriptor, data: bytes, host: Platform, foreign: Sequence[Platform] = ()
+    ) -> tuple[Descriptor, bytes, Manifest]:
+        """Descend from the manifest or index ``top``, whose content is ``data``, to the manifest for ``host``.
+
+        The ``foreign`` platforms are the second choice.
+        """
+        for _ in range(MAX_NESTING):
+            if isinstance(document := parse_manifest(data, top.media_type), Manifest):
+                return top, data, document
+            entry = select(document.manifests, host, foreign)
+            top, data = await self.manifest(entry.digest)
+            parse_manifest(data, entry.media_type)  # it must be what its index says
+        raise ImageError(f"the indexes of {self.reference} are nested too deeply")
+
     async def blob(self, descriptor: Descriptor) -> bytes:
         async def read(registry: Registry) -> bytes:
-            _, data = await self._ask(registry, "GET", f"/blobs/{descriptor.digest}", limit=descriptor.size)
+            data = (await self._ask(registry, "GET", f"/blobs/{descriptor.digest}", limit=descriptor.size)).data
             if (found := digest_of(data)) != descriptor.digest:
                 raise ImageError(f"blob of {self.reference.repository} is {found}, expected {descriptor.digest}")
             return data
@@ -102,25 +122,27 @@ class Repository:
         async def read(registry: Registry) -> list[Descriptor]:
             found, path = [], f"/referrers/{digest}"
             for _ in range(_REFERRER_PAGES):
-                headers, data = await self._ask(registry, "GET", path, ("accept", OCI_INDEX))
-                found += _entries(data)
-                if not (link := _NEXT_PAGE.search(headers.get("link"))):
+                answer = await self._ask(registry, "GET", path, ("accept", OCI_INDEX))
+                found += _entries(answer.data)
+                if not (link := _NEXT_PAGE.search(answer.headers.get("link"))):
                     return found
-                path = _located(registry, link[1])
+                path = registry.locate(answer.url, link[1])
             raise ImageError(f"the referrers of {digest} fill more than {_REFERRER_PAGES} pages")
 
         try:
             return await self._first(PULL, read)
-        except NotFoundError:
+        except (NotFoundError, RegistryStatusError) as problem:
+            if isinstance(problem, RegistryStatusError) and problem.status not in _NO_REFERRERS_API:
+                raise
             return await self._tagged_referrers(digest)
 
     async def put_blob(self, descriptor: Descriptor, source: bytes | BinaryIO) -> None:
-        """Upload a blob unless the repository has it."""
+        """Upload a blob in one streamed request, unless the repository has it."""
 
         async def upload(registry: Registry) -> None:
             try:
-                await self._ask(registry, "HEAD", f"/blobs/{descriptor.digest}")
-            except NotFoundError:
+                await self._ask(registry, "HEAD", f"/blobs/{descriptor.digest}", is_push=True)
+            except (NotFoundError, PermissionDeniedError):  # the right to push need not include that to look
                 await self._upload(registry, descriptor, io.BytesIO(source) if isinstance(source, bytes) else source)
 
         await self._first(PUSH, upload)
@@ -133,8 +155,8 @@ class Repository:
         """
         subject, entry = describe_referrer(data, media_type)
         path, kind = f"/manifests/{tag or entry.digest}", ("content-type", media_type)
-        headers, _ = await self._first(PUSH, lambda one: self._ask(one, "PUT", path, kind, payload=data))
-        if subject and not headers.get("oci-subject"):
+        answer = await self._first(PUSH, lambda one: self._ask(one, "PUT", path, kind, payload=data))
+        if subject and not answer.headers.get("oci-subject"):
             others = [
                 descriptor for descriptor in await self._tagged_referrers(subject) if descriptor.digest != entry.digest
             ]
@@ -142,16 +164,40 @@ class Repository:
         return Descriptor.of(media_type, data)
 
     async def _upload(self, registry: Registry, descriptor: Descriptor, source: BinaryIO) -> None:
-        headers, _ = await self._ask(registry, "POST", "/blobs/uploads/")
+        """Upload a blob. Each attempt has a session of its own, as a failed one may hold a part of the blob."""
+        retries = registry.retries()
+        while True:
+            url = _next_url(registry, await self._ask(registry, "POST", "/blobs/uploads/"))
+            try:
+                await self._complete(registry, url, descriptor, FileBody(source, descriptor.size))
+            except RegistryStatusError as refusal:
+                if refusal.status == 413 and descriptor.size > CHUNK_BYTES:  # a proxy in front limits bodies
+                    await self._upload_chunks(registry, descriptor, source)
+                    return
+                if not (refusal.status in OVERLOADED and await retries.wait(refusal.retry_after)):
+                    raise
+            except TransportError as problem:
+                if not (broke_off(problem) and await retries.wait()):
+                    raise
+            else:
+                return
+
+    async def _upload_chunks(self, registry: Registry, descriptor: Descriptor, source: BinaryIO) -> None:
+        answer = await self._ask(registry, "POST", "/blobs/uploads/")
         source.seek(0)
-        if descriptor.size > CHUNK_BYTES:
-            while piece := await asyncio.to_thread(source.read, CHUNK_BYTES):
-                span = ("content-range", f"{source.tell() - len(piece)}-{source.tell() - 1}")
-                url = _located(registry, headers.get("location"))
-                headers, _ = await self._ask(registry, "PATCH", url, _OCTETS, span, payload=piece)
-        url = _located(registry, headers.get("location"))
+        while piece := await asyncio.to_thread(source.read, CHUNK_BYTES):
+            span = ("content-range", f"{source.tell() - len(piece)}-{source.tell() - 1}")
+            answer = await self._ask(registry, "PATCH", _next_url(registry, answer), _OCTETS, span, payload=piece)
+        await self._complete(registry, _next_url(registry, answer), descriptor, b"")
+
+    async def _complete(self, registry: Registry, url: str, descriptor: Descriptor, rest: bytes | FileBody) -> None:
+        """Close the upload session at ``url`` with the ``rest`` of the blob."""
         url += f"{'&' if '?' in url else '?'}digest={descriptor.digest}"
-        await self._ask(registry, "PUT", url, _OCTETS, payload=source.read())
+        reply = await registry.request("PUT", self.reference, url, [_OCTETS], rest)
+        try:
+            await reply.read()  # to its end, so that the connection is kept
+        finally:
+            await reply.close()
 
     async def _tagged_referrers(self, digest: str) -> list[Descriptor]:
         try:
@@ -168,13 +214,10 @@ class Repository:
         *headers: tuple[str, str],
         payload: bytes = b"",
         limit: int = MAX_MANIFEST_BYTES,
-    ) -> tuple[Headers, bytes]:
-        place = f"/{self.reference.path}{path}" if path.startswith("/") else path
-        reply = await registry.request(method, self.reference, place, list(headers), payload)
-        try:
-            return reply.headers, await read_all(reply, limit)
-        finally:
-            await reply.close()
+        is_push: bool = False,
+    ) -> Answer:
+        url = f"/{self.reference.path}{path}" if path.startswith("/") else path
+        return await registry.fetch(method, self.reference, url, list(headers), payload, limit=limit, is_push=is_push)
 
     async def _first(self, capability: str, ask: Callable[[Registry], Awaitable[T]]) -> T:
         """Call ``ask`` with each host that has ``capability`` (pull, resolve or push); return the first success.
@@ -195,11 +238,10 @@ class Repository:
             raise UnavailableError(f"registry {self.reference.host} does not answer: {problem}") from problem
 
 
-def _located(registry: Registry, location: str) -> str:
-    url = urljoin(f"{registry.server.origin}/", location)
-    if not location or not url.startswith(("https://", f"{registry.server.scheme}://")):
-        raise UnavailableError(f"registry {registry.server.origin} leads on to {location!r}, which is not followed")
-    return url
+def _next_url(registry: Registry, answer: Answer) -> str:
+    """Return the URL of an upload session. Some registries name its host without a scheme."""
+    location = answer.headers.get("location")
+    return registry.locate(answer.url, f"//{location}" if location.startswith(f"{registry.server.host}/") else location)
 
 
 def _entries(data: bytes) -> list[Descriptor]:

@@ -25,7 +25,7 @@ from sextant.images.oci.manifest import (
     load_object,
     parse_manifest,
 )
-from sextant.images.oci.platform import Platform, select
+from sextant.images.oci.platform import MAX_NESTING, Platform, select
 from sextant.images.oci.reference import is_digest, parse_reference
 from sextant.runtime.errors import ImageError, InvalidArgumentError
 from sextant.runtime.unpack.stream import decompress, read_pieces
@@ -160,7 +160,7 @@ def _docker_entries(contents: _Contents) -> list[dict[str, Any]]:
 
 
 def _descend(entry: Descriptor, content: ContentStore, host: Platform) -> Descriptor:
-    for _ in range(3):
+    for _ in range(MAX_NESTING):
         if entry.media_type not in INDEX_TYPES:
             return entry
         document = parse_manifest(content.read(entry.digest), entry.media_type)

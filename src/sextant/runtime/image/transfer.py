@@ -9,21 +9,13 @@ from typing import Any
 
 from sextant.foundation.clock import Clock
 from sextant.images.content import ContentStore
-from sextant.images.oci.manifest import (
-    Descriptor,
-    ImageConfig,
-    Index,
-    Manifest,
-    chain_ids,
-    parse_config,
-    parse_manifest,
-)
-from sextant.images.oci.platform import Platform, select
+from sextant.images.oci.manifest import Descriptor, ImageConfig, Manifest, chain_ids, parse_config
+from sextant.images.oci.platform import Platform
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Credentials, Registry, is_loopback
-from sextant.runtime.errors import CRIError, ImageError, UnavailableError
+from sextant.runtime.errors import ImageError
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -97,13 +89,8 @@ class Transfer:
         top, data = await repository.manifest(target or reference.target)
         if self._verifiers:
             await self._verifiers.verify(reference, top, repository)
-        digest, document = top.digest, parse_manifest(data, top.media_type)
-        if isinstance(document, Index):
-            chosen = self._select(document)
-            _, data = await repository.manifest(chosen.digest)
-            digest, document = chosen.digest, parse_manifest(data, chosen.media_type)
-        if not isinstance(document, Manifest):
-            raise UnavailableError(f'failed to pull image "{reference}": its index points at another index')
+        chosen, data, document = await repository.platform_manifest(top, data, self._host, self._images.foreign)
+        digest = chosen.digest
         async with self._images.lease([digest, document.config.digest, *(layer.digest for layer in document.layers)]):
             limit = asyncio.Semaphore(_PARALLEL_BLOBS)
             await self._blob(repository, document.config, limit)
@@ -126,16 +113,6 @@ class Transfer:
         async with self._images.lease():
             await self._images.unpack(known)
             return self._images.add(known.manifest, [str(reference)])
-
-    def _select(self, index: Index) -> Descriptor:
-        try:
-            return select(index.manifests, self._host)
-        except CRIError:
-            foreign = {(platform.os, platform.architecture) for platform in self._images.foreign}
-            for entry in index.manifests:
-                if (entry.platform.get("os"), entry.platform.get("architecture")) in foreign:
-                    return entry
-            raise
 
     async def _unpack_early(self, manifest: Manifest, config: ImageConfig) -> None:
         try:
