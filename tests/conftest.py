@@ -4,6 +4,7 @@ Property tests give the same examples every time, unless ``--hypothesis-profile 
 """
 
 import gc
+import os
 import re
 import signal
 from functools import cache
@@ -36,6 +37,9 @@ pytest_plugins = ["tests.support.tiers", "tests.support.cpu_times", "tests.suppo
 # A shell's background job ignores SIGINT, and its children would inherit that. Tests send it to them as Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# No test may use the logins or credential helpers of whoever runs it.
+os.environ["DOCKER_CONFIG"] = str(Path(__file__).with_name("no-docker-config"))
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

@@ -15,6 +15,7 @@ from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore
 from sextant.images.local import LocalImage
 from sextant.images.remote.access import Access
+from sextant.images.remote.auth import Credentials
 from sextant.node.cri import IMAGES, PULL_SECONDS, RUNTIME, CRIClient, CRIError
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
@@ -54,6 +55,14 @@ class NodeImageStore:
             raise
         finally:
             await transport.close()
+
+    async def has(self, name: str) -> bool:
+        return bool((await self.call("ImageStatus", {"image": {"image": name}})).get("image"))
+
+    async def pull(self, name: str, login: Credentials) -> str:
+        """Have the node pull an image with ``login``, which it does not keep, and return the image's id."""
+        reply = await self.call("PullImage", {"image": {"image": name}, "auth": login.to_cri()})
+        return str(reply.get("imageRef", ""))
 
     async def load(self, image: LocalImage, name: str) -> None:
         """Import the image under ``name``, sending only the blobs that the node lacks."""

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
+from sextant.cluster.images import NodeImageStore
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision import preflight
 from sextant.cluster.systems import reserved_ports
@@ -24,6 +25,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.manifests import render_manifests
 from sextant.dev.ports import Endpoint, LocalPorts, expose, is_forwarded, listening_sockets, reachable_ports
 from sextant.dev.project import FRONT_ENDS, BuildKind, Source, explain_no_sources, select_sources
+from sextant.dev.pulls import LoginPulls
 from sextant.dev.python_project import PythonProject
 from sextant.dev.rollout import Rollout
 from sextant.dev.sync import reloader_config_map
@@ -118,6 +120,7 @@ class Pipeline:
         self.options, self.target, self.client = options, target, client
         self.progress = cache.progress
         self._cache = cache
+        self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
 
     async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
@@ -246,6 +249,8 @@ class Pipeline:
             obj["metadata"]["namespace"] = obj["metadata"].get("namespace") or self.target.namespace
         servers = self._use_artifacts(release, objects)
         if self.target.is_local:
+            built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
+            await self._pulls.prepare(objects, built)
             reserved = reserved_ports(load_settings(self.target.layout) or ClusterSettings(), self.target.layout)
             local_ports = LocalPorts((await self.client.list(SERVICES))["items"], self.options.name, reserved)
             release.endpoints = expose(objects, servers, local_ports, self.options.local_port)

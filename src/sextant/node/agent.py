@@ -29,6 +29,7 @@ from sextant.node.eviction.ranking import pressure_rejection
 from sextant.node.kubeletapi.server import KubeletServer
 from sextant.node.lifecycle.cgroup import PodCgroups
 from sextant.node.lifecycle.images import ImageManager
+from sextant.node.lifecycle.logins import read_logins
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.status_manager import StatusManager
 from sextant.node.lifecycle.userns import UserNamespaces
@@ -221,6 +222,7 @@ class NodeAgent:
             seccomp_root=config.data_dir / "seccomp",
             runtime_name=runtime_name,
             kubelet=config.kubelet,
+            machine_logins=lambda: read_logins(config.data_dir / "config.json"),
         )
 
     def _dns_settings(self) -> DNSSettings:

@@ -1,11 +1,13 @@
 """Pod workers: from the API to a runtime and back, against a real API server and a runtime without containers."""
 
+import json
 import time
 from typing import Any
 
 import pytest
 
 from sextant.client import resources as r
+from sextant.node.cri import CRIClient, CRIError
 from sextant.testing.fake_cri import CallError
 
 World = Any
@@ -470,3 +472,28 @@ async def test_only_readiness_is_probed_while_a_pod_terminates(world: World, is_
     code = 0
     assert (await world.until_ready("web"))["phase"] == "Running"
     assert asked == {"readinessProbe"}
+
+
+async def test_the_machines_login_serves_pods_after_their_own(world: World, monkeypatch, caplog) -> None:
+    users = []
+
+    async def pull(_client, _image, auth=None):
+        users.append((auth or {}).get("username"))
+        raise CRIError("PERMISSION_DENIED", "denied")
+
+    def logins(user):
+        return json.dumps({"auths": {"https://index.docker.io/v1/": {"username": user, "password": "p"}}})
+
+    monkeypatch.setattr(CRIClient, "pull", pull)
+    (file := world.directory / "config.json").write_text(logins("machine"))
+    secret = {"metadata": {"name": "own", "namespace": "default"}, "stringData": {".dockerconfigjson": logins("pod")}}
+    await world.client.create(r.SECRETS, secret)
+    await world.start()
+    pod = world.pod_of("private")
+    pod["spec"]["imagePullSecrets"] = [{"name": "own"}]
+    await world.create(pod)
+    await world.until(lambda: len(users) >= 2)
+    file.write_text("{")
+    await world.until(lambda: len(users) >= 3)
+    assert users == ["pod", "machine", "pod"]
+    assert f"the machine's registry logins are not used: {file}" in caplog.text

@@ -180,13 +180,13 @@ async def _run(options: "DevOptions", target: "Target", *, once: bool, delete: b
     from sextant.cluster.images import open_build_cache
     from sextant.dev.loop import WatchLoop, announce
     from sextant.dev.pipeline import Pipeline
-    from sextant.images.remote.access import Access, user_credentials
+    from sextant.images.remote.access import user_access
 
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGTERM, signal.SIGHUP):  # end as after Ctrl-C: builders run in sessions of their own
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    cache = open_build_cache(target.layout, Access(user_credentials()), lambda line: show(line, err=True))
+    cache = open_build_cache(target.layout, user_access(), lambda line: show(line, err=True))
     client = connect(target.config, user_agent="sextant-dev")
     pipeline = Pipeline(options, target, client, cache)
     try:

@@ -50,9 +50,20 @@ def load(archive: Path, data_dir: Path) -> int:
 @click.argument("name")
 @data_dir_option
 def pull(name: str, data_dir: Path) -> int:
-    """Pull an image from its registry, verifying all digests."""
-    reply = _call(data_dir, "PullImage", {"image": {"image": name}})
-    click.echo(f"pulled {name} ({reply.get('imageRef', '')})")
+    """Pull an image from its registry with your ``docker login``, verifying all digests."""
+    import asyncio
+
+    from sextant.cluster.images import NodeImageStore
+    from sextant.images.oci.reference import parse_reference
+    from sextant.images.remote.access import user_access
+
+    node, reference = NodeImageStore(Layout(data_dir.absolute())), parse_reference(name)
+    node.require_node()
+
+    async def work() -> str:
+        return await node.pull(name, await user_access().login(reference.host, reference.path))
+
+    click.echo(f"pulled {name} ({asyncio.run(work())})")
     return exit_codes.OK
 
 

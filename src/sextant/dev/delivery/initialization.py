@@ -23,7 +23,7 @@ from sextant.images.building.python import pip_command
 from sextant.images.building.steps import Progress
 from sextant.images.registry.dependencies import rules
 from sextant.images.registry.dependencies.proxy import PREFIXES
-from sextant.images.remote.access import Access, user_credentials
+from sextant.images.remote.access import user_access
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import is_loopback
@@ -78,7 +78,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
         say(f"note: {note}")
     if installation is None:
         return
-    images = ToolImages(registry, Access(user_credentials()), say, options.force)
+    images = ToolImages(registry, user_access(), say, options.force)
 
     async def image_of(kind: str) -> str:
         return options.tools_image or await images.ensure(kind)
@@ -108,7 +108,7 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
     is_new = options.force or not (options.directory / PIPELINE).exists()
     copy_image: CopyImage | None = None
     if asks_registry and options.data_dir:
-        cache = open_build_cache(Layout(options.data_dir), Access(user_credentials()), say)
+        cache = open_build_cache(Layout(options.data_dir), user_access(), say)
         copy_image = partial(copy_base_image, cache, registry)
     choices = Choices(
         image=image,

@@ -22,7 +22,7 @@ from sextant.images.building.python import PACKAGES, bytecode_of, pip_command
 from sextant.images.building.recipe import FromHost, Recipe
 from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore
-from sextant.images.errors import NotFoundError
+from sextant.images.errors import NotFoundError, PermissionDeniedError
 from sextant.images.local import LocalImage
 from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import Access
@@ -57,7 +57,7 @@ class ToolImages:
         async with self.access.open(parse_reference(f"{self.registry}/sextant/{kind}:{tag}")) as repository:
             try:
                 top = None if self.rebuilds else await repository.resolve()
-            except NotFoundError:
+            except (NotFoundError, PermissionDeniedError):  # some registries deny what does not exist yet
                 top = None
             if top is None:
                 self.progress(f"building {repository.reference} from this machine's programs")

@@ -100,7 +100,7 @@ class ContainerStarter:
         pull, by default the container in ``start``.
         """
         services, name = self._services, wanted.get("image") or ""
-        credentials = every_credential(name, await services.pull_secrets(pod))
+        credentials = every_credential(name, await services.pull_secrets(pod), services.machine_logins())
         try:
             image = await services.images.ensure(
                 (pod["metadata"]["uid"], waiter or start.name, start.attempt), wanted, credentials, self._wake

@@ -63,6 +63,8 @@ class PodServices:
     seccomp_root: Path
     runtime_name: str = "containerd"
     kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
+    machine_logins: Callable[[], Mapping[str, JSONObject]] = dict
+    """Returns the registry logins that serve all pods of this machine."""
 
     @property
     def dns(self) -> DNSSettings:

@@ -36,14 +36,22 @@ def credentials_for(image: str, secrets: Iterable[JSONObject]) -> JSONObject | N
     return next(iter(every_credential(image, secrets)), None)
 
 
-def every_credential(image: str, secrets: Iterable[JSONObject]) -> list[JSONObject]:
+def every_credential(
+    image: str, secrets: Iterable[JSONObject], machine_logins: Mapping[str, JSONObject] | None = None
+) -> list[JSONObject]:
     """Return a CRI AuthConfig for each entry that matches the image, longest path first.
 
-    A server name may contain wildcards, such as ``*.azurecr.io``; each matches within one DNS label.
+    The entries of the secrets come before the ``machine_logins``. A server name may contain wildcards, such as
+    ``*.azurecr.io``; each matches within one DNS label.
     """
+    auths = [*_matching(image, _entries(secrets)), *_matching(image, (machine_logins or {}).items())]
+    return [auth for at, auth in enumerate(auths) if auth not in auths[:at]]
+
+
+def _matching(image: str, entries: Iterable[tuple[str, Mapping[str, Any]]]) -> list[JSONObject]:
     host, path = repository_of(image)
     found: list[tuple[int, JSONObject]] = []
-    for server, entry in _entries(secrets):
+    for server, entry in entries:
         known, _, prefix = server.removeprefix("https://").removeprefix("http://").partition("/")
         prefix = re.sub(r"^v[12](/|$)", "", prefix).strip("/")
         is_below = not prefix or path == prefix or path.startswith(f"{prefix}/")
@@ -53,12 +61,12 @@ def every_credential(image: str, secrets: Iterable[JSONObject]) -> list[JSONObje
             except (ValueError, TypeError, AttributeError):
                 continue  # a malformed entry does not spoil the others
     found.sort(key=lambda one: -one[0])
-    return [auth for at, (_, auth) in enumerate(found) if auth not in [before for _, before in found[:at]]]
+    return [auth for _, auth in found]
 
 
 def _matches(pattern: str, host: str) -> bool:
     """Whether a wildcard pattern matches the host, including its port."""
-    (name, _, port), (own, _, own_port) = pattern.partition(":"), host.partition(":")
+    (name, _, port), (own, _, own_port) = pattern.lower().partition(":"), host.lower().partition(":")
     labels, parts = name.split("."), own.split(".")
     return port == own_port and len(labels) == len(parts) and all(map(fnmatchcase, parts, labels))
 

@@ -62,11 +62,11 @@ def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
     def run(insecure_registry: tuple[str, ...], hosts_dir: Path | None, **options: Any) -> int:
         import asyncio
 
-        from sextant.images.remote.access import HOSTS_DIRECTORIES, Access, user_credentials
+        from sextant.images.remote.access import HOSTS_DIRECTORIES, user_access
 
         async def main() -> None:
             directories = [hosts_dir] if hosts_dir else HOSTS_DIRECTORIES
-            await command(access=Access(user_credentials(), insecure_registry, directories), **options)
+            await command(access=user_access(insecure_registry, directories), **options)
 
         asyncio.run(main())
         return exit_codes.OK
