@@ -12,12 +12,19 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.wiring.nodeconfig import node_config, runtime_config
+from sextant.foundation.clock import Clock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.node.net.network import NodeNetwork
+from sextant.runtime.net.bridge import BridgeNetwork
 from sextant.runtime.net.netns import open_socket
 from tests.support.clusters import why_no_node
 
@@ -72,9 +79,65 @@ def unload_bridge_netfilter() -> str:
     return "umount /proc/sys/net/bridge; echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables"
 
 
+def uplink(directory: Path, mtu: int = 1500) -> Path:
+    """Give the host 192.0.2.2 and a default route to 192.0.2.1, and return the network namespace of that router."""
+    router = new_netns(directory / "router")
+    sh(f"""ip link add eth0 mtu {mtu} up type veth peer name eth0 netns {router}
+        ip address add 192.0.2.2/24 dev eth0; ip route add default via 192.0.2.1""")
+    sh("ip address add 192.0.2.1/24 dev eth0; ip link set eth0 up", router)
+    return router
+
+
+def other_network(link: str, address: str) -> None:
+    """Give the host a link of another program, such as Podman's bridge."""
+    sh(
+        f"""ip link add {link} up type veth peer name {link}-p; ip link set {link}-p up
+        ip address add {address} dev {link}"""
+    )
+
+
+class Listed:
+    """An informer whose objects never change."""
+
+    def __init__(self, *objects: dict) -> None:
+        self.lister = self
+        self._objects = objects
+
+    def add_handler(self, _handler: object) -> None:
+        """No handler is ever called."""
+
+    def list(self) -> tuple[dict, ...]:
+        return self._objects
+
+
+@contextlib.asynccontextmanager
+async def node_network(layout: Layout, clock: Clock | None = None) -> AsyncIterator[tuple[BridgeNetwork, NodeNetwork]]:
+    """Run the pod bridge, the Service proxy and cluster DNS as the node of the cluster in ``layout`` would."""
+    config = node_config(layout, load_settings(layout) or ClusterSettings()).network
+    bridge = BridgeNetwork(runtime_config(layout).network, layout.runtime)
+    await bridge.start()
+    names = {"name": "kube-dns", "namespace": "kube-system", "labels": {"kubernetes.io/service-name": "kube-dns"}}
+    ports = [{"name": "dns", "port": 53, "protocol": "UDP"}]
+    service = {"metadata": names, "spec": {"clusterIP": config.dns_address, "ports": ports}}
+    endpoints = {
+        "metadata": names,
+        "addressType": "IPv4",
+        "ports": ports,
+        "endpoints": [{"addresses": [config.gateway]}],
+    }
+    network = NodeNetwork(config, Listed(service), Listed(endpoints), "n")
+    async with StandaloneHost("network", clock) as host:
+        try:
+            await network.start(host)
+            yield bridge, network
+        finally:
+            await network.stop()
+
+
 @contextlib.contextmanager
-def listening(netns: Path, port: int) -> Iterator[socket.socket]:
-    with open_socket(netns, socket.AF_INET, socket.SOCK_STREAM) as server:
+def listening(netns: Path | None, port: int) -> Iterator[socket.socket]:
+    """Listen in the namespace ``netns``, or on the test's host."""
+    with open_socket(netns, socket.AF_INET, socket.SOCK_STREAM) if netns else socket.socket() as server:
         server.bind(("", port))
         server.listen()
         yield server

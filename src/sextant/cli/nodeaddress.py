@@ -1,9 +1,12 @@
-"""The options that name an address of this machine."""
+"""The options that name an address of this machine, or a range of addresses."""
 
 import socket
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network
 
 import click
+
+_PREFIX_LENGTHS = {"cluster_cidr": (8, 23), "service_cidr": (12, 27)}
+_UNUSABLE = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")))
 
 
 def checked_address(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
@@ -21,6 +24,31 @@ def checked_address(context: click.Context, option: click.Parameter, text: str |
     if address.is_loopback or address.is_unspecified or address.is_multicast:
         raise click.BadParameter(f"{text} is no address that pods can reach this machine by", param=option)
     return str(address)
+
+
+def checked_range(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    """Validate ``--cluster-cidr`` or ``--service-cidr``: one IPv4 range of unicast addresses, of a usable size."""
+    del context
+    if text is None:
+        return None
+    try:
+        network = IPv4Network(text.strip())
+    except ValueError as error:
+        raise click.BadParameter(f"{text!r} is not one IPv4 range in CIDR notation: {error}", param=option) from None
+    shortest, longest = _PREFIX_LENGTHS[option.name or ""]
+    if not shortest <= network.prefixlen <= longest:
+        raise click.BadParameter(f"{text}: the prefix length must be from {shortest} to {longest}", param=option)
+    if reserved := next(filter(network.overlaps, _UNUSABLE), None):
+        raise click.BadParameter(f"{text} overlaps the reserved range {reserved}", param=option)
+    return str(network)
+
+
+def checked_mtu(context: click.Context, option: click.Parameter, mtu: int | None) -> int | None:
+    """Validate an MTU: 0, or from the size that every IPv4 host must accept to the largest packet."""
+    del context
+    if mtu and not 576 <= mtu <= 65535:
+        raise click.BadParameter(f"{mtu} is neither 0 nor from 576 to 65535", param=option)
+    return mtu
 
 
 def source_address(host: str, port: int) -> str:

@@ -23,7 +23,6 @@ NODE = "node"
 API_BALANCER = "api-balancer"
 ROOTLESS_INFERENCE_ADDRESS = "127.88.0.1"
 """Where the inference server listens for the pods' connections that a rootless node forwards."""
-_CLUSTER_PREFIX = 15  # of the range in which the pod CIDRs of all nodes lie
 CONFINE_VARIABLE = "SEXTANT_CONFINE_AS"
 """The environment variable that tells a supervised process which system's sandbox to enter."""
 
@@ -195,7 +194,7 @@ def _registry(layout: Layout) -> list[str]:
 def _inference(layout: Layout) -> list[str]:
     volumes = f"--volumes-directory={layout.node / 'volumes'}"
     settings = load_settings(layout) or ClusterSettings()
-    prefix = _CLUSTER_PREFIX if settings.advertise_address else settings.pod_cidr.partition("/")[2]
+    prefix = (settings.cluster_cidr if settings.advertise_address else settings.pod_cidr).partition("/")[2]
     address = f"{ROOTLESS_INFERENCE_ADDRESS}/8" if os.geteuid() else f"{settings.gateway}/{prefix}"
     pods = [f"--pod-address={address}"] if settings.node else []
     return [*_in_cluster("inference", layout), "--http-port=8008", "--grpc-port=8033", volumes, *pods]

@@ -26,6 +26,8 @@ class ControllersConfig:
     concurrency: dict[str, int] = field(default_factory=dict)
     # Whether to run only while holding the Lease kube-system/kube-controller-manager.
     leader_elect: bool = False
+    # The range of all pods. Nodes that join get a /24 of its upper half.
+    cluster_cidr: str = "10.88.0.0/15"
 
 
 @dataclass(frozen=True, slots=True)

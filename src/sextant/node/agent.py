@@ -179,7 +179,8 @@ class NodeAgent:
         if config.network.is_enabled:
             await self._policies.start(host)
         if config.tunnel_address:
-            tunnel = Tunnel(config.tunnel_address, config.pod_cidr, self._informers.informer(NODES), host.clock)
+            nodes = self._informers.informer(NODES)
+            tunnel = Tunnel(config.tunnel_address, config.pod_cidr, nodes, host.clock, config.cluster_cidr)
             self._guard(tunnel.run, "tunnel")
 
     async def _serve(self, host: Host) -> None:

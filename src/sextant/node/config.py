@@ -42,6 +42,8 @@ class NodeConfig:
     """Whether the ports of LoadBalancer Services are published on 127.0.0.1, except for ``reserved_ports``."""
     reserved_ports: frozenset[int] = frozenset()
     kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
+    cluster_cidr: str = ""
+    """The range of all nodes' pods; "" for the /15 around ``pod_cidr``."""
 
     @property
     def internal_ip(self) -> str:

@@ -73,7 +73,7 @@ async def test_services(machine: Machine, is_busy: bool) -> None:
             await machine.clock.sleep(1)
 
     services: Any = network.NodeNetwork(network.NodeNetworkConfig(), informer(), informer(), "n")
-    services._listen, services._forget_flows = AsyncMock(), AsyncMock()
+    services._listen, services._route_services, services._forget_flows = AsyncMock(), AsyncMock(), AsyncMock()
     await services.start(machine)
     services._forget_flows.reset_mock()
     machine.spawn(change_nothing_that_matters())

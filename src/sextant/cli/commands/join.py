@@ -67,6 +67,7 @@ def join(
     import asyncio
 
     from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
     from sextant.cluster.wiring.join import enrol
 
     place = re.fullmatch(r"(?:https://)?([\w.-]+)(?::(\d{1,5}))?/?", server)
@@ -98,4 +99,5 @@ def join(
     preflight.require_ports(settings, layout)
     settings = asyncio.run(enrol(layout, settings, token.strip(), pins))
     save_settings(layout, settings)
+    warn_of_host_conflicts(layout, settings)
     return startup.start_detached(layout, settings)

@@ -112,7 +112,9 @@ def _settings(layout: Layout, request: JoinRequest, bundle: Bundle) -> ClusterSe
         without=tuple(name for name in bundle.without if name != NODE),
         added=tuple(name for name in bundle.added if name not in _LOCAL_SYSTEMS),
     )
-    last = load_settings(layout) or inherited
+    last = replace(
+        load_settings(layout) or inherited, cluster_cidr=bundle.cluster_cidr, service_cidr=bundle.service_cidr
+    )
     settings = settings_for(
         last,
         port=request.port,  # the kubernetes Service has one target port

@@ -11,6 +11,7 @@ from sextant.cli.tables import format_table
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
+from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.reserve import FULL_BYTES, is_full
@@ -64,6 +65,7 @@ def status(data_dir: Path, output: str | None) -> int:
     reason = reason or why_not_ready(layout)
     show(f"not ready: {reason}" if reason else f"ready: {settings.server_url}")
     _warn_of_backups(layout)
+    warn_of_host_conflicts(layout, settings)
     if settings.node and os.geteuid() != 0:
         click.echo("the node is rootless: no limits of CPU and memory, services reachable from pods only")
     return exit_codes.FAILURE if reason else exit_codes.OK

@@ -12,7 +12,7 @@ import click
 from sextant.cli.durations import Duration
 from sextant.cli.tables import format_table
 from sextant.cluster.layout import Layout, data_dir_option
-from sextant.cluster.settings import load_settings
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import exit_codes
 
 _HOUR, _DAY = 3600.0, 86400.0
@@ -72,7 +72,7 @@ def create(ttl: float | None, print_join_command: bool, data_dir: Path, control_
     name, secret = ("".join(secrets.choice(string.ascii_lowercase + string.digits) for _ in range(n)) for n in (6, 16))
 
     async def make(client: Any) -> str:
-        for kind, obj in _standing_objects(f"https://{server}", authority):
+        for kind, obj in _standing_objects(f"https://{server}", authority, settings):
             await client.apply(kind, obj, field_manager="sextant", force=True)
         data = {"token-id": name, "token-secret": secret, "auth-extra-groups": _GROUP}
         data |= {"usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"}
@@ -129,7 +129,7 @@ def delete(name: str, data_dir: Path) -> int:
     return exit_codes.OK
 
 
-def _standing_objects(server: str, authority: bytes) -> list[tuple[Any, dict[str, Any]]]:
+def _standing_objects(server: str, authority: bytes, settings: ClusterSettings) -> list[tuple[Any, dict[str, Any]]]:
     from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, ROLEBINDINGS, ROLES
     from sextant.foundation import yamlio
 
@@ -143,8 +143,9 @@ def _standing_objects(server: str, authority: bytes) -> list[tuple[Any, dict[str
     info = yamlio.dump({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]})
     public = {"metadata": {"name": "cluster-info", "namespace": "kube-public"}}
     rule = {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["cluster-info"], "verbs": ["get"]}
+    ranges = {"cluster-cidr": settings.cluster_cidr, "service-cidr": settings.service_cidr}
     return [
-        (CONFIGMAPS, {**public, "data": {"kubeconfig": info}}),
+        (CONFIGMAPS, {**public, "data": {"kubeconfig": info, **ranges}}),
         (ROLES, {**public, "rules": [rule]}),
         (ROLEBINDINGS, public | binding("system:unauthenticated", "Role", "cluster-info")),
         *(

@@ -6,12 +6,14 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from sextant.cli.nodeaddress import checked_address
+from sextant.cli.nodeaddress import checked_address, checked_mtu, checked_range
 from sextant.cli.runoptions import checked_store
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import (
+    CLUSTER_CIDR,
     DEFAULT_PORT,
+    SERVICE_CIDR,
     ClusterSettings,
     load_settings,
     require_restore_finished,
@@ -63,12 +65,30 @@ SYSTEM_LIST: dict[str, Any] = {"type": SystemNames(), "metavar": "NAME,...", "mu
 @click.option(
     "--node-ip",
     callback=checked_address,
-    help="The node's InternalIP. [default: the last one, else 10.88.0.1, on the pod bridge]",
+    help="The node's InternalIP. [default: the last one, else its address on the pod bridge]",
 )
 @click.option(
     "--advertise-address",
     callback=checked_address,
     help=("Also serve the API at this address, for other nodes to join; '' disables it. [default: the last one]"),
+)
+@click.option(
+    "--cluster-cidr",
+    metavar="CIDR",
+    callback=checked_range,
+    help=f"A new cluster's range for the pods of all nodes.  [default: {CLUSTER_CIDR}, or one that overlaps no route]",
+)
+@click.option(
+    "--service-cidr",
+    metavar="CIDR",
+    callback=checked_range,
+    help=f"A new cluster's range for Services.  [default: {SERVICE_CIDR}, or one that overlaps no route]",
+)
+@click.option(
+    "--mtu",
+    type=int,
+    callback=checked_mtu,
+    help="The MTU of new pods; 0 follows the uplink, up to 1500.  [default: the last one, else 0]",
 )
 @click.option(
     "--store",
@@ -107,6 +127,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     """
     from sextant.cluster.defaults.config_files import write_default_retention
     from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
     from sextant.cluster.supervision.orphans import stop_leftovers
 
     layout = Layout(data_dir.absolute()).create()
@@ -146,6 +167,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     if settings.node:  # volumes are bound to the name: it outlasts a renamed host, and goes into backups
         settings = msgspec.structs.replace(settings, node_name=settings.effective_node_name)
     save_settings(layout, settings)
+    warn_of_host_conflicts(layout, settings)
     return (startup.start_detached if detach else startup.supervise)(layout, settings)
 
 
@@ -155,12 +177,13 @@ def _checked_settings(
     """Return the settings of this start, after the checks that do not need the cluster to be stopped."""
     from sextant.cluster.store_choice import require_usable_store
     from sextant.cluster.supervision import preflight
+    from sextant.cluster.wiring.ranges import with_ranges
 
     preflight.require_room(layout)
     preflight.require_api_files(layout)
     preflight.require_node_files(layout)
     preflight.require_confinement_file(layout)
-    settings = settings_for(last, **choices)
+    settings = settings_for(last, **_without_ranges(choices))
     if has_etcd:
         from sextant.cluster.ha.options import with_managed_etcd
         from sextant.cluster.supervision.etcd_preflight import require_etcd_ports
@@ -171,15 +194,22 @@ def _checked_settings(
         require_usable_store(layout, settings.store)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)
-    return settings
+    return with_ranges(layout, settings, choices.get("cluster_cidr"), choices.get("service_cidr"))
+
+
+def _without_ranges(choices: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in choices.items() if name not in ("cluster_cidr", "service_cidr")}
 
 
 def _tell_unmet_choices(layout: Layout, choices: dict[str, Any]) -> None:
     """Warn if the flags differ from a running cluster's settings, and raise if a requested system is not running."""
+    from sextant.cluster.wiring.ranges import with_ranges
+
     running = load_settings(layout)
     if running is None or all(choice is None for choice in choices.values()):
         return
-    wanted = msgspec.structs.replace(settings_for(running, **choices), displaced=running.displaced)
+    wanted = msgspec.structs.replace(settings_for(running, **_without_ranges(choices)), displaced=running.displaced)
+    wanted = with_ranges(layout, wanted, choices.get("cluster_cidr"), choices.get("service_cidr"))
     remedy = f"run '{to_type('down', layout=layout)}', then this command again"
     if absent := [name for name in wanted.added if name not in running.added]:
         raise click.ClickException(f"{', '.join(absent)} cannot be added to a running cluster: {remedy}")
@@ -199,6 +229,7 @@ def settings_for(
     added: tuple[str, ...] | None = None,
     advertise_address: str | None = None,
     store: str | None = None,
+    mtu: int | None = None,
 ) -> ClusterSettings:
     """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
 
@@ -214,6 +245,7 @@ def settings_for(
         "node_ip": node_ip,
         "advertise_address": advertise_address,
         "store": store,
+        "mtu": mtu,
     }
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if only is not None:

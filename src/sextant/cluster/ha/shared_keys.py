@@ -20,7 +20,7 @@ from sextant.client.resources import ROLEBINDINGS, ROLES, SECRETS
 from sextant.client.rest import RestClient
 from sextant.cluster.ha.member import MemberError, require_member
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import make_dir, write_if_changed
 from sextant.foundation.jsonio import JSONObject
@@ -77,13 +77,15 @@ def is_control_plane_token(text: str) -> bool:
 
 
 class Bundle(msgspec.Struct, frozen=True):
-    """What a joining control plane gets: files by relative path, etcd's addresses, and the choice of systems."""
+    """What a joining control plane gets: files by relative path, etcd's addresses, systems and address ranges."""
 
     version: Literal[1]
     files: dict[str, bytes]
     members: list[str]
     without: tuple[str, ...]
     added: tuple[str, ...]
+    cluster_cidr: str = CLUSTER_CIDR
+    service_cidr: str = SERVICE_CIDR
 
 
 async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
@@ -92,7 +94,8 @@ async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
     await load_authority(Authority.create("cluster.local", SystemClock().now()), layout.root / "mesh", None, "")
     names = [*KEYS, *(name for name in CONFIGURATION if (layout.root / name).exists())]
     files = {name: (layout.root / name).read_bytes() for name in names}
-    return Bundle(1, files, [member.address, *member.peers.values()], settings.without, settings.added)
+    members = [member.address, *member.peers.values()]
+    return Bundle(1, files, members, settings.without, settings.added, settings.cluster_cidr, settings.service_cidr)
 
 
 def install(layout: Layout, bundle: Bundle) -> None:

@@ -5,6 +5,7 @@ In two stages: the API server is ready before the controllers and the scheduler 
 
 from dataclasses import replace
 from functools import partial
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
@@ -26,7 +28,7 @@ from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
 from sextant.cluster.live_backup import serve_snapshots
 from sextant.cluster.serve import Chore, Stage
-from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.settings import CLUSTER_CIDR, ClusterSettings, load_settings
 from sextant.cluster.store_choice import require_current_store
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
@@ -50,7 +52,7 @@ def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str =
     return [
         lambda: api_configs(layout, settings, pki, store),
         lambda: (
-            worker_configs(pki.ca_bundle().decode(), pki, leader_elect=bool(store))
+            worker_configs(pki.ca_bundle().decode(), pki, leader_elect=bool(store), cluster_cidr=settings.cluster_cidr)
             | _scheduler(layout, is_shared=bool(store))
             | _bundled(layout, settings)
         ),
@@ -100,11 +102,16 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     """
     pair = pki.server(settings.certificate_names)
     tls = ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file))
-    listeners = [TCPListener(host, settings.port, tls) for host in settings.listen_hosts]
+    # the advertised address may be missing, or come later: loopback is served meanwhile
+    listeners = [
+        TCPListener(host, settings.port, tls, free_bind=host == settings.advertise_address)
+        for host in settings.listen_hosts
+    ]
     advertise = (settings.gateway, settings.port) if settings.node else None
     encryption = layout.root / "encryption.yaml"
     core = ApiServerConfig(
         listeners,
+        service_ranges=ServiceRanges(IPv4Network(settings.service_cidr)),
         encryption=read_encryption_config(encryption) if encryption.exists() else None,
         shared_store=bool(store),
     )
@@ -154,7 +161,9 @@ def _edges(layout: Layout, pki: ClusterPKI, advertise: tuple[str, int] | None) -
     )
 
 
-def worker_configs(root_ca: str, signer: ClusterPKI | None = None, *, leader_elect: bool = False) -> dict[str, Any]:
+def worker_configs(
+    root_ca: str, signer: ClusterPKI | None = None, *, leader_elect: bool = False, cluster_cidr: str = CLUSTER_CIDR
+) -> dict[str, Any]:
     """Return the controllers' and scheduler's configurations, by component name.
 
     ``root_ca`` is the CA certificate that the controllers publish to pods. ``signer`` is the PKI that signs CSRs, or
@@ -163,7 +172,7 @@ def worker_configs(root_ca: str, signer: ClusterPKI | None = None, *, leader_ele
     from sextant.controllers.context import ControllersConfig
 
     files = (str(signer.ca_file), str(signer.ca_key_file)) if signer else ("", "")
-    controllers = ControllersConfig(("*",), root_ca, *files, leader_elect=leader_elect)
+    controllers = ControllersConfig(("*",), root_ca, *files, leader_elect=leader_elect, cluster_cidr=cluster_cidr)
     return {"controllers": controllers, "scheduler": None, "resource-metrics": None}
 
 

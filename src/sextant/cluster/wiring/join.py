@@ -8,14 +8,16 @@ import threading
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from ipaddress import IPv4Network
 
 import msgspec
 
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, load_file, single_user, write
+from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -29,12 +31,19 @@ logger = logging.getLogger("sextant.join")
 
 
 async def enrol(layout: Layout, settings: ClusterSettings, token: str, pins: Collection[str]) -> ClusterSettings:
-    """Bootstrap a joining node with a token: obtain its certificates and pod CIDR.
+    """Bootstrap a joining node with a token: obtain its certificates, its pod CIDR and the cluster's ranges.
 
     ``pins`` are the accepted hashes of the cluster's CA. Return ``settings`` updated with the result.
     """
     async with connected(ClientConfig(settings.joined, insecure=True)) as stranger:
         authority = await discover_authority(stranger, pins)
+    async with connected(ClientConfig(settings.joined, ca_data=authority)) as verified:
+        info = (await verified.get(CONFIGMAPS, "cluster-info", "kube-public"))["data"]
+    settings = msgspec.structs.replace(  # the clusters of earlier releases name no ranges, and have the defaults
+        settings,
+        cluster_cidr=str(IPv4Network(info.get("cluster-cidr", CLUSTER_CIDR))),
+        service_cidr=str(IPv4Network(info.get("service-cidr", SERVICE_CIDR))),
+    )
     return await _certify(layout, settings, ClientConfig(settings.joined, ca_data=authority, token=token))
 
 

@@ -14,6 +14,8 @@ from sextant.images.policy.pull import CLUSTER_FILE
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
 from sextant.node.net.network import NodeNetworkConfig
+from sextant.node.net.routes import mtu_at, uplink_mtu
+from sextant.node.net.tunnel import HEADER_BYTES
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
 from sextant.runtime.net.bridge import BridgeConfig
@@ -25,11 +27,24 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
     base = RuntimeConfig(
         data_dir=layout.root,
         socket=layout.cri_socket,
-        network=BridgeConfig(name=POD_BRIDGE, pod_cidr=settings.pod_cidr),
+        network=BridgeConfig(
+            name=POD_BRIDGE,
+            pod_cidr=settings.pod_cidr,
+            mtu=pod_mtu(settings),
+            has_tunnel=bool(settings.advertise_address),
+        ),
     )
     if not (file := layout.root / "runtime.toml").exists():
         return base
     return replace(configured(base, read_document(file)), data_dir=base.data_dir, socket=base.socket)
+
+
+def pod_mtu(settings: ClusterSettings) -> int:
+    """Return the MTU of pods: the user's, or else the largest that fits Ethernet, the uplink and the tunnel."""
+    if settings.mtu:
+        return settings.mtu
+    underlay = mtu_at(settings.advertise_address) if settings.advertise_address else None
+    return min(filter(None, (BridgeConfig().mtu, uplink_mtu(), underlay and underlay - HEADER_BYTES)))
 
 
 def policy_mirror_config(layout: Layout) -> MirrorConfig:
@@ -65,7 +80,11 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         tls=tls,
         pod_cidr=settings.pod_cidr,
         network=NodeNetworkConfig(
-            bridge=POD_BRIDGE, gateway=settings.gateway, api_port=0 if settings.joined else settings.port
+            bridge=POD_BRIDGE,
+            gateway=settings.gateway,
+            service_cidr=settings.service_cidr,
+            dns_address=settings.dns_address,
+            api_port=0 if settings.joined else settings.port,
         ),
         log_root=layout.logs / "pods",
         cgroup_root=DEFAULT_ROOT,
@@ -75,4 +94,5 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         reserved_ports=reserved_ports(settings, layout),
         allowed_unsafe_sysctls=kubelet.allowed_unsafe_sysctls,
         kubelet=kubelet,
+        cluster_cidr=settings.cluster_cidr,
     )

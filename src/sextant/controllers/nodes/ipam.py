@@ -4,6 +4,7 @@ A node gets a certificate only for its own gateway address, so it cannot imperso
 counterpart: pkg/controller/nodeipam.
 """
 
+from collections.abc import Collection
 from ipaddress import IPv4Network
 
 from cryptography import x509
@@ -14,15 +15,23 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, NODES
 from sextant.controllers import conditions
 from sextant.controllers.certificates import check_kubelet_serving, read_request
-from sextant.controllers.context import ControllerContext
+from sextant.controllers.context import ControllerContext, ControllersConfig
 from sextant.foundation.jsonio import JSONObject
 
 TUNNEL_ADDRESS = "sextant.dev/tunnel-address"
-RANGES = tuple(f"10.89.{number}.0/24" for number in range(256))
 _ALL = "ranges"
 _RANGE_INDEX, _WAITING = "range", "waiting"
 _NODE_INDEX = "requesting-node"
 _RETRY_SECONDS = 30.0
+
+
+def node_ranges(cluster_cidr: str) -> tuple[str, ...]:
+    """Return the pod CIDRs for joining nodes. The lower half of ``cluster_cidr`` is the first machine's."""
+    _, upper_half = IPv4Network(cluster_cidr).subnets()
+    return tuple(map(str, upper_half.subnets(new_prefix=24)))
+
+
+RANGES = node_ranges(ControllersConfig().cluster_cidr)
 
 
 class RangeAllocator:
@@ -30,6 +39,7 @@ class RangeAllocator:
 
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._recorder = context.client, context.recorder
+        self._ranges = node_ranges(context.config.cluster_cidr)
         self.runner = Runner("node-ipam", self.sync, context.clock)
         nodes = context.informers.informer(NODES)
         self._nodes = nodes.store
@@ -47,11 +57,11 @@ class RangeAllocator:
         for uid, node in waiting.items():
             free = (
                 pod_range
-                for pod_range in RANGES
+                for pod_range in self._ranges
                 if self._is_free(pod_range) and pod_range not in self._offered.values()
             )
             if (chosen := self._offered.get(uid) or next(free, None)) is None:
-                self._recorder.warning(node, "CIDRNotAvailable", f"all {len(RANGES)} pod ranges are in use")
+                self._recorder.warning(node, "CIDRNotAvailable", f"all {len(self._ranges)} pod ranges are in use")
                 return Result(after=_RETRY_SECONDS)
             self._offered[uid] = chosen
             as_seen = {"resourceVersion": node["metadata"]["resourceVersion"]}
@@ -72,6 +82,7 @@ class GatewayApprover:
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock
         self._requests = context.informers.informer(CERTIFICATESIGNINGREQUESTS)
+        self._ranges = node_ranges(context.config.cluster_cidr)
         self.runner = Runner("gateway-approver", self.sync, context.clock)
         self._requests.store.add_index(_NODE_INDEX, _by_requesting_node)
         nodes = context.informers.informer(NODES)
@@ -95,14 +106,14 @@ class GatewayApprover:
         if request is None or not (names := _by_requesting_node(request)):
             return None
         own = _range(self._nodes.get(names[0]) or {})
-        if is_own_gateway(request["spec"], self._nodes.by_index(_RANGE_INDEX, own)):
+        if is_own_gateway(request["spec"], self._nodes.by_index(_RANGE_INDEX, own), self._ranges):
             text = "Auto approving a node's serving certificate for its own gateway."
             status = {"conditions": [conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())]}
             await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
         return None
 
 
-def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
+def is_own_gateway(spec: JSONObject, nodes: list[JSONObject], allowed: Collection[str] = RANGES) -> bool:
     user, wanted = spec.get("username", ""), read_request(spec["request"])
     subject = [attribute.value for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if subject != [user] or check_kubelet_serving(wanted, set(spec.get("usages") or ())):
@@ -110,7 +121,7 @@ def is_own_gateway(spec: JSONObject, nodes: list[JSONObject]) -> bool:
     ranges = {f"system:node:{meta.name(node)}": _range(node) for node in nodes}
     own = ranges.pop(user, "")
     names = list(wanted.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
-    return own in RANGES and own not in ranges.values() and names == [x509.IPAddress(IPv4Network(own)[1])]
+    return own in allowed and own not in ranges.values() and names == [x509.IPAddress(IPv4Network(own)[1])]
 
 
 def _by_requesting_node(request: JSONObject) -> list[str]:

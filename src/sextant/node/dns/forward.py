@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 
 from sextant.node.dns import message as dns
+from sextant.node.dns.resolvconf import STUB
 
 FORWARD_SECONDS = 2.0
 DNS_PORT = 53
@@ -40,7 +41,10 @@ class Forwarder:
         ``data`` is the query in wire format, and ``query`` the same query parsed.
         """
         exchange = _exchange_tcp if over_tcp else _exchange_udp
-        for upstream in self._upstreams():
+        upstreams = self._upstreams()
+        if "." not in query.name.rstrip("."):  # the stub would ask the LAN by LLMNR, and answer SERVFAIL
+            upstreams = sorted(upstreams, key=STUB.__eq__)
+        for upstream in upstreams:
             try:
                 async with asyncio.timeout(FORWARD_SECONDS):
                     return await exchange(endpoint_of(upstream), data, query)

@@ -1,5 +1,6 @@
 """The host's resolv.conf, reread when it changes. Upstream counterpart: kubelet's ``parseResolvConf``."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
@@ -57,6 +58,18 @@ def read_resolv_conf(path: Path = HOST_FILE, behind_stub: Path = BEHIND_STUB) ->
     """
     found = _read(path)
     return _read(behind_stub) if found.servers == (STUB,) and behind_stub.exists() else found
+
+
+def upstream_resolvers(own: Collection[str], path: Path = HOST_FILE, behind_stub: Path = BEHIND_STUB) -> list[str]:
+    """Return the resolvers to which cluster DNS, which has the addresses ``own``, forwards at present.
+
+    It runs on the host, so it asks systemd-resolved's stub first: only the stub knows the servers of single domains, as
+    of a VPN. The servers behind the stub follow, in case it is down. A stub that would ask cluster DNS is left out.
+    """
+    servers = _read(path).servers
+    behind = _read(behind_stub).servers if STUB in servers else ()
+    looping = {*own, *([STUB] if any(server in own for server in behind) else [])}
+    return [server for server in dict.fromkeys(servers + behind) if server not in looping]
 
 
 def _read(path: Path) -> ResolverSettings:

@@ -3,9 +3,8 @@
 import asyncio
 import logging
 import socket
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Network
 from typing import Any
 
 import orjson
@@ -22,11 +21,12 @@ from sextant.foundation.kernel_modules import BRIDGE_SYSCTL, NODE_MODULES, load_
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.foundation.tasks import guard
-from sextant.node.dns.resolvconf import read_resolv_conf
+from sextant.node.dns.resolvconf import upstream_resolvers
 from sextant.node.dns.server import DNS_PORT, DNSServer
 from sextant.node.dns.zone import Zone, build_zone
 from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
+from sextant.node.net.routes import OWN_METRIC, SERVICE_PROTOCOL, overlapping, read_routes
 from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import ZONE_LABEL, ServicePort, is_ipv4, service_ports
 from sextant.node.services.nftables_proxier import TABLE, Table, removal, table_from_listing, table_of, transaction
@@ -38,7 +38,6 @@ SETTLE_SECONDS = 0.05
 SETTLE_FACTOR = 4
 MAX_SETTLE_SECONDS = 1.0
 RETRY_SECONDS = 10.0
-_ROUTE_PROTOCOL = "96"  # marks the routes to single Services, so that the next agent can remove them
 
 logger = logging.getLogger("sextant.node.network")
 
@@ -81,11 +80,13 @@ class NodeNetwork:
         self._table: Table | None = None
         self._flows = ServedFlows(())
         self._topology_zone = ""
-        self._routed: set[str] = set()
+        self._routed: set[IPv4Network] = set()
+        self._is_range_free = True
         self._serial = 0
         self._settle = SETTLE_SECONDS
         self._zone = Zone(config.domain, 0)
-        self._dns = DNSServer(config.gateway, DNS_PORT, lambda: self._zone, _resolvers)
+        own = (config.dns_address, config.gateway)
+        self._dns = DNSServer(config.gateway, DNS_PORT, lambda: self._zone, lambda: upstream_resolvers(own))
         self._api = PortForwarder(config.gateway, config.api_port, "127.0.0.1", config.api_port)
         for informer in (services, slices):
             informer.add_handler(EventHandler(self._added, self._updated, self._deleted))
@@ -139,8 +140,7 @@ class NodeNetwork:
         if config.bridge not in _links():  # CNI plug-ins or another runtime connect the pods
             await output_of("ip", "link", "add", config.bridge, "up", "type", "bridge")
             await output_of("ip", "address", "add", config.gateway, "dev", config.bridge)
-        await output_of("ip", "route", "replace", config.service_cidr, "dev", config.bridge)
-        await output_of("ip", "route", "flush", "dev", config.bridge, "protocol", _ROUTE_PROTOCOL)
+        await self._survey_routes()
         for listener in (self._dns, self._api) if config.api_port else (self._dns,):
             await listener.stop()
             await listener.start(self._host)
@@ -185,19 +185,30 @@ class NodeNetwork:
         if was_missing or flows != self._flows:
             await self._forget_flows(flows)
         self._flows = flows
-        await self._route_further_ranges()
+        await self._route_services()
 
-    async def _route_further_ranges(self) -> None:
-        """Give the host a route to each cluster IP of a further ServiceCIDR.
+    async def _survey_routes(self) -> None:
+        """Note which routes to Services exist, and whether another program has one into the Service range."""
+        config, routes = self._config, await asyncio.to_thread(read_routes)
+        self._is_range_free = overlapping(routes, config.service_cidr, config.bridge) is None
+        self._routed = {
+            route.destination for route in routes if route.link == config.bridge and route.protocol == SERVICE_PROTOCOL
+        }
 
-        The whole range is not routed, as it may overlap a network that the host needs.
+    async def _route_services(self) -> None:
+        """Give the host a route to each cluster IP.
+
+        A range that may overlap a network of the host is not routed as a whole: a further ServiceCIDR, or the default
+        one if another program has a route into it.
         """
-        default, bridge = IPv4Network(self._config.service_cidr), self._config.bridge
+        default = IPv4Network(self._config.service_cidr)
         addresses = (service["spec"].get("clusterIP") or "" for service in self._services.lister.list())
-        wanted = {address for address in addresses if is_ipv4(address) and IPv4Address(address) not in default}
-        target = f"dev {bridge} protocol {_ROUTE_PROTOCOL}"
-        commands = [f"route replace {address}/32 {target}\n" for address in wanted - self._routed]
-        commands += [f"route flush exact {address}/32 {target}\n" for address in self._routed - wanted]
+        wanted = {IPv4Network(address) for address in addresses if is_ipv4(address)}
+        if self._is_range_free:
+            wanted = {default, *(single for single in wanted if not single.subnet_of(default))}
+        target = f"dev {self._config.bridge} protocol {SERVICE_PROTOCOL}"
+        commands = [f"route replace {network} {target} metric {OWN_METRIC}\n" for network in wanted - self._routed]
+        commands += [f"route flush exact {network} {target}\n" for network in self._routed - wanted]
         if commands:
             await output_of("ip", "-batch", "-", stdin="".join(commands).encode())
         self._routed = wanted
@@ -249,11 +260,6 @@ class NodeNetwork:
 
     def _deleted(self, _obj: Any) -> None:
         self._changed.set()
-
-
-def _resolvers() -> Sequence[str]:
-    """Return the host's current resolvers, which change when a laptop switches networks."""
-    return read_resolv_conf().servers
 
 
 def _links() -> set[str]:

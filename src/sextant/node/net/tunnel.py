@@ -17,25 +17,29 @@ from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import find_program, output_of
+from sextant.node.net.routes import OWN_METRIC
 
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
 LINK = "sextant-vx"
 PORT = 8472
 _TABLE = "ip sextant_tunnel"
 REMOVAL = f"table {_TABLE}\ndelete table {_TABLE}\n"
-_HEADER_BYTES = 50
+HEADER_BYTES = 50
 _CLUSTER_PREFIX = 15
-"""The prefix length of the cluster CIDR. Pod CIDRs must lie within it, so a node cannot attract other traffic."""
 
 
-def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network, IPv4Address]:
-    """Return the other nodes' addresses by pod CIDR. If two CIDRs overlap, the older node wins."""
+def peers_of(nodes: Iterable[JSONObject], own: IPv4Network, cluster_cidr: str = "") -> dict[IPv4Network, IPv4Address]:
+    """Return the other nodes' addresses by pod CIDR. If two CIDRs overlap, the older node wins.
+
+    Pod CIDRs must lie within ``cluster_cidr``, by default the /15 around ``own``, so no node attracts other traffic.
+    """
+    cluster = IPv4Network(cluster_cidr) if cluster_cidr else own.supernet(new_prefix=_CLUSTER_PREFIX)
     peers: dict[IPv4Network, IPv4Address] = {}
     for node in sorted(nodes, key=lambda node: node["metadata"].get("creationTimestamp", "")):
         with contextlib.suppress(ValueError):  # a node without a tunnel, or without a range yet
             machine = IPv4Address(meta.annotations(node).get(ADDRESS_ANNOTATION, ""))
             pods = IPv4Network((node.get("spec") or {}).get("podCIDR", ""))
-            if pods.subnet_of(own.supernet(new_prefix=_CLUSTER_PREFIX)) and not any(map(pods.overlaps, (own, *peers))):
+            if pods.subnet_of(cluster) and not any(map(pods.overlaps, (own, *peers))):
                 peers[pods] = machine
     return peers
 
@@ -43,7 +47,10 @@ def peers_of(nodes: Iterable[JSONObject], own: IPv4Network) -> dict[IPv4Network,
 class Tunnel:
     """The VXLAN device of the node at ``address`` with ``pod_cidr``. It persists across agent restarts."""
 
-    def __init__(self, address: str, pod_cidr: str, nodes: SharedInformer, clock: Clock | None = None) -> None:
+    def __init__(
+        self, address: str, pod_cidr: str, nodes: SharedInformer, clock: Clock | None = None, cluster_cidr: str = ""
+    ) -> None:
+        self._cluster_cidr = cluster_cidr
         self._address = address
         self._own = IPv4Network(pod_cidr)
         self._nodes = nodes
@@ -59,7 +66,7 @@ class Tunnel:
         written = None
         while True:
             self._changed.clear()
-            if (peers := peers_of(self._nodes.lister.list(), self._own)) != written:
+            if (peers := peers_of(self._nodes.lister.list(), self._own, self._cluster_cidr)) != written:
                 await self._admit(peers.values())
                 await self._make_link()
                 await self._route(peers)
@@ -88,7 +95,7 @@ class Tunnel:
         if any(link["ifname"] == LINK for link in links):
             lines = []
         lines += [
-            f"link set {LINK} mtu {under[0]['mtu'] - _HEADER_BYTES} up",
+            f"link set {LINK} mtu {under[0]['mtu'] - HEADER_BYTES} up",
             f"address replace {self._own[0]}/32 dev {LINK}",
         ]
         await _batch("ip", lines)
@@ -100,7 +107,7 @@ class Tunnel:
         ]
         for pods in peers:
             lines.append(f"neighbour replace {pods[0]} lladdr {_mac(pods)} dev {LINK} nud permanent")
-            lines.append(f"route replace {pods} via {pods[0]} dev {LINK} onlink")
+            lines.append(f"route replace {pods} via {pods[0]} dev {LINK} onlink metric {OWN_METRIC}")
         await _batch(
             "bridge",
             [f"fdb replace {_mac(pods)} dev {LINK} dst {machine} self permanent" for pods, machine in peers.items()],

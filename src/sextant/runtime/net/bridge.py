@@ -37,6 +37,8 @@ class BridgeConfig:
     mtu: int = 1500
     nft: str = "nft"
     tunnel: str = "sextant-vx"
+    has_tunnel: bool = False
+    """Whether there are other nodes, so that the host's firewall must let ``tunnel`` through too."""
 
 
 class BridgeNetwork:
@@ -49,6 +51,7 @@ class BridgeNetwork:
         self._writing = asyncio.Lock()
         self._has_table = False
         self._is_filtered = True  # whether bridged packets passed netfilter when the rules were written
+        self._firewall_problem = ""
         self._refused_sysctls: set[str] = set()
         self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
@@ -95,12 +98,17 @@ class BridgeNetwork:
     async def pass_firewall(self) -> None:
         """Ensure that the host firewall forwards pod traffic; another program may have removed the rules."""
         try:
-            if await let_through(self.config.name):
-                logger.info(
-                    "the machine's firewall drops forwarded packets: those of %s are accepted", self.config.name
-                )
+            for link in self._links():
+                if await let_through(link):
+                    logger.info("the machine's firewall now accepts the packets of %s", link)
+            self._firewall_problem = ""
         except OSError as problem:
-            logger.warning("the machine's firewall may keep pods from each other: %s", problem)
+            if str(problem) != self._firewall_problem:
+                logger.warning("the machine's firewall may keep pods from each other: %s", problem)
+            self._firewall_problem = str(problem)
+
+    def _links(self) -> list[str]:
+        return [self.config.name, *([self.config.tunnel] if self.config.has_tunnel else [])]
 
     async def set_pod_cidr(self, cidr: str) -> None:
         """Set the pod CIDR for new pods, which the control plane may assign after start-up."""
@@ -121,6 +129,7 @@ class BridgeNetwork:
                 index = route.index(self.config.name)
             gateway = IPv4Interface((self.pool.gateway, self.pool.network.prefixlen))
             route.add_address(index, gateway)
+            route.set_mtu(index, self.config.mtu)
             route.set_up(index)
 
     def _keep_sysctls(self) -> None:
@@ -162,6 +171,7 @@ class BridgeNetwork:
         return self._is_filtered
 
     async def _write_rules(self) -> None:
+        """Replace the bridge's table. It also clamps the MSS to each route's MTU, for a VPN that comes up later."""
         network, bridge = self.pool.network, self.config.name
         ports = "\n".join(rule for rules in self._host_ports.values() for rule in rules)
         # a pod that calls its own host port would not answer its own address by way of the node
@@ -183,6 +193,10 @@ table ip {self.table} {{
  }}
  chain hostports {{
 {ports}
+ }}
+ chain forward {{
+  type filter hook forward priority -150
+  iifname "{bridge}" oifname != "{bridge}" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu
  }}
  chain input {{
   type filter hook input priority 0
@@ -297,7 +311,8 @@ table ip {self.table} {{
         """Delete the bridge and its rules."""
         async with self._writing:
             self._has_table = False
-        await take_back(self.config.name)
+        for link in self._links():
+            await take_back(link)
         with RouteSocket() as route:
             index = route.index(self.config.name)
             if index:

@@ -1,50 +1,84 @@
-"""Allowing pod traffic through a host firewall that drops forwarded packets, as with Docker or ufw.
+"""Allowing pod traffic through a host firewall that would drop it: firewalld, ufw, Docker's or plain iptables rules.
 
-An accept in another nftables table cannot override a drop, so the rules go into the firewall's own chain, in a form
-that iptables can read.
+An accept in another nftables table cannot override a drop. So firewalld is asked to trust the interface, and rules for
+the others go into their own chains, in a form that iptables can read. Nothing is made permanent. Upstream counterpart:
+netavark's ``add_firewalld_if_possible`` and its iptables driver.
 """
 
 import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from sextant.foundation.nftables import is_in_kernel
 from sextant.foundation.programs import Outcome, find_program, run_program
 
 # Docker asks this chain first and leaves what others write there.
 DOCKER_CHAIN = "DOCKER-USER"
 LEGACY_TABLES = Path("/proc/net/ip_tables_names")
+_FIREWALLD_TABLE = "inet firewalld"
+_SIDES = {"FORWARD": ("i", "o"), "INPUT": ("i",)}
+"""By chain, whether packets that come in by the interface are accepted, and those that go out by it."""
+_REFUSES_THE_REST = re.compile(
+    r'policy drop|^\s*(counter packets \d+ bytes \d+ )?(drop|reject|xt target "?REJECT)', re.MULTILINE
+)
 
 Run = Callable[..., Awaitable[Outcome]]
 
 
 async def let_through(bridge: str, run: Run = run_program) -> bool:
-    """Add host firewall rules that accept traffic forwarded from and to ``bridge``, if it would be dropped.
+    """Make the host's firewall accept traffic from ``bridge``, and traffic forwarded to it, if it would be dropped.
 
-    ``run`` runs the nft and iptables commands. Return True if a rule was added.
+    ``run`` runs the commands. Return True if something was changed.
+
+    Raises:
+        OSError: the firewall refuses the change.
+
     """
-    by_nft = await _let_through_nft(bridge, run)
-    return await _let_through_legacy(bridge, run) or by_nft
+    changes = [await _let_through_nft(bridge, chain, run) for chain in _SIDES]
+    return any([*changes, await _let_through_legacy(bridge, run), await _trust_in_firewalld(bridge, run)])
 
 
 async def take_back(bridge: str, run: Run = run_program) -> None:
-    """Remove the host firewall rules that accept the forwarded traffic of ``bridge``. ``run`` runs the commands."""
+    """Undo ``let_through``. ``run`` runs the commands."""
     if find_program("nft"):
-        for chain in (DOCKER_CHAIN, "FORWARD"):
+        for chain in (DOCKER_CHAIN, *_SIDES):
             for handle in re.findall(rf'[io]ifname "{bridge}" .*accept # handle (\d+)', await _listing(chain, run)):
                 await run("nft", "delete", "rule", "ip", "filter", chain, "handle", handle)
     for rule in await _legacy_rules(run):
-        if f" {bridge} " in rule and rule.endswith("-j ACCEPT"):
+        if re.fullmatch(rf"-A ({DOCKER_CHAIN}|FORWARD|INPUT) -[io] {bridge} -j ACCEPT", rule):
             await run("iptables-legacy", "-w", *rule.replace("-A ", "-D ", 1).split())
+    if f'"{bridge}"' in await _firewalld_rules(run):
+        await run(find_program("firewall-cmd"), "--zone=trusted", f"--remove-interface={bridge}")
 
 
-async def _let_through_nft(bridge: str, run: Run) -> bool:
-    if not find_program("nft") or "policy drop" not in (forward := await _listing("FORWARD", run)):
+async def _trust_in_firewalld(bridge: str, run: Run) -> bool:
+    """Put an interface that is in no zone into the zone ``trusted``.
+
+    netavark adds its subnet instead, which a reload forgets and a neighbour can forge. A reload keeps interfaces.
+    """
+    rules = await _firewalld_rules(run)
+    if not rules or f'"{bridge}"' in rules:
         return False
-    chain = DOCKER_CHAIN if f"jump {DOCKER_CHAIN}" in forward else "FORWARD"
-    present = forward + (await _listing(chain, run) if chain != "FORWARD" else "")
-    missing = [side for side in ("iifname", "oifname") if f'{side} "{bridge}" ' not in present]
+    await _change(run, find_program("firewall-cmd"), "--zone=trusted", f"--add-interface={bridge}")
+    return True
+
+
+async def _firewalld_rules(run: Run) -> str:
+    """Return firewalld's nftables rules, or "" if it does not run. Asking ``firewall-cmd`` would cost far more."""
+    if not is_in_kernel(_FIREWALLD_TABLE) or not find_program("firewall-cmd"):
+        return ""
+    return (await run("nft", "--terse", "list", "table", *_FIREWALLD_TABLE.split())).out.decode(errors="replace")
+
+
+async def _let_through_nft(bridge: str, base_chain: str, run: Run) -> bool:
+    if not find_program("nft") or not _REFUSES_THE_REST.search(rules := await _listing(base_chain, run)):
+        return False
+    chain = DOCKER_CHAIN if f"jump {DOCKER_CHAIN}" in rules else base_chain
+    present = rules + (await _listing(chain, run) if chain != base_chain else "")
+    missing = [side for side in _SIDES[base_chain] if f'{side}ifname "{bridge}" ' not in present]
     for side in missing:
-        await run("nft", "insert", "rule", "ip", "filter", chain, side, f'"{bridge}"', "counter", "accept")
+        rule = (f"{side}ifname", f'"{bridge}"', "counter", "accept")
+        await _change(run, "nft", "insert", "rule", "ip", "filter", chain, *rule)
     return bool(missing)
 
 
@@ -66,11 +100,20 @@ def _is_legacy_used() -> bool:
 
 
 async def _let_through_legacy(bridge: str, run: Run) -> bool:
-    rules = await _legacy_rules(run)
-    if "-P FORWARD DROP" not in rules:
-        return False
-    chain = DOCKER_CHAIN if f"-A FORWARD -j {DOCKER_CHAIN}" in rules else "FORWARD"
-    missing = [side for side in ("-i", "-o") if f"-A {chain} {side} {bridge} -j ACCEPT" not in rules]
-    for side in missing:
-        await run("iptables-legacy", "-w", "-I", chain, side, bridge, "-j", "ACCEPT")
-    return bool(missing)
+    rules, is_changed = await _legacy_rules(run), False
+    for base_chain, sides in _SIDES.items():
+        refusals = (f"-P {base_chain} DROP", f"-A {base_chain} -j DROP", f"-A {base_chain} -j REJECT")
+        if not any(rule.startswith(refusals) for rule in rules):
+            continue
+        chain = DOCKER_CHAIN if f"-A {base_chain} -j {DOCKER_CHAIN}" in rules else base_chain
+        for side in sides:
+            if f"-A {chain} -{side} {bridge} -j ACCEPT" not in rules:
+                await _change(run, "iptables-legacy", "-w", "-I", chain, f"-{side}", bridge, "-j", "ACCEPT")
+                is_changed = True
+    return is_changed
+
+
+async def _change(run: Run, *command: str) -> None:
+    outcome = await run(*command)
+    if outcome.code:
+        raise OSError(f"{' '.join(command)}: {(outcome.err or outcome.out).decode(errors='replace').strip()}")

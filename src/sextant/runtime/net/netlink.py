@@ -82,6 +82,10 @@ class RouteSocket:
         extra += _attribute(_IFLA_ADDRESS, address) if address else b""
         self._change(_NEWLINK, 0, _LINK.pack(0, 0, index, _IFF_UP, _IFF_UP) + extra, f"set link {index} up")
 
+    def set_mtu(self, index: int, mtu: int) -> None:
+        size = _attribute(_IFLA_MTU, struct.pack("=I", mtu))
+        self._change(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + size, f"set the MTU of link {index} to {mtu}")
+
     def set_hairpin(self, index: int) -> None:
         """Enable hairpin mode on a bridge port, so that a pod can reach itself through a Service."""
         mode = _attribute(_IFLA_PROTINFO | _NESTED, _attribute(_BRPORT_MODE, b"\1"))

@@ -1,0 +1,71 @@
+"""Conflicts between a cluster's settings and the host's network, which ``up``, ``status`` and ``doctor`` report."""
+
+import errno
+import os
+import socket
+from typing import NamedTuple
+
+import click
+
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.foundation.programs import ProgramError
+from sextant.node.net.routes import overlapping, read_routes
+
+
+class HostConflict(NamedTuple):
+    """Something that the cluster runs in spite of. ``subject`` names the check."""
+
+    subject: str
+    cause: str
+    remedy: str
+
+
+def host_conflicts(layout: Layout, settings: ClusterSettings) -> list[HostConflict]:
+    conflicts = _overlaps(settings) if settings.node else []
+    if (address := settings.advertise_address) and not _has_address(address):
+        again = to_type("up", "--advertise-address", "ADDRESS", layout=layout)
+        move = "" if settings.joined or settings.ha else f", or run '{to_type('down', layout=layout)}' and '{again}'"
+        cause = f"this machine does not have its advertised address {address}, so other machines cannot reach it"
+        conflicts.append(HostConflict("advertised address", cause, f"give it that address again{move}"))
+    return conflicts
+
+
+def warn_of_host_conflicts(layout: Layout, settings: ClusterSettings) -> None:
+    for conflict in host_conflicts(layout, settings):
+        click.echo(f"warning: {conflict.cause}: {conflict.remedy}", err=True)
+
+
+def _overlaps(settings: ClusterSettings) -> list[HostConflict]:
+    try:
+        routes = read_routes()
+    except ProgramError as error:
+        return [HostConflict("routes", f"the host's routes are unknown ({error})", "install iproute2")]
+    pods = settings.cluster_cidr if settings.advertise_address else settings.pod_cidr
+    # a rootless node's ranges are in a network of its own
+    pod_loss = "pods cannot reach that network" if os.geteuid() else "that network or the pods cannot be reached"
+    ranges = (
+        ("pod range", pods, "--cluster-cidr", pod_loss),
+        ("Service range", settings.service_cidr, "--service-cidr", "pods cannot reach that network"),
+    )
+    return [
+        HostConflict(
+            subject,
+            f"the {subject} {cidr} overlaps the route to {route}, so {loss}",
+            f"move that network, or start a new cluster with another {flag}",
+        )
+        for subject, cidr, flag, loss in ranges
+        if (route := overlapping(routes, cidr))
+    ]
+
+
+def _has_address(address: str) -> bool:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((address, 0))
+        except OSError as error:
+            if error.errno != errno.EADDRNOTAVAIL:
+                raise
+            return False
+    return True

@@ -1,0 +1,87 @@
+"""The host's IPv4 routes and links, as iproute2 reports them. Nothing here changes them or sends a packet."""
+
+import subprocess
+from collections.abc import Iterable
+from dataclasses import dataclass
+from ipaddress import IPv4Network
+
+import orjson
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import TIMEOUT_SECONDS, ProgramError, find_program
+
+OWN_METRIC = 9600
+"""The metric of the routes that a node adds.
+
+``ip route replace`` replaces only a route of the same metric, so another program's stays, and takes precedence.
+"""
+SERVICE_PROTOCOL = "96"
+"""The routing protocol number that marks a node's routes to Services, so that the next agent can take them over."""
+_OWN_LINKS = "sextant"  # what the names of the bridge and the tunnel begin with
+_SHORTEST_PREFIX = 8  # shorter ones stand for a default route, as a VPN's 0.0.0.0/1 does
+_ANY_REMOTE_HOST = "198.51.100.1"  # RFC 5737: only a default route leads there
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """A route of any routing table. The host's own addresses have routes too. ``link`` is "" if it has no one link."""
+
+    destination: IPv4Network
+    link: str = ""
+    protocol: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.destination} on {self.link}" if self.link else str(self.destination)
+
+
+def read_routes() -> list[Route]:
+    """Return the routes to particular networks, the widest first; none if iproute2 is not installed.
+
+    Raises:
+        ProgramError: they cannot be listed.
+
+    """
+    routes = [
+        Route(IPv4Network(entry["dst"]), entry.get("dev", ""), entry.get("protocol", ""))
+        for entry in _ip("-4", "route", "show", "table", "all")
+        if entry["dst"] != "default" and entry.get("type") not in ("broadcast", "throw")
+    ]
+    particular = (route for route in routes if route.destination.prefixlen >= _SHORTEST_PREFIX)
+    return sorted(particular, key=lambda route: route.destination.prefixlen)
+
+
+def overlapping(routes: Iterable[Route], cidr: str, bridge: str = "") -> Route | None:
+    """Return the first route of another program that overlaps ``cidr``. ``bridge`` names a further link of ours."""
+    network = IPv4Network(cidr)
+    foreign = (route for route in routes if not route.link.startswith(_OWN_LINKS) and route.link != (bridge or None))
+    return next((route for route in foreign if route.destination.overlaps(network)), None)
+
+
+def uplink_mtu() -> int | None:
+    """Return the MTU of the route to other networks, following policy routing; None if there is no such route."""
+    try:
+        routes = _ip("route", "get", _ANY_REMOTE_HOST)
+    except ProgramError:  # "Network is unreachable"
+        return None
+    mtus = [metric["mtu"] for route in routes for metric in route.get("metrics", ()) if "mtu" in metric]
+    mtus += [link["mtu"] for route in routes for link in _ip("link", "show", "dev", route["dev"])]
+    return min(mtus, default=None)
+
+
+def mtu_at(address: str) -> int | None:
+    """Return the MTU of the link that has ``address``, or None if none has it."""
+    return min((link["mtu"] for link in _ip("address", "show", "to", address) if "mtu" in link), default=None)
+
+
+def _ip(*arguments: str) -> list[JSONObject]:
+    if not (program := find_program("ip")):
+        return []
+    try:
+        done = subprocess.run(  # noqa: S603 - fixed words and addresses
+            [program, "-json", *arguments], capture_output=True, check=False, timeout=TIMEOUT_SECONDS
+        )
+        if done.returncode:
+            raise ProgramError(f"ip {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
+        return list(orjson.loads(done.stdout or b"[]"))
+    except (subprocess.TimeoutExpired, orjson.JSONDecodeError) as error:
+        raise ProgramError(f"ip {' '.join(arguments)}: {error}") from error
