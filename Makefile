@@ -10,7 +10,7 @@ TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test test-all check native bench docs
+.PHONY: help up down peers test test-all check native bench docs site
 
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -43,6 +43,9 @@ bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference%
 
 docs: $(VENV)/.stamp ## regenerate the reference pages
 	$(BIN)/python scripts/generate_docs.py
+
+site: $(VENV)/.stamp ## the manual as a web site, in build/site; search needs a web server
+	$(BIN)/python -m mkdocs build
 
 # the checkers of the pages' JavaScript, and axe-core; only developers need Node
 node_modules/.stamp: package-lock.json

@@ -66,6 +66,7 @@ def _options(command: click.Command, context: click.Context) -> str:
         record = option.get_help_record(context)
         if isinstance(option, click.Option) and record is not None and "--help" not in option.opts:
             flags, text = (" ".join(part.split()).replace("|", "\\|") for part in record)
+            text = text.replace("] [", "; ")  # two brackets in a row would be a Markdown link
             rows.append(f"| `{flags}` | {text} |")
     if not rows:
         return ""

@@ -56,7 +56,9 @@ def test_every_page_can_be_reached_from_the_index():
     assert {str(page.relative_to(ROOT)) for page in pages - linked} == set()
 
 
-@pytest.mark.parametrize("name", ["CHANGELOG.md", "SCOPE.md", "CONTRIBUTING.md", "LICENSE", "docs/status.md"])
+@pytest.mark.parametrize(
+    "name", ["CHANGELOG.md", "SCOPE.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE", "docs/status.md"]
+)
 def test_the_usual_files_are_there(name):
     assert (ROOT / name).read_text().strip()
 
