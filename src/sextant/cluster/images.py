@@ -6,8 +6,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
@@ -92,7 +94,9 @@ class NodeImageStore:
 def open_build_cache(layout: Layout, access: Access, progress: Progress) -> BuildCache:
     """Open the cluster's image build cache.
 
-    It gets base images from the local node and through the cluster's registry mirrors.
+    It gets base images from the local node and through the cluster's registry mirrors. Builds go out as the
+    cluster does: its proxy and CA variables are set in this process, unless that has its own.
     """
+    outbound.export_for_builds(layout, load_settings(layout) or ClusterSettings())
     access = replace(access, hosts_directories=[layout.root / "certs.d", *access.hosts_directories])
     return BuildCache(layout.build_cache, layout.runtime, access, progress)

@@ -14,6 +14,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire import jws
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
+from sextant.wire.http.proxies import environment_proxy
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
@@ -23,7 +24,7 @@ _KEYS_SECONDS, _RETRY_SECONDS, _FETCH_SECONDS = 3600.0, 10.0, 10.0
 class RemoteKeySet:
     """An issuer's signing keys, fetched on demand. The cached keys stay in use while the issuer is down.
 
-    ``jwks_uri`` skips discovery. Only HTTPS is spoken unless ``allows_http``. ``proxy`` gives the proxy for an origin.
+    ``jwks_uri`` skips discovery. Only HTTPS is spoken unless ``allows_http``. ``proxy`` gives an origin's proxy.
     """
 
     def __init__(
@@ -36,7 +37,7 @@ class RemoteKeySet:
         discovery_url: str = "",
         jwks_uri: str = "",
         allows_http: bool = False,
-        proxy: Callable[[str], str] = lambda _: "",
+        proxy: Callable[[str], str] = environment_proxy,
     ) -> None:
         self._issuer = issuer
         self._tls = tls

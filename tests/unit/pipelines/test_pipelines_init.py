@@ -184,6 +184,7 @@ async def test_the_cluster_accepts_all_that_is_written_and_keeps_keys_and_edits(
     async def install(name, files):
         (tmp_path / name).mkdir(exist_ok=True)
         places = {"registry": "localhost:1", "dependency_proxy": "http://localhost:1", "tools_image": "localhost:1/t"}
+        places["commit_status"] = "gitlab"
         options = Options(directory=project(tmp_path / name, files), name=name, trigger="gitlab", **places)
         if name == "b":  # with its files written, the dependencies are not tried
             await initialize(options, "default", None, said.append)
@@ -200,6 +201,9 @@ async def test_the_cluster_accepts_all_that_is_written_and_keeps_keys_and_edits(
         assert await install("a", {".tekton/pipeline.yaml": edited}) == await install("b", PYTHON)
         assert (await client.get(PIPELINES, "a", "default"))["spec"]["params"][0]["default"] == "edited"
         assert (len((await client.list(POLICIES))["items"]), "/default/b;" in " ".join(said)) == (6, True)
+        (report,) = (await client.get(PIPELINES, "b", "default"))["spec"]["finally"]
+        assert values_of(report["params"]).items() >= {"state": "$(tasks.status)", "secret": "b-status"}.items()
+        assert await client.get(TASKS, report["taskRef"]["name"], "default")
         (trigger,) = (await client.get(EVENTLISTENERS, "a", "default"))["spec"]["triggers"]
         assert [one["ref"]["name"] for one in trigger["interceptors"]] == ["gitlab", "cel", "git-head"]
         for name in "ab":

@@ -383,3 +383,33 @@ spec:
         - {name: GOPATH, value: $(workspaces.dependencies.path)/go}
         - {name: GOCACHE, value: /cache/go}
       command: [go, build, -tags=timetzdata, -o, $(params.output), --, $(params.package)]
+---
+apiVersion: tekton.dev/v1
+kind: Task
+metadata: {name: commit-status}
+spec:
+  description: Report a run's outcome as the status of its commit on GitHub, GitLab or Gitea.
+  params:
+    - {name: forge, description: "github, gitlab or gitea"}
+    - {name: url, description: The repository.}
+    - {name: commit}
+    - {name: state, description: "Running, or the status of a pipeline's tasks."}
+    - {name: secret, description: The Secret whose key token may set statuses.}
+    - {name: context, default: sextant, description: Tells this status from the commit's others.}
+    - {name: run, default: the run}
+    - {name: targetUrl, default: ""}
+    - {name: api, default: "", description: "The API's root, if the repository's URL does not tell it."}
+  steps:
+    - name: report
+      image: TOOLS
+      env: [{name: FORGE_TOKEN, valueFrom: {secretKeyRef: {name: $(params.secret), key: token}}}]
+      command: [sextant, pipeline, report]
+      args:
+        - --forge=$(params.forge)
+        - --url=$(params.url)
+        - --commit=$(params.commit)
+        - --state=$(params.state)
+        - --context=$(params.context)
+        - --run=$(params.run)
+        - --target-url=$(params.targetUrl)
+        - --api=$(params.api)

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import os
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated
@@ -16,6 +17,7 @@ from sextant.addons.pipelines.model.runs import owner_of
 from sextant.addons.pipelines.pipelinerun.queue import BY_GROUP, groups_of
 from sextant.addons.pipelines.pipelinerun.reconciler import PipelineRunReconciler
 from sextant.addons.pipelines.pruner import prune
+from sextant.addons.pipelines.taskrun.outbound import StepOutbound
 from sextant.addons.pipelines.taskrun.pod import RUN_LABEL
 from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
 from sextant.addons.pipelines.triggers import kinds as triggers
@@ -71,6 +73,9 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     tls_certificate: Annotated[str, Meta(description="Serve them over HTTPS with this certificate file.")] = ""
     tls_key: Annotated[str, Meta(description="The file with the certificate's key.")] = ""
     insecure: Annotated[bool, Meta(description="Serve them beyond loopback without TLS.")] = False
+    withhold_proxy: Annotated[
+        bool, Meta(description="Do not give steps this process's proxy variables and CA certificates.")
+    ] = False
 
     def webhook_listener(self) -> TCPListener:
         if bool(self.tls_certificate) != bool(self.tls_key):
@@ -84,7 +89,8 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Pipelines:
-    def __init__(self, client: RestClient, config: PipelinesConfig) -> None:
+    def __init__(self, client: RestClient, config: PipelinesConfig, outbound: StepOutbound | None = None) -> None:
+        self._outbound = outbound
         self._config = config
         self._webhook_listener = config.webhook_listener()
         by_owner = {BY_OWNER: lambda run: [f"{run['metadata']['namespace']}/{owner_of(run).get('uid')}"]}
@@ -167,7 +173,9 @@ class Pipelines:
                 made.watch(cluster.caches[resource_type], controller_key(resource.kind))
             return made
 
-        tasks = partial(cluster.advance, TASKRUNS, step=TaskRunReconciler(cluster, config.shell_image).step)
+        tasks = partial(
+            cluster.advance, TASKRUNS, step=TaskRunReconciler(cluster, config.shell_image, self._outbound).step
+        )
         pipelines = partial(cluster.advance, PIPELINERUNS, step=PipelineRunReconciler(cluster).step)
         signer = Signer(cluster, config.signing_secret, "tag" if config.signature_tags else "referrers")
         runs = {
@@ -186,7 +194,8 @@ class Pipelines:
 
 def create(config: PipelinesConfig, requires: Deps) -> Pipelines:
     """Run Tekton's tasks, pipelines and triggers, and sign the provenance of the images that they build."""
-    return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config)
+    outbound = None if config.withhold_proxy else StepOutbound.of(os.environ)
+    return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config, outbound)
 
 
 FACTORY = Factory("system", "pipelines", PipelinesConfig, create, ("apiserver",))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import supervisor_pid
@@ -45,6 +46,8 @@ def service() -> None:
 def install(data_dir: Path, name: str, dry_run: bool) -> int:
     """Install, enable and start a unit for 'sextant up' with its last settings; without root, a user unit.
 
+    Proxy and CA variables that are set are saved with the cluster, for its next start.
+
     \b
     Examples:
       sextant service install
@@ -57,6 +60,7 @@ def install(data_dir: Path, name: str, dry_run: bool) -> int:
         return exit_codes.OK
     _systemctl("daemon-reload")  # fails before anything is written where systemd does not run
     path = _own_unit(name)
+    outbound.save(layout)  # not in the unit, which everybody can read
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomic(path, text, 0o644)
     _systemctl("daemon-reload")

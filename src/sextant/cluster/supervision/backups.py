@@ -47,6 +47,7 @@ _SETTINGS = (
     "runtime.toml",
     "kubelet.yaml",
     "backup.yaml",
+    "outbound.json",
     "certs.d",
 )
 _VOLUMES = "node/volumes"

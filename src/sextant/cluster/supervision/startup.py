@@ -12,6 +12,7 @@ from functools import partial
 
 import click
 
+from sextant.cluster import outbound
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
 from sextant.cluster.confinement.sandbox import is_confined
 from sextant.cluster.invocation import to_type
@@ -52,6 +53,7 @@ The supervisor, control plane and node are killed last of all; other systems are
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     """Start the supervisor in a session of its own, wait until the cluster is ready, and return the exit code."""
+    outbound.save(layout)
     arguments = [sys.executable, "-P", "-m", "sextant", "up", "--supervise", "--data-dir", str(layout.root)]
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
@@ -85,6 +87,9 @@ def join_running(layout: Layout) -> int:
     On success, print the path of its kubeconfig.
     """
     settings = load_settings(layout) or ClusterSettings()
+    if outbound.effective(layout) != outbound.load(layout):
+        remedy = f"run '{to_type('down', layout=layout)}', then this command again"
+        click.echo(f"warning: a running cluster keeps its proxy and CA variables: {remedy}", err=True)
     try:
         code = wait_for_cluster(layout, settings, 0.0, lambda: None)
     except QuorumPendingError as pending:
@@ -100,6 +105,8 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     if not lock.acquire():
         raise click.ClickException(f"another supervisor runs the cluster in {layout.root}")
     logs.configure(format="text", level="info")
+    outbound.save(layout)
+    outbound.export(layout, settings)
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
     if settings.joined:
         redirect_worker(layout, settings)

@@ -18,6 +18,7 @@ from sextant.images.building.recipe import read_toml
 from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
+from sextant.wire.http.proxies import environment_proxy
 
 _GROUPS = ("test", "tests", "testing", "dev", "development", "local")
 _FILES = ("requirements-{}.txt", "requirements_{}.txt", "{}-requirements.txt", "requirements/{}.txt")
@@ -123,7 +124,7 @@ async def _refusal_of(package: str, url: str) -> str:
     index = urlsplit(url)
     if index.scheme not in ("http", "https"):
         return ""
-    client = HttpClient(f"{index.scheme}://{index.netloc.rpartition('@')[2]}")
+    client = HttpClient(f"{index.scheme}://{index.netloc.rpartition('@')[2]}", proxy=environment_proxy(url))
     try:
         reply = await client.request("GET", f"{index.path.rstrip('/')}/{package}/", timeout_seconds=30)
     except (TransportError, TimeoutError):

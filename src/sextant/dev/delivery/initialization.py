@@ -54,6 +54,7 @@ class Options:
     force: bool = False
     data_dir: Path | None = None
     """That of the node whose images and mirrors provide a Dockerfile's bases. Without it, runs pull them."""
+    commit_status: str | None = None
 
 
 async def initialize(options: Options, namespace: str, client: RestClient | None, say: Progress) -> None:
@@ -66,6 +67,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
         await installation.require_controller()
     registry = options.registry or (await installation.local_registry() if installation else _DEFAULT_REGISTRY)
     flow = await _plan(options, namespace, registry, say, asks_registry=client is not None)
+    flow = replace(flow, commit_status=options.commit_status or "")
     for name, text in flow.files().items():
         file = options.directory / name
         if is_written := options.force or not file.exists():
@@ -87,6 +89,9 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
     if url := source.get("status", {}).get("address", {}).get("url"):
         say(f"add a webhook for pushes, as application/json, that reaches {url}; this prints its secret:")
         say(f"  sextant -n {namespace} get secret {flow.webhook_secret} -o jsonpath={{.data.token}} | base64 -d")
+    if flow.commit_status:
+        say("runs fail at their last task until they have a token that may set commit statuses:")
+        say(f"  sextant -n {namespace} create secret generic {flow.status_secret} --from-file=token=FILE")
     say(f"commit .tekton and push to {flow.repository.branch}, then: sextant -n {namespace} pipeline logs --last")
 
 

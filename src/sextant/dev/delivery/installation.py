@@ -100,7 +100,8 @@ class Installation:
         used = {
             task.get("taskRef", {}).get("name", "")
             for obj in documents
-            for task in obj.get("spec", {}).get("tasks", ())
+            for section in ("tasks", "finally")
+            for task in obj.get("spec", {}).get(section, ())
         }
         for kind in sorted(set(map(image_kind, used))):
             for task in yamlio.load_all(catalogue_text(await image_of(kind))):

@@ -39,6 +39,12 @@ class Flow:
     trigger: str = POLL
     interval: str = "1m"
     command: tuple[str, ...] = ()
+    commit_status: str = ""
+    """The kind of Git host to which each run reports its outcome, if any."""
+
+    @property
+    def status_secret(self) -> str:
+        return f"{self.name}-status"
 
     @property
     def webhook_secret(self) -> str:
@@ -108,7 +114,14 @@ class Flow:
             "workspaces": [{"name": name} for name in ("work", "key", *["cache"] * self.uses_cache)],
             "tasks": tasks,
         }
-        return manifest(PIPELINES, self.name, self.namespace, spec=spec)
+        reporting = {"finally": [self._report()]} if self.commit_status else {}
+        return manifest(PIPELINES, self.name, self.namespace, spec=spec | reporting)
+
+    def _report(self) -> JSONObject:
+        where = {"forge": self.commit_status, "url": self.repository.url, "secret": self.status_secret}
+        what = {"commit": "$(tasks.fetch.results.CHAINS-GIT_COMMIT)", "state": "$(tasks.status)"}
+        names = {"context": f"sextant/{self.name}", "run": "$(context.pipelineRun.name)"}
+        return pipeline_task("report", "commit-status", "", "", {**where, **what, **names}) | {"retries": 2}
 
     def _run(self) -> JSONObject:
         workspaces = [

@@ -34,6 +34,7 @@ from sextant.images.oci.manifest import (
 )
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
+from sextant.wire.http.proxies import PROXY_VARIABLES
 
 BUILDERS = ("buildah", "podman", "docker")
 BUILDER_VARIABLE = "SEXTANT_BUILDER"
@@ -226,6 +227,9 @@ async def _build_with_engine(
     tag = f"localhost/sextant-build:{uuid.uuid5(uuid.NAMESPACE_URL, str(context)).hex}"
     options = [f"--file={dockerfile.path.absolute()}", f"--tag={tag}", "--force-rm", *_build_arguments(dockerfile)]
     options += [f"--target={dockerfile.target}"] if dockerfile.target else []
+    # Unlike buildah, Docker passes proxies on only when told. Without a value, no password is in the command line.
+    proxies = (spelling for name in (*PROXY_VARIABLES, "NO_PROXY") for spelling in (name, name.lower()))
+    options[:0] = [f"--build-arg={variable}" for variable in proxies if os.environ.get(variable)]
     options += [f"--build-context={base}=docker-image://{other}" for base, other in dockerfile.substitutes.items()]
     await run_step(f"building {dockerfile.path}", [program, "build", *options, str(context)], cache.progress)
     await run_step(f"{name} save", [program, "save", f"--output={archive}", tag])

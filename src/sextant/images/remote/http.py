@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from typing import BinaryIO
 
 from sextant.foundation.clock import Clock, timeout
-from sextant.images.errors import ImageError
+from sextant.images.errors import ImageError, UnavailableError
 from sextant.images.remote.hosts import RegistryHost
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
-from sextant.wire.http.proxies import Route, proxy_for
+from sextant.wire.http.proxies import Route, is_loopback, proxy_for
 from sextant.wire.limits import ClientLimits
 from sextant.wire.trust import client_context
 
@@ -34,6 +34,18 @@ class FileBody:
 
     def __len__(self) -> int:
         return self.size
+
+
+def with_route_hint(problem: BaseException, registry: str) -> BaseException:
+    """If a node could not connect for a pull, return the error with the settings that count; else ``problem``."""
+    cause = problem.__cause__
+    if not (isinstance(cause, TransportError) and isinstance(cause.__cause__, OSError)) or is_loopback(registry):
+        return problem
+    has_proxy = os.environ.get("HTTPS_PROXY") or os.environ.get("https_proxy")
+    return UnavailableError(
+        f"{problem} (the node's own HTTPS_PROXY, NO_PROXY and SSL_CERT_FILE count, and it has "
+        f"{'a' if has_proxy else 'no'} proxy: to change them, run 'sextant down', then 'sextant up' with them set)"
+    )
 
 
 class RegistryTLS:

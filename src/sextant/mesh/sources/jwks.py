@@ -19,6 +19,7 @@ from sextant.mesh.validation.checks import check_key_set
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
+from sextant.wire.http.proxies import environment_proxy
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 from sextant.wire.urls import build_url, join_host_port
@@ -79,7 +80,9 @@ class JwksResolver:
             raise ValueError("not an HTTP URL")
         tls = ClientTLS(server_name=url.hostname) if url.scheme == "https" else None
         origin = build_url(url.scheme, join_host_port(self._resolve(url.hostname), url.port or (443 if tls else 80)))
-        client = HttpClient(origin, tls, limits=_LIMITS, host=url.netloc, egress=egress)
+        client = HttpClient(
+            origin, tls, limits=_LIMITS, host=url.netloc, egress=egress, proxy=environment_proxy(origin)
+        )
         try:
             response = await client.request(
                 "GET", f"{url.path or '/'}?{url.query}".rstrip("?"), timeout_seconds=FETCH_SECONDS

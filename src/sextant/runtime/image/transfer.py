@@ -13,6 +13,7 @@ from sextant.images.oci.manifest import Descriptor, ImageConfig, Manifest, chain
 from sextant.images.oci.platform import Platform
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.remote.hosts import hosts_of
+from sextant.images.remote.http import with_route_hint
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Credentials, Registry, is_loopback
 from sextant.runtime.errors import ImageError
@@ -61,7 +62,9 @@ class Transfer:
                 async with self._references.hold(str(reference)):
                     return await self._pull(Repository(reference, registries), reference)
             except BaseExceptionGroup as problems:
-                raise problems.exceptions[0] from None
+                raise with_route_hint(problems.exceptions[0], reference.host) from None
+            except UnavailableError as problem:
+                raise with_route_hint(problem, reference.host) from problem.__cause__
 
     def _registries(self, reference: Reference, credentials: Credentials) -> list[Registry]:
         """Return the hosts to try, in order. Credentials go only to the registry itself, never to mirrors."""

@@ -13,6 +13,7 @@ from sextant.telemetry.confmap.documents import ConfmapError, Retrieved, read_do
 from sextant.telemetry.confmap.resolver import Provider
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
+from sextant.wire.http.proxies import environment_proxy
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
@@ -71,6 +72,7 @@ def from_server(scheme: str) -> Provider:
             f"{scheme}://{parts.netloc}",
             ClientTLS() if scheme == "https" else None,
             limits=ClientLimits(response_bytes=MAX_BYTES),
+            proxy=environment_proxy(uri),
         )
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         try:

@@ -1,6 +1,7 @@
 """Proxy support: direct connections, forward proxies, and CONNECT or SOCKS5 tunnels."""
 
 import asyncio
+import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +17,8 @@ from sextant.wire.http.pool import Origin, check_server_uri, dial, dial_permitte
 from sextant.wire.http.tunnel import Tunnel
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
+
+PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY")
 
 P = TypeVar("P", bound=asyncio.Protocol)
 
@@ -40,6 +43,11 @@ def proxy_for(origin: Origin, environment: Mapping[str, str]) -> str:
     if not url or is_loopback(origin.host) or bypasses_proxy(origin, excepted):
         return ""
     return url if "://" in url else f"http://{url}"
+
+
+def environment_proxy(url: str) -> str:
+    """Return the proxy that this process's environment names for a server's URL, or ""."""
+    return proxy_for(Origin.parse(url), os.environ)
 
 
 def bypasses_proxy(origin: Origin, no_proxy: str) -> bool:

@@ -10,6 +10,7 @@ from sextant.addons.pipelines.model.runs import (
     DEFAULT_TIMEOUT,
     ON_ERROR,
     RunError,
+    child_metadata,
     deadline,
     mark,
     owner_of,
@@ -19,12 +20,13 @@ from sextant.addons.pipelines.model.validation import check_run, check_task
 from sextant.addons.pipelines.model.variables import substitute
 from sextant.addons.pipelines.resolution import resolve
 from sextant.addons.pipelines.taskrun import results
+from sextant.addons.pipelines.taskrun.outbound import StepOutbound
 from sextant.addons.pipelines.taskrun.pod import PodBuilder
 from sextant.addons.pipelines.taskrun.progress import Progress, close_steps
 from sextant.addons.pipelines.taskrun.steps import Attempt, pod_name, with_action
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SECRETS
-from sextant.client.response_status import is_not_found
+from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
 from sextant.images.local import fetch_process
@@ -40,7 +42,8 @@ _OF_THE_RUN = ("retriesStatus", "taskSpec", "provenance")
 
 
 class TaskRunReconciler:
-    def __init__(self, cluster: Cluster, shell_image: str) -> None:
+    def __init__(self, cluster: Cluster, shell_image: str, outbound: StepOutbound | None = None) -> None:
+        self._outbound = outbound or StepOutbound()
         self._cluster = cluster
         self._shell_image = shell_image
 
@@ -119,7 +122,26 @@ class TaskRunReconciler:
             await self._cluster.create(PERSISTENTVOLUMECLAIMS, claim, "CouldntCreateWorkspacePVC")
         if credentials:
             await self._cluster.create(SECRETS, builder.secret(), _NO_POD)
-        return await self._cluster.create(PODS, builder.pod(), _NO_POD)
+        pod = builder.pod()
+        await self._add_outbound(attempt, pod["spec"])
+        return await self._cluster.create(PODS, pod, _NO_POD)
+
+    async def _add_outbound(self, attempt: Attempt, pod_spec: JSONObject) -> None:
+        """Create the Secrets with the proxy variables and the CA bundle, if any, and make the pod use them."""
+        outbound, cluster, namespace = self._outbound, self._cluster, attempt.run["metadata"]["namespace"]
+        if not (variables := outbound.variables(pod_spec)):
+            return
+        metadata = child_metadata(attempt.run, f"{attempt.pod_name}-outbound")
+        await cluster.create(SECRETS, {"metadata": metadata, "stringData": variables}, _NO_POD)
+        if outbound.bundle and not await cluster.find(SECRETS, outbound.bundle_name, namespace):
+            try:
+                await cluster.client.create(SECRETS, outbound.bundle_secret(), namespace)
+            except StatusError as problem:
+                if problem.code in (403, 413, 422):
+                    raise RunError(f"failed to create Secret {outbound.bundle_name!r}: {problem}", _NO_POD) from problem
+                if not is_already_exists(problem):
+                    raise
+        outbound.inject(pod_spec, metadata["name"])
 
     async def _entrypoint(self, run: JSONObject, step: JSONObject, *, is_needed: bool) -> list[str]:
         """Look up the command of a step that has none in its image's configuration.

@@ -1,5 +1,6 @@
 """``sextant pipeline``: pipelines for projects, the task catalogue, and the logs of Tekton runs."""
 
+import os
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,6 +15,7 @@ from sextant.foundation import exit_codes
 if TYPE_CHECKING:
     from sextant.cli.kubectl.session import Session
 
+_FORGES = click.Choice(["github", "gitlab", "gitea"])
 _DIRECTORY = click.Path(path_type=Path, exists=True, file_okay=False)
 
 
@@ -51,6 +53,7 @@ def catalogue(image: str) -> None:
     show_default=True,
     help="Poll the repository, or take this host's webhooks.",
 )
+@click.option("--commit-status", type=_FORGES, help="Report each run's outcome to this kind of Git host.")
 @click.option("--interval", default="1m", show_default=True, metavar="TIME", help="The time between polls.")
 @click.option("--staging", default="staging", show_default=True, metavar="NAMESPACE", help="Where to deploy.")
 @click.option("--registry", default="", metavar="HOST", help="Where images go; by default the cluster's own registry.")
@@ -105,6 +108,25 @@ def dependencies(directory: Path, tools: tuple[str, ...], target: Path) -> None:
     from sextant.dev.delivery.dependencies import install_dependencies
 
     asyncio.run(install_dependencies(directory, target, tools, partial(click.echo, err=True)))
+
+
+@pipeline.command()
+@click.option("--forge", type=_FORGES, required=True, help="The kind of Git host.")
+@click.option("--url", required=True, help="The repository.")
+@click.option("--commit", required=True, help="The commit's full id.")
+@click.option("--state", required=True, help="Running, Succeeded, Completed, Failed or None.")
+@click.option("--context", default="sextant", show_default=True, help="Tells this status from the commit's others.")
+@click.option("--run", default="the run", help="The run's name, for the description.")
+@click.option("--target-url", default="", help="Where the status links to.")
+@click.option("--api", default="", metavar="URL", help="The API's root, if the repository's URL does not tell it.")
+def report(**fields: str) -> None:
+    """Set a commit's status on its Git host, with the token in $FORGE_TOKEN. The task commit-status runs this."""
+    import asyncio
+
+    from sextant.addons.pipelines.commit_status import CommitStatus
+
+    asyncio.run(CommitStatus(**fields).report(os.environ.get("FORGE_TOKEN", "").strip()))
+    show(f"reported {fields['state']} for {fields['commit']}")
 
 
 @pipeline.command()

@@ -1,0 +1,74 @@
+"""Passes the controller's proxy and CA settings on to steps, in Secrets, since a proxy's URL may hold a password."""
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Self
+from urllib.parse import urlsplit
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.proxies import PROXY_VARIABLES, is_loopback
+from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, pem_bundle, system_roots
+
+_VOLUME, _DIRECTORY, _KEY = "tekton-internal-ca", "/tekton/ca", "ca-bundle.pem"
+_BUNDLE_VARIABLES = (
+    *(FILE_VARIABLE, "GIT_SSL_CAINFO", "CURL_CA_BUNDLE"),
+    *("PIP_CERT", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class StepOutbound:
+    """The proxies, by their variables in upper case, and the CA bundle for steps. Empty by default."""
+
+    proxies: Mapping[str, str] = field(default_factory=dict, repr=False)
+    no_proxy: str = ""
+    bundle: str = field(default="", repr=False)
+
+    @classmethod
+    def of(cls, environment: Mapping[str, str]) -> Self:
+        """Read the settings. A proxy alone brings the bundle too: its CA may be installed among the system's roots."""
+
+        def value(name: str) -> str:
+            return environment.get(name) or environment.get(name.lower()) or ""
+
+        proxies = {name: value(name) for name in PROXY_VARIABLES if value(name)}
+        has_bundle = proxies or environment.get(FILE_VARIABLE) or environment.get(DIRECTORIES_VARIABLE)
+        bundle = pem_bundle(tuple(system_roots(environment))) if has_bundle else b""
+        return cls(proxies, value("NO_PROXY"), bundle.decode())
+
+    @property
+    def bundle_name(self) -> str:
+        """The name of the Secret with the bundle. It is large, so the runs of a namespace share it."""
+        return f"sextant-ca-bundle-{hashlib.sha256(self.bundle.encode()).hexdigest()[:10]}"
+
+    def bundle_secret(self) -> JSONObject:
+        metadata = {"name": self.bundle_name}
+        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {_KEY: self.bundle}}
+
+    def variables(self, pod_spec: JSONObject) -> dict[str, str]:
+        """Return the variables for a pod. A proxy on the host's loopback is of use only in the host's network."""
+        variables = {
+            name: url
+            for name, url in self.proxies.items()
+            if pod_spec.get("hostNetwork") or not is_loopback(urlsplit(f"//{url.split('://')[-1]}").hostname or "")
+        }
+        variables |= {"NO_PROXY": self.no_proxy} if variables else {}
+        variables |= {name.lower(): value for name, value in variables.items()}
+        return variables | (dict.fromkeys(_BUNDLE_VARIABLES, f"{_DIRECTORY}/{_KEY}") if self.bundle else {})
+
+    def inject(self, pod_spec: JSONObject, variables_secret: str) -> None:
+        """Give each container the bundle, and the Secret with ``variables``. What a step sets itself wins."""
+        for container in (*pod_spec["initContainers"], *pod_spec["containers"]):
+            container["envFrom"] = [{"secretRef": {"name": variables_secret}}, *container.get("envFrom", ())]
+            own = {entry["name"]: entry for entry in container.get("env", ())}
+            twins = [  # programs prefer different spellings, and ours must not hide the step's
+                entry | {"name": name.swapcase()}
+                for name, entry in own.items()
+                if name.upper() in (*PROXY_VARIABLES, "NO_PROXY") and name.swapcase() not in own
+            ]
+            container["env"] = [*container.get("env", ()), *twins]
+            if self.bundle:
+                container["volumeMounts"].append({"name": _VOLUME, "mountPath": _DIRECTORY, "readOnly": True})
+        if self.bundle:
+            pod_spec["volumes"].append({"name": _VOLUME, "secret": {"secretName": self.bundle_name}})

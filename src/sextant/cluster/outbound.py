@@ -1,0 +1,125 @@
+"""A cluster's proxy and CA variables. They are saved, so that they hold also when systemd or another shell starts it.
+
+A variable that is set replaces the saved value, an empty one clears it, and one that is not set leaves it.
+"""
+
+import os
+import re
+from typing import Literal
+
+import click
+import msgspec
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.foundation.errors import SextantError
+from sextant.foundation.files import write_atomic, write_if_changed
+from sextant.wire.http.pool import Origin
+from sextant.wire.http.proxies import PROXY_VARIABLES, Route
+from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, certificates_in, pem_bundle, system_roots
+
+FILE_NAME = "outbound.json"
+_NO_PROXY = "NO_PROXY"
+_CA_VARIABLES = (FILE_VARIABLE, DIRECTORIES_VARIABLE)
+_VARIABLES = (*PROXY_VARIABLES, _NO_PROXY, *_CA_VARIABLES)
+_PROXY_FORMS = "use http://, https:// or socks5://[USER:PASSWORD@]HOST[:PORT], and percent-encode the password"
+_OWN_NAMES = ("localhost", ".localhost", "127.0.0.1", "::1", ".svc", ".cluster.local")
+
+
+class _Saved(msgspec.Struct):
+    version: Literal[1]
+    variables: dict[str, str]
+
+
+def load(layout: Layout) -> dict[str, str]:
+    """Return the saved variables, by their names in upper case."""
+    file = layout.root / FILE_NAME
+    try:
+        saved = msgspec.json.decode(file.read_bytes(), type=_Saved)
+    except FileNotFoundError:
+        return {}
+    except msgspec.DecodeError as error:
+        raise SextantError(f"{file}: {error}: delete it, and set the proxy and CA variables again") from error
+    return {name: value for name, value in saved.variables.items() if name in _VARIABLES}
+
+
+def effective(layout: Layout) -> dict[str, str]:
+    """Return the saved variables, overridden by those of this process."""
+    return {name: value for name, value in (load(layout) | _given()).items() if value}
+
+
+def save(layout: Layout) -> None:
+    """Save the effective variables in a file that only its owner reads. Report what may surprise, but no password."""
+    saved, given = load(layout), _given()
+    for name in PROXY_VARIABLES:
+        if given.get(name) and not _is_proxy_url(given[name]):
+            click.echo(f"warning: {name}={_redacted(given.pop(name))} is not saved: {_PROXY_FORMS}", err=True)
+    variables = {name: value for name, value in (saved | given).items() if value}
+    if variables != saved:
+        layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_atomic(layout.root / FILE_NAME, msgspec.json.encode(_Saved(1, variables)), 0o600)
+    for name in saved.keys() - variables.keys():
+        click.echo(f"cleared the cluster's {name}", err=True)
+    for name, value in variables.items():
+        if name not in given:
+            click.echo(f"using the saved {name}={_redacted(value)}; an empty value clears it", err=True)
+        elif name in PROXY_VARIABLES and value != saved.get(name):
+            click.echo(f"saved {name}={_redacted(value)} with the cluster", err=True)
+        if name in _CA_VARIABLES and not certificates_in(*_paths(name, value)):
+            click.echo(f"warning: {name}={value} holds no readable certificate in PEM format", err=True)
+
+
+def export(layout: Layout, settings: ClusterSettings) -> None:
+    """Set the effective variables in this process, and so in its children. The cluster itself bypasses the proxy."""
+    variables = effective(layout)
+    if any(name in variables for name in PROXY_VARIABLES) and variables.get(_NO_PROXY) != "*":
+        ranges = (settings.cluster_cidr, settings.pod_cidr, settings.service_cidr)
+        node = (settings.effective_node_name, settings.node_ip, settings.advertise_address)
+        entries = (*variables.get(_NO_PROXY, "").split(","), *_OWN_NAMES, *ranges, *node)
+        variables[_NO_PROXY] = ",".join(dict.fromkeys(filter(None, map(str.strip, entries))))
+    for name in _VARIABLES:
+        for spelling in _spellings(name):
+            if name in variables:
+                os.environ[spelling] = variables[name]
+            else:
+                os.environ.pop(spelling, None)
+
+
+def export_for_builds(layout: Layout, settings: ClusterSettings) -> None:
+    """Like ``export``, and make pip and git, which have variables of their own, trust the same CAs."""
+    export(layout, settings)
+    unset = [name for name in ("PIP_CERT", "GIT_SSL_CAINFO") if not os.environ.get(name)]
+    if unset and any(name in os.environ for name in _CA_VARIABLES) and layout.run.is_dir():
+        write_if_changed(bundle := layout.run / "ca-bundle.pem", pem_bundle(tuple(system_roots(os.environ))), 0o644)
+        os.environ.update(dict.fromkeys(unset, str(bundle)))
+
+
+def _given() -> dict[str, str]:
+    """Return the variables that are set. As in Go, upper case wins unless it is empty. Paths become absolute."""
+    given = {}
+    for name in _VARIABLES:
+        if values := [os.environ[spelling].strip() for spelling in _spellings(name) if spelling in os.environ]:
+            given[name] = next(filter(None, values), "")
+    for name in _CA_VARIABLES & given.keys():
+        given[name] = ":".join(map(os.path.abspath, _paths(name, given[name])))
+    return given
+
+
+def _spellings(name: str) -> tuple[str, ...]:
+    return (name,) if name in _CA_VARIABLES else (name, name.lower())
+
+
+def _paths(name: str, value: str) -> list[str]:
+    return list(filter(None, value.split(":") if name == DIRECTORIES_VARIABLE else [value]))
+
+
+def _is_proxy_url(url: str) -> bool:
+    try:
+        Route.through(url, Origin("", 0, "", "", is_tls=True))
+    except ValueError:  # its text may quote a part of the password
+        return False
+    return True
+
+
+def _redacted(value: str) -> str:
+    return re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", value)

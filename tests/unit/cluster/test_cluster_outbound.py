@@ -1,0 +1,131 @@
+"""Proxy and CA variables: saved with the cluster, and used by its clients."""
+
+import asyncio
+import json
+import logging
+import os
+import sys
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from click.testing import CliRunner
+
+from sextant.cli.commands.service import service
+from sextant.cluster.images import open_build_cache
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision import systemd
+from sextant.cluster.supervision.process_status import load_states
+from sextant.foundation.clock import SystemClock
+from sextant.images.content import ContentStore
+from sextant.images.errors import UnavailableError
+from sextant.images.oci.platform import host_platform
+from sextant.images.remote.access import Access
+from sextant.runtime.image.transfer import Transfer
+from sextant.testing.ports import free_port
+from sextant.wire.oidc import RemoteKeySet
+from sextant.wire.tls import ClientTLS
+from tests.support.certificates import Authority
+from tests.support.clusters import Cluster
+
+PROXY = "http://ci:sesame@127.0.0.1:3128"
+
+
+@pytest.fixture(autouse=True)
+def plain_environment():
+    with mock.patch.dict(os.environ):
+        for name in list(os.environ):
+            if name.upper().endswith("_PROXY") or name.startswith(("SSL_CERT_", "PIP_CERT", "GIT_SSL_")):
+                del os.environ[name]
+        yield
+
+
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    (tmp_path / "systemctl").write_text("#!/bin/sh\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setattr(systemd, "unit_path", lambda name, **_: tmp_path / f"{name}.service")
+    words = ["install", "--data-dir", str(tmp_path / "data")]
+    return lambda **variables: CliRunner().invoke(service, words, env={"PATH": str(tmp_path), **variables})
+
+
+def saved(root):
+    return json.loads((root / "data/outbound.json").read_text())
+
+
+def test_variables_are_saved_changed_and_cleared_and_no_password_shows(install, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    said = install(https_proxy=PROXY, NO_PROXY=".corp", SSL_CERT_FILE="ca.pem").output
+    variables = {"HTTPS_PROXY": PROXY, "NO_PROXY": ".corp", "SSL_CERT_FILE": str(tmp_path / "ca.pem")}
+    assert saved(tmp_path) == {"version": 1, "variables": variables}
+    assert (tmp_path / "data/outbound.json").stat().st_mode & 0o777 == 0o600
+    assert "holds no readable certificate" in said
+    said += install(NO_PROXY="*", SSL_CERT_FILE="").output
+    assert saved(tmp_path)["variables"] == {"HTTPS_PROXY": PROXY, "NO_PROXY": "*"}
+    assert "using the saved HTTPS_PROXY=http://***@127.0.0.1:3128" in said
+    for invalid in ("ftp://ci:sesame@proxy", "http://ci:sesame/x@proxy:3128"):
+        refusal = install(HTTPS_PROXY=invalid).output
+        assert ("is not saved" in refusal, saved(tmp_path)["variables"]["HTTPS_PROXY"]) == (True, PROXY)
+        said += refusal
+    assert "sesame" not in said + (tmp_path / "sextant.service").read_text()
+    assert "cleared the cluster's HTTPS_PROXY" in install(HTTPS_PROXY="").output
+
+
+def test_builds_use_the_saved_variables(install, tmp_path):
+    authority, layout = Authority(tmp_path), Layout(tmp_path / "data").create()
+    install(HTTPS_PROXY=PROXY, SSL_CERT_FILE=authority.ca_file, SSL_CERT_DIR=str(tmp_path / "absent"))
+    open_build_cache(layout, Access(), print)
+    assert os.environ["HTTPS_PROXY"] == PROXY
+    assert Path(os.environ["PIP_CERT"]).read_bytes() == authority.cert
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0 or sys.platform != "linux", reason="containers need root on Linux")
+def test_every_system_starts_with_the_saved_variables_and_bypasses_the_proxy_for_the_cluster(install, tmp_path):
+    (tmp_path / "trust").mkdir()
+    cluster, authority = Cluster(tmp_path), Authority(tmp_path / "trust")
+    install(HTTPS_PROXY=PROXY, NO_PROXY=".corp", SSL_CERT_FILE=authority.ca_file)
+    try:
+        cluster.start("--only", "pipelines", "--port", str(free_port()))
+        pids = {state.name: state.pid for state in load_states(Layout(cluster.data_dir).parts_file)}
+        for part in ("control-plane", "pipelines"):
+            process = Path(f"/proc/{pids[part]}")
+            variables = dict(pair.split("=", 1) for pair in (process / "environ").read_text().split("\0") if pair)
+            assert (variables["HTTPS_PROXY"], variables["https_proxy"]) == (PROXY, PROXY)
+            assert {".corp", ".svc", ".cluster.local", "10.96.0.0/16"} <= set(variables["NO_PROXY"].split(","))
+            assert Path(f"{process}/root{variables['SSL_CERT_FILE']}").read_bytes() == authority.cert
+        os.environ["HTTPS_PROXY"] = ""
+        assert "keeps its proxy and CA variables" in cluster.sextant("up", "--detach", timeout=100).err
+        assert saved(tmp_path)["variables"]["NO_PROXY"] == ".corp"
+        assert "sesame" not in cluster.logs()
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture
+async def refusing_proxy():
+    """The request lines that a proxy in ``HTTPS_PROXY`` has refused."""
+    lines = []
+
+    async def refuse(reader, writer):
+        lines.append((await reader.readuntil(b"\r\n\r\n")).decode().partition(" HTTP")[0])
+        writer.write(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
+        os.environ["HTTPS_PROXY"] = f"http://ci:sesame@127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        yield lines
+
+
+async def test_oidc_discovery_goes_through_the_proxy(refusing_proxy, monkeypatch):
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", mock.AsyncMock(side_effect=OSError("no DNS")))
+    tls = ClientTLS(insecure=True)
+    await RemoteKeySet("https://issuer.test", tls, SystemClock(), logging.getLogger(__name__)).no_older_than(0)
+    assert refusing_proxy == ["CONNECT issuer.test:443"]
+
+
+async def test_a_pull_that_cannot_connect_says_whose_settings_count(refusing_proxy, tmp_path):
+    transfer = Transfer(None, ContentStore(tmp_path), host_platform(), SystemClock(), ())
+    with pytest.raises(UnavailableError, match=r"403.*the node's own HTTPS_PROXY.* has a proxy") as failure:
+        await transfer.pull("registry.test/app:1", {})
+    assert (refusing_proxy[0], "sesame" in str(failure.value)) == ("CONNECT registry.test:443", False)

@@ -1,0 +1,91 @@
+"""Commit statuses, sent to a mock that records what GitHub, GitLab or Gitea would get."""
+
+import asyncio
+import contextlib
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from sextant.addons.pipelines.catalogue import catalogue_text
+from sextant.addons.pipelines.commit_status import CommitStatus, CommitStatusError
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.taskrun.steps import Attempt
+from sextant.cli.commands.supply.pipeline import pipeline
+from sextant.foundation import yamlio
+from sextant.foundation.lifecycle import running
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+
+COMMIT = "ab" * 20
+
+
+@contextlib.asynccontextmanager
+async def git_host(status=201, body=b"{}", headers=()):
+    requests = []
+
+    async def handle(request):
+        requests.append((request, json.loads(await request.body(1000))))
+        return Response(status, list(headers), body)
+
+    async with running({"host": (server := HttpServer(handle, [TCPListener()]))}):
+        yield f"http://127.0.0.1:{server.addresses[0][1]}", requests
+
+
+@pytest.mark.parametrize(
+    ("forge", "path", "header", "state"),
+    [
+        ("github", "/api/v3/repos/team/app", ("authorization", "Bearer sesame"), "failure"),
+        ("gitlab", "/api/v4/projects/top%2Fteam%2Fapp", ("private-token", "sesame"), "failed"),
+        ("gitea", "/top/api/v1/repos/team/app", ("authorization", "token sesame"), "failure"),
+    ],
+)
+async def test_the_catalogues_task_speaks_each_hosts_api(forge, path, header, state):
+    task = next(one for one in yamlio.load_all(catalogue_text("tools")) if one["metadata"]["name"] == "commit-status")
+    async with git_host() as (server, requests):
+        params = {"forge": forge, "url": f"{server}/top/team/app.git", "commit": COMMIT, "state": "Failed"}
+        spec = {"params": as_pairs(params | {"secret": "s", "run": "r" * 200})}
+        metadata = {"name": "r", "namespace": "n", "uid": "u"}
+        (step,) = Attempt({"metadata": metadata, "spec": spec, "status": {"taskSpec": task["spec"]}}).steps
+        assert step["env"][0]["valueFrom"]["secretKeyRef"]["name"] == "s"
+        words, env = [*step["command"][2:], *step["args"]], {step["env"][0]["name"]: "sesame\n"}
+        assert (await asyncio.to_thread(CliRunner().invoke, pipeline, words, env=env)).exit_code == 0
+    ((request, fields),) = requests
+    assert (request.method, request.path) == ("POST", f"{path}/statuses/{COMMIT}")
+    assert request.headers.get(header[0]) == header[1]
+    assert fields == {"state": state, "context": "sextant", "description": "r" * 133 + " failed"}
+
+
+@pytest.mark.parametrize(
+    ("forge", "url", "api", "resource"),
+    [
+        ("github", "https://github.com/o/r/", "", "https://api.github.com/repos/o/r"),
+        ("github", "https://a.ghe.com/o/r.git", "", "https://api.a.ghe.com/repos/o/r"),
+        ("gitlab", "https://h/lab/g/r.git", "https://h/lab/api/v4/", "https://h/lab/api/v4/projects/g%2Fr"),
+    ],
+)
+def test_the_endpoint_follows_from_the_url(forge, url, api, resource):
+    status = CommitStatus(forge=forge, url=url, commit=COMMIT, state="Running", api=api)
+    assert status._endpoint() == f"{resource}/statuses/{COMMIT}"
+
+
+async def test_refusals_name_their_reason():
+    async def report(server, token="sesame", **fields):
+        given = {"forge": "gitlab", "url": f"{server}/g/r", "commit": COMMIT, "state": "Running"}
+        await CommitStatus(**given | fields).report(token)
+
+    async with git_host(400, b'{"message":"Cannot transition status via :run from :running"}') as (server, requests):
+        await report(server)
+        for text, fields in {
+            "answered 400: .*Cannot transition": {"state": "Succeeded"},
+            "not a state": {"state": "ok"},
+            "not the full id": {"commit": "../../user"},
+            "token is empty": {"token": "a\r\nb"},
+            "give the API's URL": {"url": "git://127.0.0.1/g/r"},
+        }.items():
+            with pytest.raises(CommitStatusError, match=text):
+                await report(server, **fields)
+        assert len(requests) == 2
+    async with git_host(307, headers=[("location", "/renamed")]) as (server, requests):
+        with pytest.raises(CommitStatusError, match="307: '/renamed'"):
+            await report(server)

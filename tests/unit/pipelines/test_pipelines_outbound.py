@@ -1,0 +1,54 @@
+"""Steps get the controller's proxy and CAs."""
+
+import base64
+
+from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
+from sextant.addons.pipelines.model.kinds import TASKRUNS
+from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.taskrun.outbound import StepOutbound
+from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
+from sextant.foundation.lifecycle import running
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.certificates import Authority
+from tests.support.pipelines import TASK, create
+from tests.support.waits import becomes
+
+PROXY = "http://ci:sesame@proxy.test:3128"
+
+
+async def test_steps_get_the_proxy_from_a_secret_and_share_one_bundle(tmp_path):
+    authority = Authority(tmp_path)
+    trust = {"SSL_CERT_FILE": authority.ca_file, "SSL_CERT_DIR": str(tmp_path / "absent")}
+    outbound = StepOutbound.of({"https_proxy": PROXY, "NO_PROXY": ".svc", **trust})
+    async with (
+        Cluster(ClusterOptions((), scheduler=False)) as cluster,
+        running({"pipelines": Pipelines(cluster.client(), PipelinesConfig(), outbound)}),
+    ):
+        client = cluster.client()
+
+        async def secret(name):
+            data = (await client.get(SECRETS, name, "default"))["data"]
+            return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+        async def count():
+            return len((await client.list(PODS))["items"])
+
+        await create(cluster, SERVICEACCOUNTS, "ci")
+        for name, env in (("a", {}), ("b", {"HTTPS_PROXY": ""})):
+            spec = {"taskSpec": TASK, "serviceAccountName": "ci", "podTemplate": {"env": as_pairs(env)}}
+            await create(cluster, TASKRUNS, name, spec=spec)
+        await becomes(count, 2)
+        plain, own = (pod["spec"] for pod in (await client.list(PODS))["items"])
+        assert "sesame" not in str(plain)
+        variables = await secret(plain["containers"][0]["envFrom"][0]["secretRef"]["name"])
+        assert (variables["HTTPS_PROXY"], variables["https_proxy"], variables["no_proxy"]) == (PROXY, PROXY, ".svc")
+        (bundle,) = {v["secret"]["secretName"] for pod in (plain, own) for v in pod["volumes"] if "secret" in v}
+        assert await secret(bundle) == {"ca-bundle.pem": authority.cert.decode()}
+        assert variables["GIT_SSL_CAINFO"] == "/tekton/ca/ca-bundle.pem"
+        assert [entry["name"] for entry in own["containers"][0]["env"]] == ["HTTPS_PROXY", "https_proxy"]
+
+
+def test_a_proxy_on_loopback_is_only_for_the_hosts_network():
+    outbound = StepOutbound({"HTTPS_PROXY": "user:a@localhost:3128"})
+    assert (outbound.variables({}), "https_proxy" in outbound.variables({"hostNetwork": True})) == ({}, True)
+    assert StepOutbound.of({}).variables({}) == {}
