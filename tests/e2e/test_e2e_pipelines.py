@@ -8,6 +8,7 @@ import pytest
 
 from sextant.addons.pipelines.model.params import values_of
 from sextant.addons.pipelines.model.runs import condition_of, is_done
+from tests.support.certificates import Authority
 from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 from tests.support.egress import allow_list
 from tests.support.registries import BY_KEY, KEY, policy
@@ -17,14 +18,16 @@ SEXTANT = [sys.executable, "-m", "sextant"]
 
 
 @pytest.fixture(scope="module", autouse=True)
-def systems(node_cluster):
+def systems(node_cluster, tmp_path_factory):
+    env = {"SSL_CERT_FILE": Authority(tmp_path_factory.mktemp("company")).ca_file}
     flags = {
         "registry": f"--directory={node_cluster.root / 'registry'}",
         "pipelines": f"--kubeconfig={node_cluster.kubeconfig}",
     }
     Kubectl(node_cluster, "kube-system").apply(json.dumps(allow_list("127.0.0.1:5000")))
     with ExitStack() as stack:
-        for process in [stack.enter_context(node_cluster.running([*SEXTANT, "run", *one])) for one in flags.items()]:
+        commands = ([*SEXTANT, "run", *one] for one in flags.items())
+        for process in [stack.enter_context(node_cluster.running(command, env)) for command in commands]:
             assert any("ready:" in line for line in process.stderr)
             Lines(process, process.stderr)  # a full pipe would halt it
         yield
@@ -43,6 +46,12 @@ def task(*steps, results=()):
 def ended(pods, what):
     run = until(lambda: is_done(found := pods.get(what)) and found, 200, what)
     return condition_of(run)["reason"], run["status"]
+
+
+def test_a_step_finds_the_controllers_cas(pods):
+    script = '[ "$PIP_CERT" = /tekton/ca/ca-bundle.pem ] && grep -q "BEGIN CERTIFICATE" "$SSL_CERT_FILE"'
+    pods.apply(tekton("TaskRun", "trusting", taskSpec=task(script)))
+    assert ended(pods, "tr/trusting")[0] == "Succeeded"
 
 
 def test_each_way_in_which_a_task_ends(pods):
