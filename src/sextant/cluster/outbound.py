@@ -3,8 +3,11 @@
 A variable that is set replaces the saved value, an empty one clears it, and one that is not set leaves it.
 """
 
+import atexit
 import os
 import re
+import tempfile
+from pathlib import Path
 from typing import Literal
 
 import click
@@ -13,7 +16,7 @@ import msgspec
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.foundation.errors import SextantError
-from sextant.foundation.files import write_atomic, write_if_changed
+from sextant.foundation.files import write_atomic
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import PROXY_VARIABLES, Route
 from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, certificates_in, pem_bundle, system_roots
@@ -89,9 +92,12 @@ def export_for_builds(layout: Layout, settings: ClusterSettings) -> None:
     """Like ``export``, and make pip and git, which have variables of their own, trust the same CAs."""
     export(layout, settings)
     unset = [name for name in ("PIP_CERT", "GIT_SSL_CAINFO") if not os.environ.get(name)]
-    if unset and any(name in os.environ for name in _CA_VARIABLES) and layout.run.is_dir():
-        write_if_changed(bundle := layout.run / "ca-bundle.pem", pem_bundle(tuple(system_roots(os.environ))), 0o644)
-        os.environ.update(dict.fromkeys(unset, str(bundle)))
+    if unset and any(name in os.environ for name in _CA_VARIABLES):
+        # Not in the data directory, which the sandbox of a build hides.
+        with tempfile.NamedTemporaryFile(prefix="sextant-ca-", suffix=".pem", delete=False) as bundle:
+            atexit.register(Path(bundle.name).unlink, missing_ok=True)
+            bundle.write(pem_bundle(tuple(system_roots(os.environ))))
+        os.environ.update(dict.fromkeys(unset, bundle.name))
 
 
 def _given() -> dict[str, str]:
