@@ -16,7 +16,7 @@ from sextant.images.remote.hosts import hosts_of
 from sextant.images.remote.http import with_route_hint
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Credentials, Registry, is_loopback
-from sextant.runtime.errors import ImageError
+from sextant.runtime.errors import ImageError, UnavailableError
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed_lock import KeyedLocks
