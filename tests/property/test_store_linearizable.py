@@ -62,9 +62,7 @@ class Server:
             "json",
         ]
         # with files so small that they begin and are replaced all the time
-        code = (
-            "from sextant.store.disk import wal, appending; wal.SEGMENT_BYTES = 20_000; appending.ROOM_BYTES = 5000\n"
-        )
+        code = "from sextant.store.disk import wal, appender; wal.SEGMENT_BYTES = 20_000; appender.ROOM_BYTES = 5000\n"
         code += "import sys; from sextant.cli.main import main; sys.exit(main())"
         self.process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", code, *arguments, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT

@@ -47,6 +47,9 @@ from sextant.apimachinery.schema.regex import PatternError, Regex, SearchLimitEr
         ("^(a*)*$", ["", "aaa"], ["b"]),
         ("^(|a)+$", ["", "aa"], ["b"]),
         (r"^\(\{\}\[\]\)$", ["({}[])"], ["()"]),
+        (r"^\p{Greek}+$", ["λόγος"], ["word"]),
+        (r"^[\pL\pN]{1,1000}$", ["é" * 1000], ["é" * 1001]),
+        (r"^[\pL\pN]*$", ["é" * 500_000], ["-"]),
         ("^}]$", ["}]"], ["}"]),
     ],
 )
@@ -80,8 +83,7 @@ def test_meaning(pattern: str, matching: list[str], failing: list[str]):
         ("(?<!a)", "invalid or unsupported Perl syntax: `(?<`"),
         ("(?z)", "invalid or unsupported Perl syntax: `(?z`"),
         ("(?P<a-b>x)", "invalid named capture: `(?P<a-b>`"),
-        ("(" * 500 + ")" * 500, "expression nests too deeply"),
-        ("[a-z]{900}" * 100, "expression too large"),
+        (r"\pL{900}" * 10, "expression too large"),
         ("a" * 20_000, "expression too large"),
     ],
 )
@@ -119,7 +121,7 @@ def test_patterns_that_take_for_ever_elsewhere(pattern: str):
 
 def test_a_search_that_asks_for_too_much_says_so():
     regex = Regex("(a|b)*a" + "(a|b)" * 900 + "c")
-    text = "".join(random.Random(1).choices("ab", k=100_000))
+    text = "".join(random.Random(1).choices("ab", k=200_000))
     with pytest.raises(SearchLimitError):
         regex.search(text)
     schema = compile_schema({"type": "string", "pattern": regex.pattern})

@@ -13,8 +13,8 @@ from urllib.parse import quote_plus, urlsplit
 
 from sextant.foundation.go.casing import to_lower, to_upper
 from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.regexp import go_fault
 from sextant.foundation.regex import PatternError, Regex
-from sextant.metrics.promql.syntax.regex_errors import go_fault
 from sextant.metrics.templates.errors import CallError
 from sextant.metrics.templates.printf import go_float, sprintf, text_of, type_name
 from sextant.prometheus.model.durations import parse_duration

@@ -5,6 +5,7 @@ from functools import lru_cache
 from typing import Final
 
 from sextant.foundation.go.quoting import quote
+from sextant.foundation.go.regexp import go_fault
 from sextant.foundation.regex import PatternError
 from sextant.metrics.promql.syntax import lexer
 from sextant.metrics.promql.syntax.ast import (
@@ -35,7 +36,6 @@ from sextant.metrics.promql.syntax.functions import (
     ValueType,
 )
 from sextant.metrics.promql.syntax.lexer import Token
-from sextant.metrics.promql.syntax.regex_errors import go_fault
 from sextant.metrics.promql.syntax.text import is_label_name, unquote
 from sextant.metrics.promql.syntax.tokens import TokenReader
 from sextant.metrics.promql.syntax.typecheck import Checker

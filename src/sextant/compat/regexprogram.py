@@ -7,12 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-from sextant.apimachinery.schema.regexsyntax import (
+from sextant.apimachinery.schema.regex import PatternError
+from sextant.compat.regexsyntax import (
     Alternation,
     Assertion,
     CharSet,
     Node,
-    PatternError,
     Repetition,
     Sequence,
 )

@@ -4,13 +4,10 @@ import unicodedata
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-MAX_PATTERN_LENGTH = 10_000
+from sextant.apimachinery.schema.regex import MAX_PATTERN_LENGTH, PatternError
+
 MAX_DEPTH = 100
 MAX_REPEAT = 1000
-
-
-class PatternError(ValueError):
-    """The pattern is not one that RE2 accepts."""
 
 
 def _problem(text: str, culprit: str = "") -> PatternError:

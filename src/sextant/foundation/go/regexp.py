@@ -1,4 +1,4 @@
-"""Regular expression errors in the wording of Go's ``regexp`` package, as Prometheus reports them."""
+"""Regular expression errors in the wording of Go's ``regexp`` package."""
 
 from typing import Final
 
@@ -17,8 +17,16 @@ _WORDS: Final = {
 
 def go_fault(pattern: str, error: PatternError) -> str:
     """Reword ``error``, raised by compiling the regular expression ``pattern``, as Go's ``regexp`` package would."""
-    reason = str(error).removeprefix(f"error parsing regexp {pattern!r}: ")
+    return go_wording(str(error).removeprefix(f"error parsing regexp {pattern!r}: "))
+
+
+def go_wording(reason: str) -> str:
+    """Translate an error message of RE2."""
+    if reason.startswith("pattern too large"):
+        return "error parsing regexp: expression too large"
     if reason.startswith("trailing \\"):
         return "error parsing regexp: trailing backslash at end of expression: ``"
     kind, _, culprit = reason.partition(": ")
+    if culprit in {"(?<=", "(?<!"}:
+        culprit = "(?<"
     return f"error parsing regexp: {_WORDS.get(kind, kind)}: `{culprit}`"
