@@ -17,6 +17,7 @@ from sextant.client.resources import CORE_EVENTS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.token_bucket import TokenBucket
 from sextant.wire.http.messages import TransportError
 
 EventType = Literal["Normal", "Warning"]
@@ -30,12 +31,6 @@ REMEMBERED = 4096
 QUEUE_LIMIT = 1000
 BATCH = 16
 """Events about different objects are written concurrently, up to this many, so that they share the store's commits."""
-
-
-@dataclass(slots=True)
-class _Bucket:
-    tokens: float = SPAM_BURST
-    filled: float = 0.0
 
 
 @dataclass(slots=True)
@@ -55,7 +50,7 @@ class EventCorrelator:
     """Deduplicates, aggregates and rate limits events. It does no I/O; the caller passes the time."""
 
     def __init__(self) -> None:
-        self._buckets: OrderedDict[str, _Bucket] = OrderedDict()
+        self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
         self._similar: OrderedDict[str, _Similar] = OrderedDict()
 
     def admit(self, source: str, now: float) -> bool:
@@ -63,13 +58,8 @@ class EventCorrelator:
 
         The limit is a burst of 25, then one every five minutes.
         """
-        bucket = _remembered(self._buckets, source, _Bucket)
-        bucket.tokens = min(SPAM_BURST, bucket.tokens + (now - bucket.filled) * SPAM_PER_SECOND)
-        bucket.filled = now
-        if bucket.tokens < 1:
-            return False
-        bucket.tokens -= 1
-        return True
+        bucket: TokenBucket = _remembered(self._buckets, source, lambda: TokenBucket(SPAM_BURST, SPAM_PER_SECOND, now))
+        return bucket.take(now)
 
     def message(self, group: str, message: str, now: float) -> str:
         """Aggregate similar events: return the message to record for an event.

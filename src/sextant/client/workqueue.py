@@ -15,6 +15,7 @@ from typing import Generic, TypeVar
 from sextant.client.instruments import QueueMetrics
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.tasks import TaskSet
+from sextant.foundation.token_bucket import TokenBucket
 
 K = TypeVar("K", bound=Hashable)
 
@@ -97,8 +98,7 @@ class RateLimiter(Generic[K]):
     per_second: float = 10.0
     burst: int = 100
     _failures: dict[K, int] = field(default_factory=dict)
-    _tokens: float | None = None
-    _filled: float = 0.0
+    _bucket: TokenBucket | None = None
 
     def when(self, key: K, now: float) -> float:
         """Return the seconds from ``now`` until ``key`` may be retried. Each call counts as a failure."""
@@ -106,7 +106,8 @@ class RateLimiter(Generic[K]):
         self._failures[key] = failures + 1
         # Beyond 2**64 the float overflows; the maximum has been reached long before.
         exponential = min(self.base_seconds * 2.0 ** min(failures, 64), self.maximum_seconds)
-        return max(exponential, self._reserve(now))
+        self._bucket = self._bucket or TokenBucket(self.burst, self.per_second, now)
+        return max(exponential, self._bucket.reserve(now))
 
     def forget(self, key: K) -> None:
         """Reset the backoff of ``key`` after a success."""
@@ -114,13 +115,6 @@ class RateLimiter(Generic[K]):
 
     def failures(self, key: K) -> int:
         return self._failures.get(key, 0)
-
-    def _reserve(self, now: float) -> float:
-        refilled = (now - self._filled) * self.per_second
-        self._tokens = float(self.burst) if self._tokens is None else min(float(self.burst), self._tokens + refilled)
-        self._filled = now
-        self._tokens -= 1
-        return max(0.0, -self._tokens / self.per_second)
 
 
 class DelayedKeys(Generic[K]):

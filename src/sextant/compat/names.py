@@ -521,6 +521,7 @@ RENAMED: dict[str, str] = {
     "sextant.testing.kube_apiserver:Started": "RunningApiServer",
     "sextant.wire.grpc.protofields:varint": "sextant.wire.proto.codec:encode_varint",
     "sextant.wire.http.exchange:Carrier": "ExchangeConnection",
+    "sextant.wire.http.h2.flood_limits:Bucket": "sextant.foundation.token_bucket:TokenBucket",
     "sextant.wire.http.h2.flood_limits:Guard": "FloodGuard",
     "sextant.wire.http.h2.frames:MOST_WINDOW": "MAX_WINDOW",
     "sextant.wire.http.h2.writer:Outflow": "SendQueue",

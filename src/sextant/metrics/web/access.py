@@ -7,6 +7,7 @@ from pathlib import Path
 from cryptography import x509
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.token_bucket import TokenBucket
 from sextant.metrics.config.web import read_web_config
 from sextant.metrics.web.router import Handler
 from sextant.prometheus.config.fields import SettingsError
@@ -29,7 +30,7 @@ class Access:
         self.config, self.tls = read_web_config(path)
         self._text = b""
         self._verifier = PasswordVerifier()
-        self._refilled_at = -float("inf")
+        self._bucket: TokenBucket | None = None
 
     async def guard(self, handler: Handler, clock: Clock, request: Request) -> Reply:
         try:
@@ -51,15 +52,14 @@ class Access:
     def _refresh(self) -> None:
         text = self._path.read_bytes()
         if text != self._text:
-            self.config, self._text = read_web_config(self._path)[0], text
+            self.config, self._text, self._bucket = read_web_config(self._path)[0], text, None
 
     def _take_token(self, now: float) -> bool:
         limit = self.config.rate_limit
-        interval, debt = float(limit.interval), max(self._refilled_at - now, 0.0)
-        if interval and debt > (limit.burst - 1) * interval:
-            return False
-        self._refilled_at = now + debt + interval
-        return True
+        if not limit.interval:
+            return True
+        self._bucket = self._bucket or TokenBucket(limit.burst, 1 / float(limit.interval), now)
+        return self._bucket.take(now)
 
     async def _is_user(self, header: str) -> bool:
         try:

@@ -11,8 +11,8 @@ from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
 from sextant.foundation.clock import timeout
+from sextant.foundation.token_bucket import TokenBucket
 from sextant.wire.http.connection import Connection
-from sextant.wire.http.h2.flood_limits import Bucket
 from sextant.wire.http.state import ServerState
 from sextant.wire.http.tls_transport import SocketTLSTransport, handshake
 from sextant.wire.tls import ReloadingContext, ServerTLS
@@ -60,7 +60,7 @@ class Acceptor:
         self._task = state.loop.create_task(self._accept_all(), name="http accept")
         self._handshakes: set[asyncio.Task[None]] = set()
         rate = state.limits.handshakes_per_second
-        self._pace = Bucket(rate, rate, state.clock.monotonic()) if tls is not None else None
+        self._pace = TokenBucket(rate, rate, state.clock.monotonic()) if tls is not None else None
 
     async def watch(self) -> None:
         """Wait for the accept loop and raise its error, unless ``stop`` ended it."""

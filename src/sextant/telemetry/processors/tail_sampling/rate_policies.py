@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
+from sextant.foundation.token_bucket import TokenBucket
 from sextant.telemetry.processors.tail_sampling.policy_config import Composite, Probabilistic
 from sextant.telemetry.processors.tail_sampling.trace import AnyTrace, Decision, Policy, decision_if
 
@@ -17,20 +18,8 @@ def rate_limited(
 
     Tokens refill at ``per_second``, up to ``capacity``; 0 means twice the rate. ``monotonic`` is the clock.
     """
-    limit = capacity or 2 * per_second
-    tokens, seen = float(limit), monotonic()
-
-    def decide(trace: AnyTrace) -> Decision:
-        nonlocal tokens, seen
-        now = monotonic()
-        tokens, seen = min(float(limit), tokens + (now - seen) * per_second), now
-        price = cost(trace)
-        if price > tokens:
-            return Decision.NOT_SAMPLED
-        tokens -= price
-        return Decision.SAMPLED
-
-    return decide
+    bucket = TokenBucket(capacity or 2 * per_second, per_second, monotonic())
+    return lambda trace: decision_if(bucket.take(monotonic(), cost(trace)))
 
 
 def probabilistic(config: Probabilistic) -> Policy:

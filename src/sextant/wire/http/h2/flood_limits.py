@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from sextant.foundation.token_bucket import TokenBucket
 from sextant.wire.http.h2.frames import ConnectionFailure, ErrorCode
 from sextant.wire.limits import H2Limits
 
@@ -9,32 +10,6 @@ IDLE_FRAMES_PER_ACT: Final = 4
 UPDATES_PER_USE: Final = 16
 """The WINDOW_UPDATE frames allowed per frame sent, since a peer may consume it 1 KiB at a time."""
 _MAX_SAVED_UPDATES: Final = 2**17
-
-
-class Bucket:
-    """A token bucket that holds up to ``burst`` tokens and refills at ``rate`` tokens per second."""
-
-    __slots__ = ("_burst", "_rate", "_since", "_tokens")
-
-    def __init__(self, burst: float, rate: float, now: float) -> None:
-        self._burst = burst
-        self._rate = rate
-        self._since = now
-        self._tokens = burst
-
-    def take(self, now: float) -> bool:
-        """Take a token; False when there is none."""
-        if self._tokens < 1:
-            self._tokens = min(self._burst, self._tokens + (now - self._since) * self._rate)
-            self._since = now
-        if self._tokens < 1:
-            return False
-        self._tokens -= 1
-        return True
-
-    def give(self, tokens: float) -> None:
-        """Give tokens back, up to the burst."""
-        self._tokens = min(self._burst, self._tokens + tokens)
 
 
 class FloodGuard:
@@ -54,9 +29,9 @@ class FloodGuard:
 
     def __init__(self, limits: H2Limits) -> None:
         self._limits = limits
-        self._resets: Bucket | None = None
-        self._idle: Bucket | None = None
-        self._settings: Bucket | None = None
+        self._resets: TokenBucket | None = None
+        self._idle: TokenBucket | None = None
+        self._settings: TokenBucket | None = None
         self._ping_at = -1e9
         self._strikes = 0
         self._updates = 0
@@ -67,7 +42,7 @@ class FloodGuard:
         """Count a rapid reset: a new stream that the peer reset or caused us to reset."""
         limits = self._limits
         if self._resets is None:
-            self._resets = Bucket(limits.reset_burst, limits.resets_per_second, now)
+            self._resets = TokenBucket(limits.reset_burst, limits.resets_per_second, now)
         if not self._resets.take(now):
             raise _calm("too many streams opened only to be reset", "rapid_reset")
 
@@ -78,7 +53,7 @@ class FloodGuard:
         """
         limits = self._limits
         if self._idle is None:
-            self._idle = Bucket(limits.idle_frame_burst, limits.idle_frames_per_second, now)
+            self._idle = TokenBucket(limits.idle_frame_burst, limits.idle_frames_per_second, now)
         if not self._idle.take(now):
             raise _calm("too many frames that bring nothing forward", "idle_frames")
 
@@ -90,7 +65,7 @@ class FloodGuard:
     def settings(self, now: float) -> None:
         maximum = self._limits.settings_per_minute
         if self._settings is None:
-            self._settings = Bucket(maximum, maximum / 60, now)
+            self._settings = TokenBucket(maximum, maximum / 60, now)
         if not self._settings.take(now):
             raise _calm("too many SETTINGS", "settings_flood")
 
