@@ -1,27 +1,27 @@
-"""JSON Web Signatures in compact form (RFC 7515), with RSA or elliptic-curve keys.
+"""JSON Web Signatures in compact form (RFC 7515), with RSA or elliptic-curve keys, on PyJWT.
 
 The family of algorithms is chosen by the key, never by the token's header alone: "none" and symmetric algorithms do not
-exist here.
+exist here. PyJWT is imported at the first use, as it brings an HTTP client that would slow every start.
 """
 
 import base64
 import binascii
 import hashlib
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from importlib import import_module
 from typing import Any
 
 import orjson
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
-from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
-_HASHES: dict[str, hashes.HashAlgorithm] = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
-_CURVES: dict[str, ec.EllipticCurve] = {"P-256": ec.SECP256R1(), "P-384": ec.SECP384R1(), "P-521": ec.SECP521R1()}
-ALGORITHMS = tuple(family + bits for family in ("RS", "PS", "ES") for bits in _HASHES)
+ALGORITHMS = tuple(family + bits for family in ("RS", "PS", "ES") for bits in ("256", "384", "512"))
 MAX_TOKEN_BYTES = 16 * 1024
+_CURVES = ("P-256", "P-384", "P-521")
+_PUBLIC_MEMBERS = {"RSA": ("kty", "n", "e"), "EC": ("kty", "crv", "x", "y")}
 
 
 class TokenError(Exception):
@@ -46,15 +46,8 @@ def key_id(key: PublicKey) -> str:
 
 
 def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
-    header = {"alg": _algorithm(key.public_key()), "kid": key_id(key.public_key())}
-    signed = f"{encode_segment(orjson.dumps(header))}.{encode_segment(orjson.dumps(dict(claims)))}"
-    digest = _HASHES[header["alg"][2:]]
-    if isinstance(key, rsa.RSAPrivateKey):
-        signature = key.sign(signed.encode("ascii"), padding.PKCS1v15(), digest)
-    else:
-        numbers = decode_dss_signature(key.sign(signed.encode("ascii"), ec.ECDSA(digest)))
-        signature = b"".join(number.to_bytes(_width(key.public_key()), "big") for number in numbers)
-    return f"{signed}.{encode_segment(signature)}"
+    header = {"kid": key_id(key.public_key()), "typ": None}
+    return str(_jwt().api_jws.encode(orjson.dumps(dict(claims)), key, _algorithm(key.public_key()), header))
 
 
 def unverified_claims(token: str) -> dict[str, Any]:
@@ -76,15 +69,18 @@ def verify(token: str, keys: Mapping[str, PublicKey], algorithms: Sequence[str] 
         TokenError: malformed, an unknown key, another algorithm than the key's, or a wrong signature.
 
     """
-    head, body, signature = _segments(token)
-    header = _object(head)
-    if header.get("alg") not in algorithms or "crit" in header:
+    header = _object(_segments(token)[0])
+    algorithm = header.get("alg")
+    if algorithm not in algorithms or algorithm not in ALGORITHMS or "crit" in header:
         raise TokenError("token signature does not hold: its algorithm is not accepted")
     name = str(header.get("kid"))
-    candidates = [keys[name]] if name in keys else list(keys.values())
-    if not any(_holds(header, f"{head}.{body}".encode("ascii"), decode_segment(signature), key) for key in candidates):
-        raise TokenError("token signature does not hold")
-    return _object(body)
+    jwt = _jwt()
+    for key in [keys[name]] if name in keys else keys.values():
+        if algorithm == _algorithm(key) or (isinstance(key, rsa.RSAPublicKey) and not algorithm.startswith("ES")):
+            with suppress(jwt.PyJWTError):
+                jwt.api_jws.decode(token, key, [algorithm])
+                return unverified_claims(token)
+    raise TokenError("token signature does not hold")
 
 
 def key_set(keys: Mapping[str, PublicKey]) -> dict[str, Any]:
@@ -102,27 +98,15 @@ def read_key_set(document: Mapping[str, Any]) -> dict[str, PublicKey]:
     keys: dict[str, PublicKey] = {}
     try:
         for position, key in enumerate(key for key in document["keys"] if key.get("use", "sig") == "sig"):
-            name = str(key.get("kid", position))
-            if key["kty"] == "RSA":
-                keys[name] = rsa.RSAPublicNumbers(_number(key["e"]), _number(key["n"])).public_key()
-            elif key["kty"] == "EC" and key["crv"] in _CURVES:
-                point = ec.EllipticCurvePublicNumbers(_number(key["x"]), _number(key["y"]), _CURVES[key["crv"]])
-                keys[name] = point.public_key()
-    except (KeyError, TypeError, ValueError, AttributeError) as error:
+            if key["kty"] == "RSA" or (key["kty"] == "EC" and key["crv"] in _CURVES):
+                keys[str(key.get("kid", position))] = _jwt().PyJWK(_public_members(key)).key
+    except (KeyError, TypeError, ValueError, AttributeError, _jwt().PyJWTError) as error:
         raise TokenError(f"malformed key set: {error!r}") from error
     return keys
 
 
-def _number(segment: str) -> int:
-    return int.from_bytes(decode_segment(segment), "big")
-
-
 def _algorithm(key: PublicKey) -> str:
     return "RS256" if isinstance(key, rsa.RSAPublicKey) else f"ES{min(key.curve.key_size, 512)}"
-
-
-def _width(key: ec.EllipticCurvePublicKey) -> int:
-    return (key.curve.key_size + 7) // 8
 
 
 def _segments(token: str) -> tuple[str, str, str]:
@@ -142,45 +126,14 @@ def _object(segment: str) -> dict[str, Any]:
     return value
 
 
-def _holds(header: Mapping[str, Any], signed: bytes, signature: bytes, key: PublicKey) -> bool:
-    family, digest = header["alg"][:2], _HASHES[header["alg"][2:]]
-    try:
-        if isinstance(key, rsa.RSAPublicKey):
-            if family == "ES":
-                return False
-            scheme = padding.PKCS1v15() if family == "RS" else padding.PSS(padding.MGF1(digest), padding.PSS.AUTO)
-            key.verify(signature, signed, scheme, digest)
-        else:
-            if header["alg"] != _algorithm(key) or len(signature) != 2 * _width(key):
-                return False
-            r, s = signature[: _width(key)], signature[_width(key) :]
-            der = encode_dss_signature(int.from_bytes(r, "big"), int.from_bytes(s, "big"))
-            key.verify(der, signed, ec.ECDSA(digest))
-    except InvalidSignature:
-        return False
-    return True
+def _jwt() -> Any:
+    return import_module("jwt")
+
+
+def _public_members(web_key: Mapping[str, Any]) -> dict[str, Any]:
+    return {member: web_key[member] for member in _PUBLIC_MEMBERS[web_key["kty"]]}
 
 
 def _web_key(name: str, key: PublicKey) -> dict[str, Any]:
-    if isinstance(key, rsa.RSAPublicKey):
-        numbers = key.public_numbers()
-        modulus = numbers.n.to_bytes((numbers.n.bit_length() + 7) // 8, "big")
-        exponent = numbers.e.to_bytes((numbers.e.bit_length() + 7) // 8, "big")
-        return {
-            "use": "sig",
-            "kty": "RSA",
-            "kid": name,
-            "alg": "RS256",
-            "n": encode_segment(modulus),
-            "e": encode_segment(exponent),
-        }
-    point = key.public_numbers()
-    return {
-        "use": "sig",
-        "kty": "EC",
-        "kid": name,
-        "crv": f"P-{key.curve.key_size}",
-        "alg": _algorithm(key),
-        "x": encode_segment(point.x.to_bytes(_width(key), "big")),
-        "y": encode_segment(point.y.to_bytes(_width(key), "big")),
-    }
+    web_key = _jwt().get_algorithm_by_name(_algorithm(key)).to_jwk(key, as_dict=True)
+    return {"use": "sig", "kid": name, "alg": _algorithm(key), **_public_members(web_key)}

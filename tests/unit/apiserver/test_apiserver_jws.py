@@ -61,3 +61,20 @@ def test_key_set_names_curve_and_coordinates():
     (entry,) = jws.key_set(KEYS)["keys"]
     assert (entry["kty"], entry["crv"], entry["alg"], entry["use"]) == ("EC", "P-256", "ES256", "sig")
     assert len(jws.decode_segment(entry["x"])) == len(jws.decode_segment(entry["y"])) == 32
+
+
+@pytest.mark.parametrize("curve", [ec.SECP256R1(), ec.SECP384R1(), ec.SECP521R1()])
+def test_a_key_set_reads_back_and_verifies(curve):
+    key = ec.generate_private_key(curve)
+    token = jws.sign(CLAIMS, key)
+    assert orjson.loads(jws.decode_segment(token.partition(".")[0])).keys() == {"alg", "kid"}
+    assert (
+        jws.verify(token, jws.read_key_set(jws.key_set({"other": KEY.public_key(), "k": key.public_key()}))) == CLAIMS
+    )
+
+
+@pytest.mark.parametrize(("algorithm", "allowed"), [("HS256", ["HS256"]), ("none", ["none"]), ("ES256", ["RS256"])])
+def test_only_allowed_asymmetric_algorithms_are_accepted(algorithm, allowed):
+    head = jws.encode_segment(orjson.dumps({"alg": algorithm}))
+    with pytest.raises(jws.TokenError, match="algorithm is not accepted"):
+        jws.verify(f"{head}.{jws.sign(CLAIMS, KEY).partition('.')[2]}", KEYS, allowed)
