@@ -13,10 +13,11 @@ from urllib.parse import quote_plus, urlsplit
 
 from sextant.foundation.go.casing import to_lower, to_upper
 from sextant.foundation.go.floats import format_general
+from sextant.foundation.go.printf import go_float
 from sextant.foundation.go.regexp import go_fault
 from sextant.foundation.regex import PatternError, Regex
 from sextant.metrics.templates.errors import CallError
-from sextant.metrics.templates.printf import go_float, sprintf, text_of, type_name
+from sextant.metrics.templates.printf import sprintf, text_of, type_name
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
 

@@ -1,40 +1,16 @@
 """The Go methods that templates can call on times, durations and native histograms. Times are in UTC."""
 
-import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
+from sextant.foundation.go.time_layout import format_time
 from sextant.metrics.templates.printf import text_of
 from sextant.prometheus.model.histogram import Histogram
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _ZERO_TIME: Final = datetime(1, 1, 1, tzinfo=UTC)
-_FIELDS: Final = {
-    "January": "%B", "Jan": "%b", "Monday": "%A", "Mon": "%a", "MST": "UTC", "2006": "%Y", "_2006": "_%Y", "002": "%j",
-    "01": "%m", "02": "%d", "03": "%I", "04": "%M", "05": "%S", "06": "%y", "15": "%H", "_2": "%e",
-    "1": "%-m", "2": "%-d", "3": "%-I", "4": "%-M", "5": "%-S", "PM": "%p", "pm": "%P",
-}  # fmt: skip
-"""The elements of Go's reference time layout. Longer ones precede their prefixes."""
-_PART: Final = re.compile(r"[Z-]07(?::?00){0,2}|[.,](?:0+|9+)(?!\d)|" + "|".join(_FIELDS))
-
-
-def format_time(time: datetime, layout: str) -> str:
-    """Format a time with a Go layout string."""
-
-    def fill(match: re.Match[str]) -> str:
-        part = match[0]
-        if part in ("Jan", "Mon") and layout[match.end() : match.end() + 1].islower():
-            return part
-        if part in _FIELDS:
-            return time.strftime(_FIELDS[part])
-        if part[0] in "Z-":
-            return "Z" if part[0] == "Z" else f"+00{part[3:]}"
-        fraction = f"{part[0]}{time.microsecond:06}000"[: len(part)]
-        return fraction if part[1] == "0" else fraction.rstrip("0").rstrip(".,")
-
-    return _PART.sub(fill, layout)
 
 
 def _duration(value: timedelta | int) -> timedelta:

@@ -1,13 +1,13 @@
-"""Go's time layouts, which are written as the reference time ``Mon Jan 2 15:04:05 MST 2006``."""
+"""Parsers for Go's time layouts."""
 
 import re
 from functools import lru_cache
 from typing import Final
 
+from sextant.foundation.go.time_layout import OFFSETS, chunks
 from sextant.telemetry.ottl.functions import layouts
 from sextant.telemetry.ottl.functions.layouts import Element, Layout, number
 
-_OFFSETS: Final = ("070000", "07:00:00", "0700", "07:00", "07")
 _ELEMENTS: Final = {
     "January": layouts.LONG_MONTH,
     "Jan": layouts.SHORT_MONTH,
@@ -35,18 +35,9 @@ _ELEMENTS: Final = {
     **{
         sign + form: layouts.offset(prefix + re.sub(r"\d", r"\\d", form))
         for sign, prefix in (("-", "[+-]"), ("Z", "Z|[+-]"))
-        for form in _OFFSETS
+        for form in OFFSETS
     },
 }
-_CHUNK: Final = re.compile(
-    rf"(January|Monday|(?:Jan|Mon)(?![a-z])|MST|0[1-6]|002|15|2006|__2|_2(?!006)|[1-5]|PM|pm|[-Z](?:{'|'.join(_OFFSETS)})"
-    r"|[.,](?:0++|9++)(?![0-9]))"
-)
-
-
-def chunks(layout: str) -> list[str]:
-    """Split a layout into literal text, at the even positions, and the parts of the reference time between them."""
-    return _CHUNK.split(layout)
 
 
 @lru_cache(maxsize=512)

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from mypy_extensions import i64
 
+from sextant.foundation.go.time_layout import chunks
 from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.functions.gotime import chunks
 from sextant.telemetry.ottl.functions.layouts import Layout, in_current_year
 from sextant.telemetry.ottl.functions.strptime import strptime_layout
 from sextant.telemetry.ottl.functions.zones import zone_named
