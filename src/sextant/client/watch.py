@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, Self
 import orjson
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.lines import LineSplitter
 from sextant.wire.http.messages import ClientStream, TransportError
 
 
@@ -27,7 +28,7 @@ class Watch:
     def __init__(self, stream: ClientStream, clock: Clock) -> None:
         self._stream = stream
         self._clock = clock
-        self._rest = b""
+        self._splitter = LineSplitter()
         self._pending: deque[WatchEvent] = deque()
         self.last_activity = clock.monotonic()
 
@@ -54,8 +55,7 @@ class Watch:
             if not piece:
                 return False
             self.last_activity = self._clock.monotonic()
-            *lines, self._rest = (self._rest + piece).split(b"\n")
-            self._pending.extend(_parse(line) for line in lines if line.strip())
+            self._pending.extend(_parse(line) for line in self._splitter.feed(piece) if line.strip())
         return True
 
     async def close(self) -> None:

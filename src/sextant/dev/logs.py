@@ -1,10 +1,10 @@
 """Following the logs of all containers of a project, through restarts and rollouts."""
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Iterator
 
 from sextant.apimachinery.status import StatusError
+from sextant.client.pod_logs import copy_log
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient, Selection
 from sextant.dev.reloader import REPLY_PREFIX
@@ -46,16 +46,13 @@ class LogFollower:
         name, container = pod["metadata"]["name"], status["name"]
         prefix = f"[{name}]" if len(pod["spec"]["containers"]) == 1 else f"[{name} {container}]"
         query = [("container", container), ("follow", "true"), ("tailLines", str(_EARLIER_LINES))]
+
+        def write(lines: list[bytes]) -> None:
+            for line in (line.decode(errors="replace") for line in lines):
+                if not line.startswith(REPLY_PREFIX):
+                    self._output(f"{prefix} {line}")
+
         try:
-            path = PODS.path(pod["metadata"]["namespace"], name, "log")
-            stream = await self._client.stream("GET", path, query, accept="*/*")
-            async with contextlib.AsyncExitStack() as stack:
-                stack.push_async_callback(stream.close)
-                rest = b""
-                while piece := await stream.read():
-                    *lines, rest = (rest + piece).split(b"\n")
-                    for line in (line.decode(errors="replace") for line in lines):
-                        if not line.startswith(REPLY_PREFIX):
-                            self._output(f"{prefix} {line}")
+            await copy_log(self._client, pod["metadata"]["namespace"], name, query, write)
         except (StatusError, TransportError, TimeoutError):
             self._followed.discard(status["containerID"])  # if it still runs, the next call follows it again

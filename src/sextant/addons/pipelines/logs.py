@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from sextant.addons.pipelines.model.kinds import KINDS
 from sextant.addons.pipelines.model.runs import RunError, condition_of, has_succeeded, is_done, owner_of
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import PODS, ResourceType
+from sextant.client.pod_logs import copy_log
+from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal
@@ -60,21 +61,16 @@ class LogFollower:
                 self.show(escape_terminal(f"[{label}] {condition_of(ended)['message']}").encode())
 
     async def _step(self, pod: str, container: str, prefix: bytes) -> None:
-        query, rest = [("container", container), ("follow", "true")], b""
+        def write(lines: list[bytes]) -> None:
+            for line in lines:
+                self.show(prefix + line)
+
+        query = [("container", container), ("follow", "true")]
         try:
-            stream = await self.client.stream("GET", PODS.path(self.namespace, pod, "log"), query, accept="*/*")
+            if rest := await copy_log(self.client, self.namespace, pod, query, write, _LINE_BYTES):
+                write([rest])
         except StatusError as problem:
-            self.show(prefix + escape_terminal(f"no log: {problem}").encode())
-            return
-        try:
-            while piece := await stream.read():
-                *lines, rest = (rest + piece + (b"\n" if len(rest) > _LINE_BYTES else b"")).split(b"\n")
-                for line in lines:
-                    self.show(prefix + line)
-        finally:
-            await stream.close()
-        if rest:
-            self.show(prefix + rest)
+            write([escape_terminal(f"no log: {problem}").encode()])
 
 
 def _has_started(step: JSONObject) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from sextant.cli.kubectl.pods import PodChoiceError, choose_container, container_names, named_pods, pods_of
 from sextant.cli.kubectl.session import Session
-from sextant.client.resources import PODS
+from sextant.client.pod_logs import copy_log
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 
@@ -79,18 +79,14 @@ async def _sources(session: Session, words: tuple[str, ...], request: LogRequest
 
 
 async def _copy(session: Session, pod: JSONObject, container: str, request: LogRequest) -> None:
-    metadata = pod["metadata"]
-    path = PODS.path(metadata["namespace"], metadata["name"], "log")
-    stream = await session.client.stream("GET", path, request.query(container), accept="text/plain, */*")
-    prefix = f"[pod/{metadata['name']}/{container}] ".encode() if request.prefix else b""
-    rest = b""
-    try:
-        while piece := await stream.read():
-            *lines, rest = (rest + piece).split(b"\n")
-            _write(b"".join(prefix + line + b"\n" for line in lines))
-        _write(prefix + rest if rest else b"")
-    finally:
-        await stream.close()
+    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    prefix = f"[pod/{name}/{container}] ".encode() if request.prefix else b""
+
+    def write(lines: list[bytes]) -> None:
+        _write(b"".join(prefix + line + b"\n" for line in lines))
+
+    if rest := await copy_log(session.client, namespace, name, request.query(container), write):
+        _write(prefix + rest)
 
 
 def _write(data: bytes) -> None:

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from sextant.foundation.lines import LineSplitter
 from sextant.images.errors import InternalError
 
 Progress = Callable[[str], None]
@@ -47,9 +48,9 @@ async def run_step(
     assert process.stdout is not None
     last: deque[str] = deque(maxlen=_KEPT_LINES)
     try:
-        rest = b""
-        while piece := await process.stdout.read(1 << 16) or (b"\n" if rest else b""):
-            *lines, rest = (rest + piece).replace(b"\r", b"\n").split(b"\n")
+        splitter = LineSplitter()
+        while piece := await process.stdout.read(1 << 16) or (b"\n" if splitter.rest else b""):
+            lines = splitter.feed(piece.replace(b"\r", b"\n"))
             for line in filter(None, (line.decode(errors="replace").rstrip() for line in lines)):
                 last.append(line)
                 if progress:

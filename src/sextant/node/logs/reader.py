@@ -12,6 +12,7 @@ from pathlib import Path
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.clock import Clock
+from sextant.foundation.lines import LineSplitter
 
 POLL_SECONDS = 0.2
 PIECE = 256 * 1024
@@ -253,7 +254,7 @@ class Follower:
 
     def __init__(self, path: Path, offset: int = 0) -> None:
         self._path = path
-        self._rest = b""
+        self._splitter = LineSplitter()
         self._pending: list[Path] = []
         self._open(offset)
 
@@ -274,8 +275,7 @@ class Follower:
         data = self._file.read(PIECE)
         while not data and self._advance():
             data = self._file.read(PIECE)
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        return lines
+        return self._splitter.feed(data)
 
     def drain(self) -> list[bytes]:
         """Read and return all complete log lines that are available now."""

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from sextant.foundation.component import Host
+from sextant.foundation.lines import LineTooLongError, read_lines
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.pdata.builders import MetricsBuilder
 from sextant.telemetry.receivers.carbon.config import CarbonConfig
@@ -57,14 +58,13 @@ class Carbon:
             self._datagrams.task_done()
 
     async def _serve(self, reader: asyncio.StreamReader, _ends: ConnectionAddresses) -> None:
-        rest = b""
-        while data := await asyncio.wait_for(reader.read(_LONGEST_LINE), self._idle_timeout):
-            *lines, rest = (rest + data).split(b"\n")
-            await self._deliver(lines)
-            if len(rest) > _LONGEST_LINE:
-                self._settings.logger.warning("A line has more than %d bytes; its connection is closed", _LONGEST_LINE)
-                return
-        await self._deliver([rest])
+        try:
+            async for lines in read_lines(
+                lambda: asyncio.wait_for(reader.read(_LONGEST_LINE), self._idle_timeout), _LONGEST_LINE
+            ):
+                await self._deliver(lines)
+        except LineTooLongError:
+            self._settings.logger.warning("A line has more than %d bytes; its connection is closed", _LONGEST_LINE)
 
     async def _deliver(self, lines: Sequence[bytes]) -> None:
         batch = MetricsBuilder(now=self._settings.clock.now())

@@ -12,6 +12,7 @@ import orjson
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
+from sextant.foundation.lines import LineSplitter
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.interfaces import Storage
@@ -100,13 +101,11 @@ class Journald:
             await process.communicate()
 
     async def _read(self, output: asyncio.StreamReader) -> None:
-        unfinished = bytearray()
+        splitter = LineSplitter()
         while data := await output.read(_READ_BYTES):
-            unfinished += data
-            if b"\n" not in data:
+            if not (lines := splitter.feed(data)):
                 continue
-            *lines, unfinished = unfinished.split(b"\n")
-            read = [found for line in lines if (found := self._entry(bytes(line))) is not None]
+            read = [found for line in lines if (found := self._entry(line)) is not None]
             async with self._turn:
                 if not await self._sender.send(self._pipeline.run([entry for entry, _ in read], self._now())):
                     return

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.lines import LineTooLongError, read_lines
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.pdata.payload import Client
@@ -71,15 +72,12 @@ class StatsD:
             self._add(line, host, port)
 
     async def _serve(self, reader: asyncio.StreamReader, ends: ConnectionAddresses) -> None:
-        rest = b""
-        while data := await reader.read(_LONGEST_LINE):
-            *lines, rest = (rest + data).split(b"\n")
-            for line in lines:
-                self._add(line, *ends.peer)
-            if len(rest) > _LONGEST_LINE:
-                self._settings.logger.debug("a line has more than %d bytes", _LONGEST_LINE)
-                return
-        self._add(rest, *ends.peer)
+        try:
+            async for lines in read_lines(lambda: reader.read(_LONGEST_LINE), _LONGEST_LINE):
+                for line in lines:
+                    self._add(line, *ends.peer)
+        except LineTooLongError:
+            self._settings.logger.debug("a line has more than %d bytes", _LONGEST_LINE)
 
     def _add(self, line: bytes, host: str, port: int) -> None:
         text = line.decode(errors="replace").strip()
