@@ -18,6 +18,7 @@ from sextant.cli.durations import parse_duration
 from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
+from sextant.foundation.go.flags import PFLAG, FlagParser
 from sextant.store.disk.wal import Durability
 from sextant.store.embedded import VERSION
 from sextant.store.factory import StoreServerConfig
@@ -112,16 +113,10 @@ def read(arguments: Sequence[str], environment: Mapping[str, str]) -> Values:
 
 
 def _flags(arguments: Sequence[str]) -> Iterable[tuple[str, str]]:
-    words = iter(arguments)
-    for word in words:
-        if not word.startswith("-") or word.strip("-") == "":
-            raise click.UsageError(f"{word!r} is not a valid flag")
-        name, equals, value = word.removeprefix("-").removeprefix("-").partition("=")
-        name = _known(name)
-        if not equals:
-            value = "true" if name in _SWITCHES else next(words, "")
-            if not value:
-                raise click.UsageError(f"flag needs an argument: --{name}")
+    known = {name: name in _SWITCHES for name in KNOWN}
+    for name, value in FlagParser(PFLAG, click.UsageError, known, normalize=_known).read(arguments):
+        if not name:
+            raise click.UsageError(f"{value!r} is not a valid flag")
         yield name, value
 
 

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.flags import KINGPIN, FlagParser
 from sextant.prometheus.config.scalars import Size
 from sextant.prometheus.model.durations import parse_duration
 
@@ -212,25 +213,12 @@ def parse(arguments: Sequence[str]) -> Flags:
 
     """
     given: dict[str, list[str]] = {}
-    rest = list(arguments)
-    while rest:
-        word = rest.pop(0)
-        if not word.startswith("-") or word == "-":
-            raise FlagError(f"unexpected {word}")
-        name, equals, value = word.lstrip("-").partition("=")
-        flag = BY_NAME.get(name)
-        if flag is None and not equals and (flag := BY_NAME.get(name.removeprefix("no-"))) and flag.kind == "bool":
-            name, equals, value = flag.name, "=", "false"
-        if flag is None:
-            kind = "long" if word.startswith("--") else "short"
-            raise FlagError(f"unknown {kind} flag '{word.partition('=')[0]}'")
-        if not equals and flag.kind == "bool":
-            value = "true"
-        elif not equals:
-            if not rest:
-                raise FlagError(f"expected argument for flag '--{name}'")
-            value = rest.pop(0)
-        _check(flag, value)
+    for name, value in FlagParser(KINGPIN, FlagError, {flag.name: flag.kind == "bool" for flag in FLAGS}).read(
+        arguments
+    ):
+        if not name:
+            raise FlagError(f"unexpected {value}")
+        _check(BY_NAME[name], value)
         given.setdefault(name, []).append(value)
     return Flags(given)
 

@@ -19,6 +19,7 @@ import orjson
 from sextant.foundation import logs, yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
+from sextant.foundation.go.flags import PFLAG, FlagParser
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.telemetry.catalog import SECTIONS, Catalog
 from sextant.telemetry.collector import VERSION, dry_run
@@ -113,6 +114,11 @@ class ParsedArguments:
         return places
 
 
+def _flags_of(command: str) -> dict[str, bool]:
+    """Return a command's flags, and whether each is a switch."""
+    return {name: name == "validate" for name in _KNOWN.get(command, ())} | {"help": True, "version": True}
+
+
 def parse_line(arguments: Sequence[str]) -> ParsedArguments:
     """Parse a command line. Flags may come before or after the command.
 
@@ -121,29 +127,17 @@ def parse_line(arguments: Sequence[str]) -> ParsedArguments:
 
     """
     line = ParsedArguments()
-    rest = list(arguments)
-    while rest:
-        word = rest.pop(0)
-        if word in ("-h", "--help", "-v", "--version"):
-            line.flags[word.lstrip("-")[0]] = [""]
-        elif word.startswith("--") and len(word) > 2:
-            name, equals, value = word[2:].partition("=")
-            if name not in _KNOWN[line.command]:
-                raise UsageError(f"unknown flag: --{name}")
-            if not equals:
-                if name == "validate":
-                    value = "true"
-                elif not rest:
-                    raise UsageError(f"flag needs an argument: --{name}")
-                else:
-                    value = rest.pop(0)
-            line.flags.setdefault(name, []).append(value)
-        elif word.startswith("-"):
-            raise UsageError(f"unknown shorthand flag: {word[1:2]!r} in {word}")
+    parser = FlagParser(PFLAG, UsageError, _flags_of(""), {"h": "help", "v": "version"})
+    for name, word in parser.read(arguments):
+        if name in {"help", "version"}:
+            line.flags[name[0]] = [""]
+        elif name:
+            line.flags.setdefault(name, []).append(word)
         elif not line.command:
             line.command = _ALIASES.get(word, word)
             if line.command not in (*_KNOWN, "help"):
                 raise UsageError(f'unknown command "{word}" for "otelcol"')
+            parser.known = _flags_of(line.command)
         else:
             line.arguments.append(word)
     return line

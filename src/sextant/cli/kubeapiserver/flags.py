@@ -6,6 +6,8 @@ from typing import TypeVar
 
 import click
 
+from sextant.foundation.go.flags import PFLAG, FlagParser
+
 Value = TypeVar("Value")
 
 
@@ -68,18 +70,16 @@ class Flags:
 
     def __init__(self, arguments: Sequence[str]) -> None:
         self.given: dict[str, list[str]] = {}
-        words = iter(arguments)
-        for word in filter(None, words):
-            if not word.startswith("-"):
-                raise click.ClickException(f'"kube-apiserver" does not take any arguments, got "{word}"')
-            flag, equals, text = word.partition("=")
-            name = flag.lstrip("-").replace("_", "-")
-            if name not in _DEFAULTS:
-                raise click.ClickException(f"unknown flag: {flag} (--help lists those that this server implements)")
-            value = text if equals else "true" if _DEFAULTS[name] in {"true", "false"} else next(words, None)
-            if value is None:
-                raise click.ClickException(f"flag needs an argument: {flag}")
-            self.given.setdefault(name, []).append(value)
+        unknown = PFLAG[0] + " (--help lists those that this server implements)"
+        known = {name: default in {"true", "false"} for name, default in _DEFAULTS.items()}
+        parser = FlagParser(
+            (unknown, unknown, PFLAG[2]), click.ClickException, known, None, lambda name: name.replace("_", "-")
+        )
+        for name, value in parser.read(arguments):
+            if name:
+                self.given.setdefault(name, []).append(value)
+            elif value:
+                raise click.ClickException(f'"kube-apiserver" does not take any arguments, got "{value}"')
         for name, default in FIXED.items():
             self.choice(name, default)
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sextant.foundation.errors import SextantError
+from sextant.foundation.go.flags import KINGPIN, FlagParser
 
 Defaults = Mapping[str, str | bool]
 
@@ -92,52 +93,30 @@ def read_line(words: Sequence[str], commands: Sequence[Command], common: Mapping
         UsageError: there is no such command or flag, or an argument is missing.
 
     """
-    rest, path = list(words), ""
-    found: Command | None = None
+    path = ""
+    command: Command | None = None
     given: dict[str, list[str]] = {}
     arguments: list[str] = []
-    while rest:
-        word = rest.pop(0)
-        if word == "--":
-            arguments += rest
-            break
-        if word.startswith("-") and word != "-":
-            # a flag may stand before the last word of its command
-            possible = [command for command in commands if f"{command.words} ".startswith(f"{path} ")]
-            known = {**common, **{name: default for command in possible for name, default in command.flags.items()}}
-            name, value = _flag(
-                word, rest, known, {key: name for command in possible for key, name in command.short.items()}
-            )
-            given.setdefault(name, []).append(value)
-        elif found is None:
+    parser = FlagParser(KINGPIN, UsageError, {name: default is False for name, default in common.items()}, {})
+    for name, word in parser.read(words):
+        if name:
+            given.setdefault(name, []).append(word)
+        elif command is None:
             path = f"{path} {word}".strip()
-            found = next((command for command in commands if command.words == path), None)
-            if found is None and not any(command.words.startswith(f"{path} ") for command in commands):
+            # a flag may stand before the last word of its command
+            possible = [one for one in commands if f"{one.words} ".startswith(f"{path} ")]
+            if not possible:
                 raise UsageError(f'expected command but got "{word}"')
+            command = next((one for one in possible if one.words == path), None)
+            flags = (common, *(one.flags for one in possible))
+            parser.known = {flag: default is False for defaults in flags for flag, default in defaults.items()}
+            parser.short = {letter: flag for one in possible for letter, flag in one.short.items()}
         else:
             arguments.append(word)
-    if found is None:
+    if command is None:
         raise UsageError(f"must select a subcommand of '{path}'")
-    _check(found, arguments)
-    return ParsedArguments(found, arguments, given)
-
-
-def _flag(word: str, rest: list[str], known: Mapping[str, str | bool], short: Mapping[str, str]) -> tuple[str, str]:
-    name, equals, value = word.lstrip("-").partition("=")
-    if not word.startswith("--"):
-        name, equals, value = word[1], word[2:], word[2:].removeprefix("=")
-        if name not in short:
-            raise UsageError(f"unknown short flag '-{name}'")
-        name = short[name]
-    if name not in known and not equals and known.get(name.removeprefix("no-")) is False:
-        return name.removeprefix("no-"), "false"
-    if name not in known:
-        raise UsageError(f"unknown long flag '--{name}'")
-    if known[name] is False:
-        return name, value or "true"
-    if not equals and not rest:
-        raise UsageError(f"expected argument for flag '--{name}'")
-    return name, value if equals else rest.pop(0)
+    _check(command, arguments)
+    return ParsedArguments(command, arguments, given)
 
 
 def _check(command: Command, arguments: Sequence[str]) -> None:
