@@ -77,8 +77,8 @@ def test_a_pod_reaches_a_private_model_and_another_machine_does_not(tmp_path):
                 "10.88.0.1",
                 kubectl.ok("get service inference -n kube-system -o jsonpath={.spec.clusterIP}"),
             ):
-                curl = [*neighbour, "curl", "-s", "-m", "60", "--noproxy", "*", f"http://{address}:8008/v2"]
-                assert subprocess.run(curl, check=False).returncode in (52, 55, 56)  # connected, and closed at once
+                curl = [*neighbour, "curl", "-s", "-m", "2", "--noproxy", "*", f"http://{address}:8008/v2"]
+                assert subprocess.run(curl, check=False).returncode == 28  # dropped at the node
 
 
 @pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless())

@@ -33,7 +33,7 @@ _KINDS: Final = (
     ("tekton.dev", "pipelineruns"),
 )
 _IMAGE_POLICIES: Final = ("policy.sigstore.dev", "clusterimagepolicies")
-_WORKLOADS: Final = (
+WORKLOADS: Final = (
     ("", "pods"),
     *(("apps", plural) for plural in ("daemonsets", "deployments", "replicasets", "statefulsets")),
     *(("batch", plural) for plural in ("cronjobs", "jobs")),
@@ -54,7 +54,7 @@ async def record_exemptions(server: ApiServer) -> None:
         return
     try:
         if records := await _records(server):
-            await _create(server, egress.ALLOW_LIST_NAMESPACE, egress.EXEMPTIONS_NAME, records)
+            await create_config_map(server, egress.ALLOW_LIST_NAMESPACE, egress.EXEMPTIONS_NAME, records)
         await server.engine.put(PutRequest(RECORDED_KEY, b"1"))
     except SextantError as error:
         logger.warning("exemptions from the egress policy are not recorded before the next start: %s", error)
@@ -64,9 +64,9 @@ async def _records(server: ApiServer) -> dict[str, str]:
     found = [
         (plural, obj, _entries(obj.get("spec"), obj.get("status") or {}))
         for group, plural in _KINDS
-        for obj in await _stored(server, group, plural)
+        for obj in await stored_objects(server, group, plural)
     ]
-    if image_policies := await _stored(server, *_IMAGE_POLICIES):
+    if image_policies := await stored_objects(server, *_IMAGE_POLICIES):
         registries = await _registries_of_workloads(server)
         found += [(_IMAGE_POLICIES[1], policy, registries) for policy in image_policies]
     return {
@@ -78,7 +78,7 @@ async def _records(server: ApiServer) -> dict[str, str]:
     }
 
 
-async def _stored(server: ApiServer, group: str, plural: str) -> list[JSONObject]:
+async def stored_objects(server: ApiServer, group: str, plural: str) -> list[JSONObject]:
     registered = server.registry.any_version(group, plural)
     return list((await registered.store.list())["items"]) if registered else []
 
@@ -88,7 +88,7 @@ async def _registries_of_workloads(server: ApiServer) -> list[str]:
 
     Image policies may have to contact them, so they need egress exemptions.
     """
-    specs = [obj.get("spec") for kind in _WORKLOADS for obj in await _stored(server, *kind)]
+    specs = [obj.get("spec") for kind in WORKLOADS for obj in await stored_objects(server, *kind)]
     hosts = {image.partition("/")[0] for image in _locations(specs) if "/" in image}
     return sorted({egress.entry_for(f"{scheme}://{host}") for host in hosts for scheme in ("http", "https")} - {""})
 
@@ -136,10 +136,10 @@ async def publish_local_registry(address: str, server: ApiServer) -> None:
             if error.reason != "NotFound":  # another server of the cluster starts at the same time
                 raise
     if address:
-        await _create(server, namespace, name, data)
+        await create_config_map(server, namespace, name, data)
 
 
-async def _create(server: ApiServer, namespace: str, name: str, data: dict[str, str]) -> None:
+async def create_config_map(server: ApiServer, namespace: str, name: str, data: dict[str, str]) -> None:
     config_map: JSONObject = {
         "metadata": {"name": name, "namespace": namespace, "labels": dict(_MANAGED)},
         "data": data,

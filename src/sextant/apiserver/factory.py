@@ -5,6 +5,7 @@ from functools import partial
 
 from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.egress import publish_local_registry, record_exemptions
+from sextant.apiserver.port_exemptions import record_port_exemptions
 from sextant.apiserver.request.user import IN_PROCESS
 from sextant.apiserver.server import ApiServer, ApiServerConfig, Extension
 from sextant.foundation.clock import SystemClock
@@ -33,6 +34,7 @@ class CompleteApiServer:
         extensions: list[Extension] = [
             self._edges,
             record_exemptions,
+            record_port_exemptions,
             partial(publish_local_registry, config.local_registry),
         ]
         self.server = ApiServer(engine, config.core, SystemClock(), extensions=extensions)

@@ -1,4 +1,4 @@
-"""Finds the ports at which the configuration files in a data directory make the cluster's systems listen."""
+"""Finds the local ports at which the configuration files in a data directory make the systems listen, or connect."""
 
 import logging
 import re
@@ -6,12 +6,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant.foundation import yamlio
+from sextant.images.oci.documents import as_utf8
 
 logger = logging.getLogger("sextant.cluster")
 
 _LISTEN_KEY = re.compile(r"endpoint|(\w+_)?(address|port)")
 _PORT = re.compile(r"(?:[^/]*:)?([0-9]{1,5})")
 _LISTENING_EXPORTERS = ("explorer", "prometheus")
+_SCHEME_PORTS = {"http": 80, "https": 443}
+_COMMENT = re.compile(r"(?:^|\s)#.*", re.MULTILINE)
+_LOOPBACK = re.compile(
+    r"(?:(?P<scheme>https?)://(?:[^/@\s]*@)?|(?<![\w.-]))"
+    r"(?:(?P<address>127(?:\.[0-9]{1,3}){3})|(?:[a-z0-9-]+\.)*localhost\.?)(?![\w.-])(?::(?P<port>[0-9]{1,5}))?",
+    re.IGNORECASE,
+)
 
 
 def configured_ports(file: Path) -> set[int]:
@@ -27,6 +35,26 @@ def configured_ports(file: Path) -> set[int]:
         # The endpoints of the collector's other exporters are other programs' ports, which a Service may provide.
         config["exporters"] = [exporters[name] for name in exporters if name.partition("/")[0] in _LISTENING_EXPORTERS]
     return {port for port in _ports(config) if 0 < port < 65536}
+
+
+def trusted_endpoints(file: Path) -> set[tuple[str, int]]:
+    """Return the loopback addresses and ports that a YAML or TOML file names outside its comments."""
+    try:
+        return loopback_endpoints(_COMMENT.sub("", as_utf8(file.read_bytes()).decode(errors="replace")))
+    except FileNotFoundError:
+        return set()
+    except OSError as error:
+        logger.warning("the addresses in %s are not reserved: %s", file, error)
+        return set()
+
+
+def loopback_endpoints(text: str) -> set[tuple[str, int]]:
+    """Return the IPv4 loopback addresses and ports in a text, written as ``HOST:PORT`` or in a URL."""
+    endpoints = {
+        (match["address"] or "127.0.0.1", int(match["port"] or _SCHEME_PORTS.get((match["scheme"] or "").lower(), 0)))
+        for match in _LOOPBACK.finditer(text)
+    }
+    return {(address, port) for address, port in endpoints if 0 < port < 65536}
 
 
 def _ports(value: object) -> Iterator[int]:

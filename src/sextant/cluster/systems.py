@@ -14,10 +14,10 @@ from sextant.cluster import roles
 from sextant.cluster.configured_ports import configured_ports
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ETCD_CLIENT_PORT, ETCD_PEER_PORT, ClusterSettings, load_settings
+from sextant.cluster.ports import CONSOLE_PORT, LISTENERS, start_ports
+from sextant.cluster.settings import ClusterSettings, load_settings
 
 ETCD = "etcd"
-CONSOLE_PORT = 7470
 CONTROL_PLANE = "control-plane"
 NODE = "node"
 API_BALANCER = "api-balancer"
@@ -101,6 +101,10 @@ class System:
     def scratch(self, layout: Layout) -> Path:
         """Return the directory for the system's temporary files and caches when it is sandboxed."""
         return layout.run / "scratch" / self.name
+
+    def configuration(self, layout: Layout) -> Path:
+        """Return the system's configuration file, which need not exist."""
+        return layout.root / ((self.confinement and self.confinement.configuration) or f"{self.name}.yaml")
 
     def log_file(self, layout: Layout) -> Path:
         return layout.logs / f"{self.name}.log"
@@ -226,13 +230,13 @@ SYSTEMS = (
         CONTROL_PLANE,
         "store, API server, controllers and scheduler in one process",
         ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"),
-        ports=(6443,),
+        ports=start_ports(CONTROL_PLANE),
     ),
     System(
         NODE,
         "containers, services and cluster DNS",
         ("containerd", "kubelet", "kube-proxy", "CoreDNS"),
-        ports=(10250,),
+        ports=start_ports(NODE),
         needs=("runc", "nft", "ip"),
         after=(CONTROL_PLANE,),
     ),
@@ -240,7 +244,7 @@ SYSTEMS = (
         "mesh",
         "configures Envoy and gRPC proxies over xDS, and issues their certificates",
         ("istiod",),
-        ports=(15010, 15012, 15014, 15017),
+        ports=start_ports("mesh"),
         after=(CONTROL_PLANE,),
         factory=("system", "mesh"),
         arguments=_mesh,
@@ -252,7 +256,7 @@ SYSTEMS = (
         "metrics",
         "scrapes and stores metrics, and serves PromQL queries",
         ("Prometheus",),
-        ports=(9090,),
+        ports=start_ports("metrics"),
         after=(CONTROL_PLANE,),
         factory=("program", "prometheus"),
         arguments=_metrics,
@@ -264,7 +268,7 @@ SYSTEMS = (
         "telemetry",
         "receives OTLP; stores traces and logs, and sends metrics to the metrics system",
         ("OpenTelemetry Collector",),
-        ports=(4317, 4318, 8888, 16686),
+        ports=start_ports("telemetry"),
         factory=("program", "otelcol"),
         arguments=_telemetry,
         confinement=Confinement(("telemetry",)),
@@ -275,7 +279,7 @@ SYSTEMS = (
         "console",
         "the web console; it starts when it is first opened",
         ("Headlamp", "Grafana", "Kiali"),
-        ports=(CONSOLE_PORT,),
+        ports=start_ports("console"),
         after=(CONTROL_PLANE,),
         arguments=_console,
         confinement=Confinement(("run/console",)),
@@ -296,7 +300,7 @@ SYSTEMS = (
         "inference",
         "serves ONNX models",
         ("Triton", "KServe"),
-        ports=(8008, 8033),
+        ports=start_ports("inference"),
         after=(CONTROL_PLANE,),
         arguments=_inference,
         is_optional=True,
@@ -319,7 +323,7 @@ SYSTEMS = (
         "registry",
         "an OCI registry for images and their signatures",
         ("distribution",),
-        ports=(5000,),
+        ports=start_ports("registry"),
         arguments=_registry,
         is_optional=True,
         confinement=Confinement(
@@ -330,7 +334,7 @@ SYSTEMS = (
 BALANCER = System(
     API_BALANCER,
     "relays this machine's API connections to a healthy API server; only in a cluster of several machines",
-    ports=(6444,),
+    ports=start_ports(API_BALANCER),
     arguments=_api_balancer,
 )
 """Runs wherever ``ClusterSettings.has_balancer`` holds, just before its first client. It cannot be left out."""
@@ -355,7 +359,7 @@ _PROVIDED = frozenset(
 ETCD_MEMBER = System(
     ETCD,
     "a member of the cluster's etcd; only with 'up --ha' or 'join --control-plane'",
-    ports=(ETCD_CLIENT_PORT, ETCD_PEER_PORT),
+    ports=start_ports(ETCD),
     needs=("etcd",),
     arguments=lambda layout: ["run", "etcd-member", "--data-dir", str(layout.root)],
 )
@@ -397,15 +401,18 @@ def chosen(settings: ClusterSettings) -> list[System]:
     return [ETCD_MEMBER, *enabled] if settings.ha else enabled
 
 
-def reserved_ports(settings: ClusterSettings, layout: Layout) -> frozenset[int]:
-    """Return the loopback ports that no Service may take, since clients trust them to be the cluster's own systems.
-
-    They are the default ports, and those to which the systems' configuration files have moved them.
-    """
+def bound_ports(settings: ClusterSettings, layout: Layout) -> frozenset[int]:
+    """Return the ports that the systems bind when they start: the defaults, and those to which they were moved."""
     ports = {settings.port, settings.kubelet_port, *([settings.balancer_port] if settings.has_balancer else [])}
     ports.update(ETCD_MEMBER.ports if settings.ha else ())
     for system in SYSTEMS:
         ports.update(system.ports)
         if system.confinement and system.name != "metrics":  # its file names the ports that it scrapes, not its own
-            ports |= configured_ports(layout.root / (system.confinement.configuration or f"{system.name}.yaml"))
+            ports |= configured_ports(system.configuration(layout))
     return frozenset(ports)
+
+
+def reserved_ports(settings: ClusterSettings, layout: Layout) -> frozenset[int]:
+    """Return the loopback ports that no Service may take, since clients trust them to be the cluster's own systems."""
+    rows = (row for row in LISTENERS if "TCP" in row.protocols and not row.is_on_bridge_only)
+    return bound_ports(settings, layout) | {settings.balancer_port, *(port for row in rows for port in row.ports)}

@@ -40,6 +40,7 @@ from sextant.node.machine.registration import NodeInfo, NodeRegistration
 from sextant.node.net.localports import LocalPortPublisher
 from sextant.node.net.network import NodeNetwork
 from sextant.node.net.policies import PolicyEnforcer
+from sextant.node.net.portguard import PortGuard
 from sextant.node.net.tunnel import Tunnel
 from sextant.node.plugins.devices import DeviceManager
 from sextant.node.plugins.drivers import CSIDrivers
@@ -88,7 +89,10 @@ class NodeAgent:
         self._devices = DeviceManager(config.data_dir / "device-plugins", self._is_active, self._status_changed)
         self._drivers = CSIDrivers(client, config.name)
         self._policies = PolicyEnforcer(client, config.name, config.network.bridge)
-        self._local_ports = LocalPortPublisher(client, config.name, config.reserved_ports)
+        self._port_guard = PortGuard(
+            client, config.name, config.port_table, config.pod_cidr, config.network.service_cidr
+        )
+        self._local_ports = LocalPortPublisher(client, config.name, config.reserved_ports, guard=self._port_guard)
         self._server: KubeletServer | None = None
         self._network: NodeNetwork | None = None
         self._host: Host | None = None
@@ -109,7 +113,9 @@ class NodeAgent:
         self._services = self._pod_services(host, services_informer, str(runtime.get("runtimeName") or "unknown"))
         pods = self._pod_informer()
         own_node = self._informers.informer(NODES, selection=Selection(fields=f"metadata.name={self._config.name}"))
-        self._network = NodeNetwork(self._config.network, services_informer, slices, self._config.name, own_node)
+        self._network = NodeNetwork(
+            self._config.network, services_informer, slices, self._config.name, own_node, self._port_guard
+        )
         storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
         sweeper = Sweeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
         self._evictions = EvictionManager(
@@ -166,7 +172,7 @@ class NodeAgent:
         await self._channel.close()
 
     async def _start_extensions(self, host: Host) -> None:
-        """Start what pods need before they run: node plug-ins, network policies and the inter-node tunnel."""
+        """Start what pods need before they run: node plug-ins, the port and network policies, and the tunnel."""
         config = self._config
         host.spawn(self._devices.serve(host), name="device plug-ins")
         (config.data_dir / "plugins").mkdir(parents=True, exist_ok=True, mode=0o750)  # manifests of drivers expect it
@@ -176,6 +182,8 @@ class NodeAgent:
             host.clock,
         )
         self._guard(watcher.run, "plugins")
+        if config.network.is_enabled or config.publishes_local_ports or config.port_table:
+            await self._port_guard.start(host)
         if config.network.is_enabled:
             await self._policies.start(host)
         if config.tunnel_address:
@@ -224,6 +232,7 @@ class NodeAgent:
             runtime_name=runtime_name,
             kubelet=config.kubelet,
             machine_logins=lambda: read_logins(config.data_dir / "config.json"),
+            host_port_refusal=self._port_guard.host_port_refusal,
         )
 
     def _dns_settings(self) -> DNSSettings:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
 from sextant.node.net.network import NodeNetworkConfig
+from sextant.node.net.ownership import ReservedPort
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,8 @@ class NodeConfig:
     kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
     cluster_cidr: str = ""
     """The range of all nodes' pods; "" for the /15 around ``pod_cidr``."""
+    port_table: tuple[ReservedPort, ...] = ()
+    """The ports that Services and pods get only with the administrator's consent."""
 
     @property
     def internal_ip(self) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
+from sextant.api.hostports import POLICY_NAME, POLICY_NAMESPACE, PortPolicy
 from sextant.api.strategies.generic import METADATA, Strategy, unchanged
 from sextant.api.strategies.trust import key_pair_problem
 from sextant.apimachinery import field, meta
@@ -69,6 +70,8 @@ class ConfigMapStrategy(Strategy):
         return _check_frozen(new, old, ("data", "binaryData")) + self.check(new)
 
     def warnings(self, obj: JSONObject) -> list[str]:
+        if (meta.namespace(obj), meta.name(obj)) == (POLICY_NAMESPACE, POLICY_NAME):
+            return list(PortPolicy.parse(obj.get("data") or {}).warnings)
         is_allow_list = (meta.namespace(obj), meta.name(obj)) == (ALLOW_LIST_NAMESPACE, ALLOW_LIST_NAME)
         return allow_list_warnings(obj.get("data") or {}) if is_allow_list else []
 

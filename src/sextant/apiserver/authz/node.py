@@ -1,17 +1,19 @@
 """The node authorizer: a node may read what its pods need and report on itself and its pods.
 
 Simpler than upstream: listing pods and volumes and getting attachments are not restricted to the node. Because the node
-agent also does kube-proxy's work, nodes may read services, endpoint slices and network policies. They may also delete
-their own local volumes after deleting the data.
+agent also does kube-proxy's work, nodes may read services, endpoint slices, network policies and the ConfigMaps of the
+port policy. They may also delete their own local volumes after deleting the data.
 """
 
 from collections import Counter
 
+from sextant.api import hostports
 from sextant.api.podreferences import Reference, references_of
 from sextant.apimachinery import meta
 from sextant.apiserver.authz.rules import Rule
 from sextant.apiserver.objects.contract import WatchEvent
 from sextant.apiserver.request.authorization import Attributes, Decision
+from sextant.wire.egress import ALLOW_LIST_NAME
 
 NODE_PREFIX = "system:node:"
 NODES_GROUP = "system:nodes"
@@ -42,6 +44,10 @@ _STANDING_RULES = (
     _rule(_READ, "networking.k8s.io", "networkpolicies"),
 )
 _NODE_OBJECTS = {("", "nodes"), ("storage.k8s.io", "csinodes")}
+_PORT_POLICY = {
+    ("configmaps", hostports.POLICY_NAMESPACE, name)
+    for name in (hostports.POLICY_NAME, hostports.EXEMPTIONS_NAME, ALLOW_LIST_NAME)
+}
 _REFERENCED = {"secrets", "configmaps", "persistentvolumeclaims", "serviceaccounts"}
 
 
@@ -162,6 +168,8 @@ class NodeAuthorizer:
             is_wanted = (asked.subresource, asked.verb) in {("token", "create"), ("", "get")}
         elif asked.resource in {"secrets", "configmaps"}:
             is_wanted = not asked.subresource and asked.verb in _READ and bool(asked.name)
+            if is_wanted and (asked.resource, asked.namespace, asked.name) in _PORT_POLICY:
+                return True
         else:
             is_wanted = asked.verb == "get" and asked.subresource in {"", "status"}
         return is_wanted and self._index.refers(node, asked.resource, asked.namespace, asked.name)

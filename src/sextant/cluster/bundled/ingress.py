@@ -11,6 +11,7 @@ from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.events import EventRecorder
 from sextant.client.rest import RestClient
+from sextant.cluster import ports
 from sextant.cluster.bundled.objects import ensure_bundled
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.localports import PORTS_ANNOTATION
@@ -18,10 +19,8 @@ from sextant.node.net.localports import PORTS_ANNOTATION
 CLASS = "istio"
 CONTROLLER = "istio.io/ingress-controller"
 DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"
-HTTP_PORT = 8880
-HTTPS_PORT = 8843
-_NAMESPACE = "istio-system"
-_GATEWAY = "istio-ingressgateway"
+HTTP_PORT, HTTPS_PORT = ports.INGRESS_HTTP_PORT, ports.INGRESS_HTTPS_PORT
+_NAMESPACE, _GATEWAY = ports.INGRESS_NAMESPACE, ports.INGRESS_GATEWAY
 _CLASS_GRACE_SECONDS = 5.0  # a chart may create an Ingress just before its class
 
 

@@ -23,10 +23,11 @@ import click
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
+from sextant.cluster.port_table import port_table
 from sextant.cluster.rootless.support import KEEPER, id_range
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
-from sextant.cluster.systems import ROOTLESS_INFERENCE_ADDRESS, chosen, reserved_ports
+from sextant.cluster.systems import ROOTLESS_INFERENCE_ADDRESS, chosen
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
@@ -35,6 +36,7 @@ from sextant.foundation.programs import search_path
 from sextant.foundation.syscalls import pidfd_open, pidfd_send_signal
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker
 from sextant.node.net.localports import LocalPortPublisher
+from sextant.node.net.portguard import PortGuard
 from sextant.runtime.net.netns import open_socket
 from sextant.wire.http.accept import IP_FREEBIND
 
@@ -96,10 +98,9 @@ async def _run(keeper: int, layout: Layout, settings: ClusterSettings, arguments
         PortForwarder(*kubelet, *kubelet, far=inside, per_peer=MAX_CONNECTIONS),
     )
     client = connect(load_file(node_kubeconfig(layout)).client_config())
-    load_balancers = LocalPortPublisher(
-        client, settings.effective_node_name, reserved_ports(settings, layout), far=inside
-    )
-    components: list[Component] = [*forwarders, *_system_forwarders(settings, inside), load_balancers]
+    guard = PortGuard(client, settings.effective_node_name, port_table(settings, layout))
+    load_balancers = LocalPortPublisher(client, settings.effective_node_name, (), far=inside, guard=guard)
+    components: list[Component] = [*forwarders, *_system_forwarders(settings, inside), guard, load_balancers]
     async with AsyncExitStack() as stack:
         stack.push_async_callback(client.close)
         host = await stack.enter_async_context(StandaloneHost("rootless node", SystemClock()))

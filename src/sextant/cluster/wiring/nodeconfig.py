@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from sextant.addons.imagepolicy.mirror import MirrorConfig
 from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
+from sextant.cluster.port_table import port_table
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
-from sextant.cluster.systems import reserved_ports
 from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.foundation.privileges import is_in_user_namespace
 from sextant.images.policy.pull import CLUSTER_FILE
@@ -91,7 +91,7 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
         node_ip=settings.node_ip or settings.gateway,
         tunnel_address=settings.advertise_address,
         publishes_local_ports=not is_in_user_namespace(),  # a rootless node's outer process does that
-        reserved_ports=reserved_ports(settings, layout),
+        port_table=port_table(settings, layout),
         allowed_unsafe_sysctls=kubelet.allowed_unsafe_sysctls,
         kubelet=kubelet,
         cluster_cidr=settings.cluster_cidr,

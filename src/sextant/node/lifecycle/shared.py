@@ -65,6 +65,8 @@ class PodServices:
     kubelet: KubeletConfiguration = field(default_factory=KubeletConfiguration)
     machine_logins: Callable[[], Mapping[str, JSONObject]] = dict
     """Returns the registry logins that serve all pods of this machine."""
+    host_port_refusal: Callable[[JSONObject], str] = lambda _pod: ""
+    """Returns why a pod cannot have its host ports, or ""."""
 
     @property
     def dns(self) -> DNSSettings:

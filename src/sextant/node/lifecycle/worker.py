@@ -362,6 +362,8 @@ class PodWorker:
             self._warn("DNSConfigForming", problem)
         await asyncio.to_thread(services.cgroups.make, pod)
         try:
+            if refusal := services.host_port_refusal(pod):
+                raise CRIError("FAILED_PRECONDITION", refusal)  # noqa: TRY301 - retried like the runtime's refusals
             config = services.sandbox_config(pod, attempt)
             await asyncio.to_thread(Path(config["logDirectory"]).mkdir, parents=True, exist_ok=True, mode=0o755)
             with tracing.span(services.clock, "kubelet", "RunPodSandbox", pod["metadata"]):

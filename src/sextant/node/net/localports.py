@@ -1,7 +1,7 @@
 """Publishes the TCP ports of LoadBalancer Services on 127.0.0.1, for browsers and tools on the node's machine.
 
-A Service never gets a privileged port or one of the cluster's own. Of two Services that want one port, the one that has
-it keeps it; the other gets a warning event and is tried again.
+A Service never gets a privileged port, nor one that the port guard refuses. Of two Services that want one port, the one
+that has it keeps it; the other gets a warning event and is tried again.
 """
 
 import asyncio
@@ -10,6 +10,13 @@ import os
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
+from sextant.api.hostports import (
+    FIRST_UNPRIVILEGED_PORT,
+    PORTS_ANNOTATION,
+    PRIVILEGED_PORT_OFFSET,
+    load_balancer_claim,
+    local_ports,
+)
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.events import EventRecorder
 from sextant.client.resources import SERVICES
@@ -18,42 +25,16 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker, local_socket
+from sextant.node.net.ownership import Verdict
+from sextant.node.net.portguard import EXEMPTED, PortGuard
 from sextant.node.services.model import is_ipv4
 
-PORTS_ANNOTATION = "sextant.dev/localhost-ports"
-"""``"80:8880,443:8843"`` publishes exactly these Service ports at these local ports; ``""`` publishes none."""
+__all__ = ["FIRST_UNPRIVILEGED_PORT", "PORTS_ANNOTATION", "PRIVILEGED_PORT_OFFSET", "LocalPortPublisher", "local_ports"]
+
 PUBLISHED = "LocalPortPublished"
 UNAVAILABLE = "LocalPortUnavailable"
-FIRST_UNPRIVILEGED_PORT = 1024
-PRIVILEGED_PORT_OFFSET = 8000
 MAX_PUBLISHED_PORTS = 256
 RETRY_SECONDS = 3.0
-
-
-def local_ports(service: JSONMapping) -> dict[int, int]:
-    """Return the local port for each published port of a Service: the same number, plus 8000 below 1024.
-
-    Raises:
-        ValueError: the Service's annotation is malformed.
-
-    """
-    spec = service["spec"]
-    if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
-        return {}
-    ports = [port["port"] for port in spec.get("ports") or () if (port.get("protocol") or "TCP") == "TCP"]
-    annotation = (service["metadata"].get("annotations") or {}).get(PORTS_ANNOTATION)
-    if annotation is None:
-        return {port: port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in ports}
-    chosen = {}
-    for pair in filter(None, annotation.replace(" ", "").split(",")):
-        port, _, local = (int(part) if part.isascii() and part.isdecimal() else 0 for part in pair[:16].partition(":"))
-        if port not in ports or not FIRST_UNPRIVILEGED_PORT <= local <= 65535:
-            raise ValueError(
-                f"{PORTS_ANNOTATION}: {pair[:32]!r} is not PORT:LOCAL_PORT, with a TCP port of the Service and a local "
-                "port from 1024 to 65535"
-            )
-        chosen[port] = local
-    return chosen
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +48,19 @@ class _Route:
 class LocalPortPublisher:
     """Publishes LoadBalancer Service ports on 127.0.0.1, with one TCP forwarder per port.
 
-    ``far`` creates sockets in the network namespace that can reach cluster IPs.
+    ``far`` creates sockets in the network namespace that can reach cluster IPs. The ``reserved`` ports are never
+    published; ``guard`` decides about the others.
     """
 
     def __init__(
-        self, client: RestClient, node_name: str, reserved: Collection[int], far: SocketMaker = local_socket
+        self,
+        client: RestClient,
+        node_name: str,
+        reserved: Collection[int],
+        far: SocketMaker = local_socket,
+        guard: PortGuard | None = None,
     ) -> None:
+        self._guard = guard
         self._reserved = reserved
         self._far = far
         self._events = EventRecorder(client, "service-lb", host=node_name)
@@ -81,6 +69,8 @@ class LocalPortPublisher:
         self._forwarders: dict[_Route, PortForwarder] = {}
         self._problems: set[tuple[str, str]] = set()
         self._services.add_handler(EventHandler(self._wake, self._wake, self._wake))
+        if guard is not None:
+            guard.subscribe(self._wake)
 
     async def start(self, host: Host) -> None:
         host.spawn(self._services.run(), name="load balancers")
@@ -106,33 +96,44 @@ class LocalPortPublisher:
             await self._sync(host)
 
     async def _sync(self, host: Host) -> None:
-        problems: list[tuple[JSONObject, str]] = []
+        problems: list[tuple[JSONObject, str, str]] = []
         wanted: dict[_Route, JSONObject] = {}
         for service in sorted(self._services.lister.list(), key=lambda found: found["metadata"]["creationTimestamp"]):
             try:
-                wanted.update(dict.fromkeys(_routes(service), service))
+                routes = list(_routes(service))
             except ValueError as error:
-                problems.append((service, str(error)))
+                problems.append((service, UNAVAILABLE, str(error)))
+                continue
+            for route in routes:
+                verdict = self._judge(service, route)
+                if not verdict.is_honoured:
+                    problems.append((service, UNAVAILABLE, _unavailable(route, verdict.message)))
+                    continue
+                wanted[route] = service
+                if verdict.message:
+                    problems.append((service, EXEMPTED, f"127.0.0.1:{route.local_port}: {verdict.message}"))
         for route in self._forwarders.keys() - wanted.keys():
             await self._forwarders.pop(route).stop()
         for route, service in wanted.items():
             if route in self._forwarders:
                 continue
-            place = f"127.0.0.1:{route.local_port}"
             if cause := await self._publish(route, host):
-                hint = f"choose another with the annotation {PORTS_ANNOTATION}"
-                problems.append((service, f"port {route.port} cannot be published at {place}: {cause}; {hint}"))
+                problems.append((service, UNAVAILABLE, _unavailable(route, cause)))
             else:
-                self._events.normal(service, PUBLISHED, f"port {route.port} is published at {place}")
-        for service, message in problems:
+                message = f"port {route.port} is published at 127.0.0.1:{route.local_port}"
+                self._events.normal(service, PUBLISHED, message)
+        for service, reason, message in problems:
             if (service["metadata"]["uid"], message) not in self._problems:
-                self._events.warning(service, UNAVAILABLE, message)
-        self._problems = {(service["metadata"]["uid"], message) for service, message in problems}
+                self._events.warning(service, reason, message)
+        self._problems = {(service["metadata"]["uid"], message) for service, _, message in problems}
+
+    def _judge(self, service: JSONMapping, route: _Route) -> Verdict:
+        if route.local_port in self._reserved:
+            return Verdict(False, "the port is reserved for the cluster's own systems")
+        return self._guard.ownership.judge(load_balancer_claim(service, route.local_port)) if self._guard else Verdict()
 
     async def _publish(self, route: _Route, host: Host) -> str:
         """Start forwarding a local port to its Service. Return why that failed, or "" on success."""
-        if route.local_port in self._reserved:
-            return "the port is reserved for the cluster's own systems"
         if len(self._forwarders) >= MAX_PUBLISHED_PORTS:
             return f"the limit of {MAX_PUBLISHED_PORTS} published ports is reached"
         forwarder = PortForwarder(
@@ -144,6 +145,11 @@ class LocalPortPublisher:
             return os.strerror(error.errno or 0).lower()
         self._forwarders[route] = forwarder
         return ""
+
+
+def _unavailable(route: _Route, cause: str) -> str:
+    hint = f"choose another with the annotation {PORTS_ANNOTATION}"
+    return f"port {route.port} cannot be published at 127.0.0.1:{route.local_port}: {cause}; {hint}"
 
 
 def _routes(service: JSONMapping) -> Iterator[_Route]:

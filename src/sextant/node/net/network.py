@@ -26,6 +26,7 @@ from sextant.node.dns.server import DNS_PORT, DNSServer
 from sextant.node.dns.zone import Zone, build_zone
 from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
+from sextant.node.net.portguard import PortGuard
 from sextant.node.net.routes import OWN_METRIC, SERVICE_PROTOCOL, overlapping, read_routes
 from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import ZONE_LABEL, ServicePort, is_ipv4, service_ports
@@ -68,7 +69,9 @@ class NodeNetwork:
         slices: SharedInformer,
         node_name: str,
         own_node: SharedInformer | None = None,
+        port_guard: PortGuard | None = None,
     ) -> None:
+        self._port_guard = port_guard
         self._config = config
         self._services = services
         self._slices = slices
@@ -90,6 +93,8 @@ class NodeNetwork:
         self._api = PortForwarder(config.gateway, config.api_port, "127.0.0.1", config.api_port)
         for informer in (services, slices):
             informer.add_handler(EventHandler(self._added, self._updated, self._deleted))
+        if port_guard is not None:
+            port_guard.subscribe(self._changed.set)
         if own_node is not None:
             own_node.add_handler(EventHandler(lambda node, _: self._locate(node), lambda _, node: self._locate(node)))
 
@@ -171,7 +176,12 @@ class NodeNetwork:
             self._services.lister.list(), self._slices.lister.list(), self._node_name, self._topology_zone
         )
         ports = [self._answered_here(port) for port in ports]
+        boundary = {}
+        if self._port_guard is not None:
+            ports = self._port_guard.screen(self._services.lister.list(), ports)
+            boundary = self._port_guard.boundary(self._config.bridge, self._config.gateway)
         wanted = table_of(ports, service_cidr=self._config.service_cidr, node_name=self._node_name)
+        wanted = replace(wanted, chains={**wanted.chains, **boundary})
         took = self._host.clock.monotonic() - began
         self._settle = min(max(SETTLE_SECONDS, took * SETTLE_FACTOR), MAX_SETTLE_SECONDS)
         if self._table is None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from ipaddress import AddressValueError, IPv4Address
 
+from sextant.apimachinery.meta import key_of
 from sextant.foundation.jsonio import JSONMapping
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
@@ -58,11 +59,25 @@ def service_ports(
         meta = endpoint_slice["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
         by_service.setdefault((meta.get("namespace", ""), service), []).append(endpoint_slice)
+    services = list(services)
+    owners = cluster_ip_owners(services)
     ports: list[ServicePort] = []
     for service in services:
         meta = service["metadata"]
-        ports.extend(_ports_of(service, by_service.get((meta["namespace"], meta["name"]), ()), node_name, zone))
+        key, own_slices = key_of(service), by_service.get((meta["namespace"], meta["name"]), ())
+        addresses = tuple(address for address in addresses_of(service) if owners.get(address, key) == key)
+        ports.extend(_ports_of(service, addresses, own_slices, node_name, zone))
     return sorted(ports, key=lambda port: port.key)
+
+
+def cluster_ip_owners(services: Iterable[JSONMapping]) -> dict[str, str]:
+    """Return ``NAMESPACE/NAME`` by cluster IP. No other Service gets traffic to that address, on any port."""
+    return {
+        address: key_of(service)
+        for service in services
+        for address in service["spec"].get("clusterIPs") or [service["spec"].get("clusterIP")]
+        if address and address != "None"
+    }
 
 
 def addresses_of(service: JSONMapping) -> tuple[str, ...]:
@@ -146,9 +161,10 @@ def _is_hinted_for(kind: str, name: str, endpoint: JSONMapping) -> bool:
     return takes_traffic(endpoint) and {"name": name} in endpoint["hints"][kind]
 
 
-def _ports_of(service: JSONMapping, slices: Iterable[JSONMapping], node_name: str, zone: str) -> Iterator[ServicePort]:
+def _ports_of(
+    service: JSONMapping, addresses: tuple[str, ...], slices: Iterable[JSONMapping], node_name: str, zone: str
+) -> Iterator[ServicePort]:
     spec, meta = service["spec"], service["metadata"]
-    addresses = addresses_of(service)
     if spec.get("type") == "ExternalName" or not addresses:
         return
     affinity = 0

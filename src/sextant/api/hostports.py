@@ -1,0 +1,175 @@
+"""The ports and addresses of a node's machine that Services and pods claim, and the administrator's policy for them.
+
+Nothing here does I/O. The API server records the claims of stored objects, and each node decides about claims.
+"""
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Network
+from typing import Final, Literal, Self
+
+from sextant.foundation.jsonio import JSONMapping
+
+POLICY_NAMESPACE: Final = "kube-system"
+POLICY_NAME: Final = "sextant-ports"
+"""The ConfigMap with the administrator's port policy."""
+EXEMPTIONS_NAME: Final = "sextant-ports-exemptions"
+"""The ConfigMap with the claims that stored objects made before the cluster had a port policy."""
+EXEMPTIONS_KEY: Final = "claims.v1"
+PORTS_ANNOTATION: Final = "sextant.dev/localhost-ports"
+"""``"80:8880,443:8843"`` publishes exactly these Service ports at these local ports; ``""`` publishes none."""
+FIRST_UNPRIVILEGED_PORT: Final = 1024
+PRIVILEGED_PORT_OFFSET: Final = 8000
+LOOPBACK: Final = "127.0.0.1"
+EVERY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - a wildcard to compare
+
+_KEYS: Final = {
+    "namespaces": "a namespace's name",
+    "allow": "NAMESPACE ADDRESS or NAMESPACE ADDRESS:PORT",
+    "sources": "an IPv4 address or CIDR",
+}
+_NAMESPACE: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_GRANT: Final = re.compile(rf"(?P<namespace>{_NAMESPACE.pattern})\s+(?P<address>[0-9./]+)(:(?P<port>[0-9]{{1,5}}))?")
+
+ClaimKind = Literal["LoadBalancer", "NodePort", "externalIP", "hostPort"]
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A namespace's request for the traffic to a port. ``address`` may be ``EVERY_ADDRESS`` of the machine."""
+
+    namespace: str
+    kind: ClaimKind
+    address: str
+    port: int
+    protocol: str = "TCP"
+    service: str = ""
+    """The name of the Service that makes the claim; "" for a pod."""
+
+    @property
+    def record(self) -> str:
+        """The claim's line among the exemptions. It names no object, since a workload's pods are replaced."""
+        return f"{self.namespace} {self.kind} {self.address}:{self.port}/{self.protocol}"
+
+
+def local_ports(service: JSONMapping) -> dict[int, int]:
+    """Return the local port for each published port of a Service: the same number, plus 8000 below 1024.
+
+    Raises:
+        ValueError: the Service's annotation is malformed.
+
+    """
+    spec = service["spec"]
+    if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
+        return {}
+    ports = [port["port"] for port in spec.get("ports") or () if (port.get("protocol") or "TCP") == "TCP"]
+    annotation = (service["metadata"].get("annotations") or {}).get(PORTS_ANNOTATION)
+    if annotation is None:
+        return {port: port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in ports}
+    chosen = {}
+    for pair in filter(None, annotation.replace(" ", "").split(",")):
+        port, _, local = (int(part) if part.isascii() and part.isdecimal() else 0 for part in pair[:16].partition(":"))
+        if port not in ports or not FIRST_UNPRIVILEGED_PORT <= local <= 65535:
+            raise ValueError(
+                f"{PORTS_ANNOTATION}: {pair[:32]!r} is not PORT:LOCAL_PORT, with a TCP port of the Service and a local "
+                "port from 1024 to 65535"
+            )
+        chosen[port] = local
+    return chosen
+
+
+def load_balancer_claim(service: JSONMapping, local_port: int) -> Claim:
+    metadata = service["metadata"]
+    return Claim(metadata["namespace"], "LoadBalancer", LOOPBACK, local_port, "TCP", metadata["name"])
+
+
+def proxy_claims(service: JSONMapping) -> Iterator[Claim]:
+    """Yield the claims that a Service makes through the packet rules: its node ports and external IPs."""
+    spec, namespace, name = service["spec"], service["metadata"]["namespace"], service["metadata"]["name"]
+    for port in spec.get("ports") or ():
+        protocol = port.get("protocol") or "TCP"
+        if port.get("nodePort"):
+            yield Claim(namespace, "NodePort", EVERY_ADDRESS, port["nodePort"], protocol, name)
+        for address in spec.get("externalIPs") or ():
+            yield Claim(namespace, "externalIP", address, port["port"], protocol, name)
+
+
+def service_claims(service: JSONMapping) -> Iterator[Claim]:
+    """Yield all claims of a Service."""
+    yield from proxy_claims(service)
+    with contextlib.suppress(ValueError):  # nothing is published for a malformed annotation
+        yield from [load_balancer_claim(service, port) for port in local_ports(service).values()]
+
+
+def pod_claims(namespace: str, spec: JSONMapping) -> Iterator[Claim]:
+    """Yield the host ports of a pod spec. A pod in the host's network has none: it binds what it likes."""
+    if spec.get("hostNetwork"):
+        return
+    for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
+        for port in container.get("ports") or ():
+            if port.get("hostPort"):
+                address = port.get("hostIP") or EVERY_ADDRESS
+                yield Claim(namespace, "hostPort", address, port["hostPort"], port.get("protocol") or "TCP")
+
+
+def parse_network(text: str) -> IPv4Network | None:
+    """Parse an IPv4 address or CIDR; None if the text is neither."""
+    try:
+        return IPv4Network(text, strict=False)
+    except ValueError:
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class PortPolicy:
+    """The administrator's port policy. An entry that cannot be parsed allows nothing, and is in ``warnings``."""
+
+    namespaces: frozenset[str] | None = None
+    """The namespaces that may claim ports; None for all."""
+    grants: tuple[tuple[str, IPv4Network, int | None], ...] = ()
+    """A namespace, the addresses and the port (None for all) that it may claim although they are reserved."""
+    sources: tuple[IPv4Network, ...] = ()
+    """The machines besides the nodes that may reach pods, cluster IPs and the bridge address."""
+    warnings: tuple[str, ...] = ()
+
+    @classmethod
+    def parse(cls, data: Mapping[str, str]) -> Self:
+        """Parse the ConfigMap's ``data``. Entries are separated by line ends or commas; ``#`` starts a comment."""
+        warnings = [f"data[{key}]: ignored: the keys are {', '.join(_KEYS)}" for key in data if key not in _KEYS]
+        namespaces, grants, sources = [], [], []
+        for key, form in _KEYS.items():
+            for entry in _entries(data.get(key, ""), has_words=key == "allow"):
+                if key == "namespaces" and _NAMESPACE.fullmatch(entry):
+                    namespaces.append(entry)
+                elif key == "allow" and (grant := _parse_grant(entry)):
+                    grants.append(grant)
+                elif key == "sources" and (network := parse_network(entry)):
+                    sources.append(network)
+                else:
+                    warnings.append(f"data[{key}]: {entry!a:.200} is ignored: it is not {form}")
+        limit = frozenset(namespaces) if "namespaces" in data else None
+        return cls(limit, tuple(grants), tuple(sources), tuple(warnings))
+
+    def allows(self, claim: Claim) -> bool:
+        """Whether an entry of ``allow`` covers the claim."""
+        claimed = parse_network("0.0.0.0/0" if claim.address == EVERY_ADDRESS else claim.address)
+        return claimed is not None and any(
+            namespace == claim.namespace and port in (None, claim.port) and claimed.subnet_of(network)
+            for namespace, network, port in self.grants
+        )
+
+
+def _entries(text: str, *, has_words: bool) -> Iterator[str]:
+    for line in text.removeprefix("\ufeff").lower().splitlines():
+        for entry in line.partition("#")[0].split(","):
+            yield from filter(None, [entry.strip()]) if has_words else entry.split()
+
+
+def _parse_grant(entry: str) -> tuple[str, IPv4Network, int | None] | None:
+    match = _GRANT.fullmatch(entry)
+    if match is None or int(match["port"] or 0) > 65535:
+        return None
+    network = parse_network("0.0.0.0/0" if match["address"] == EVERY_ADDRESS else match["address"])
+    return (match["namespace"], network, int(match["port"]) if match["port"] else None) if network else None

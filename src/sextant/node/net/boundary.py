@@ -1,0 +1,53 @@
+"""The nftables chains that keep other machines out of the cluster's address ranges. No I/O.
+
+Linux accepts a packet for the bridge address on any interface and forwards packets to pods, so a machine on the LAN
+needs only a route to reach both. Node ports, host ports and external IPs have other addresses, and are not affected.
+"""
+
+import socket
+from collections.abc import Collection, Iterable
+from ipaddress import IPv4Address, IPv4Network, collapse_addresses
+
+from sextant.node.net.tunnel import LINK
+
+_BEFORE_DNAT = -110
+
+
+def boundary_chains(
+    bridge: str, gateway: str, ranges: Collection[IPv4Network], peers: Collection[IPv4Network], routes: str
+) -> dict[str, list[str]]:
+    """Return the chains that admit only this machine, its pods, the tunnel and ``peers`` to ``ranges`` and ``gateway``.
+
+    A peer's packet must arrive on the interface that leads to it. ``routes`` is the text of /proc/net/route. If it
+    shows that no pods are behind the bridge, CNI plug-ins connect them by interfaces of any name; then only packets
+    from the interfaces with a default route are dropped.
+    """
+    table = list(_parse_routes(routes))
+    has_pods = any(link == bridge and IPv4Address(gateway) in network for link, network in table)
+    uplinks = sorted({link for link, network in table if not network.prefixlen})
+    outside = ["drop"] if has_pods else [f'iifname "{link}" drop' for link in uplinks]
+    protected = _set([*ranges, IPv4Network(gateway)])
+    return {
+        "boundary": [
+            "ct state established,related accept",
+            f'iifname {{ "lo", "{bridge}", "{LINK}" }} accept',
+            *([f"ip saddr {_set(peers)} fib saddr . iif oif exists accept"] if peers else []),
+            *outside,
+        ],
+        "boundary_prerouting": [
+            f"type filter hook prerouting priority {_BEFORE_DNAT}; policy accept;",
+            f"ip daddr {protected} goto boundary",
+        ],
+        # a node port may lead to the bridge address
+        "boundary_input": ["type filter hook input priority 0; policy accept;", f"ip daddr {gateway} goto boundary"],
+    }
+
+
+def _parse_routes(text: str) -> Iterable[tuple[str, IPv4Network]]:
+    for fields in (line.split() for line in text.splitlines()[1:]):
+        address, mask = (socket.ntohl(int(fields[column], 16)) for column in (1, 7))
+        yield fields[0], IPv4Network((address, mask.bit_count()))
+
+
+def _set(networks: Iterable[IPv4Network]) -> str:
+    return f"{{ {', '.join(map(str, collapse_addresses(networks)))} }}"

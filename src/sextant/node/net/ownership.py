@@ -1,0 +1,91 @@
+"""Who owns a port or an address of the node's machine, and so which claims are honoured. No I/O."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network
+
+from sextant.api.hostports import (
+    EVERY_ADDRESS,
+    POLICY_NAME,
+    POLICY_NAMESPACE,
+    Claim,
+    PortPolicy,
+    parse_network,
+)
+
+_POLICY = f"the ConfigMap {POLICY_NAMESPACE}/{POLICY_NAME}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReservedPort:
+    """A port that belongs to the cluster, or to a program that the cluster trusts, even while nothing listens on it."""
+
+    port: int
+    reason: str
+    """Completes "the port is ..."."""
+    address: str = EVERY_ADDRESS
+    protocols: tuple[str, ...] = ("TCP",)
+    holder: str = ""
+    """``NAMESPACE/NAME`` of the Service for which the port is kept, if any."""
+    is_bound: bool = False
+    """Whether a system binds the port when it starts. No LoadBalancer ever had such a port, so none is exempt."""
+
+    def overlaps(self, claim: Claim) -> bool:
+        if claim.port != self.port or claim.protocol not in self.protocols:
+            return False
+        if claim.kind == "NodePort" and self.address.startswith("127."):
+            return False  # node ports are not served on loopback
+        return self.address == claim.address or EVERY_ADDRESS in (self.address, claim.address)
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The decision about a claim. The ``message`` of a claim that is honoured is a warning, or ""."""
+
+    is_honoured: bool = True
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Ownership:
+    """The owners of the machine's ports and addresses at one moment."""
+
+    reserved: tuple[ReservedPort, ...] = ()
+    policy: PortPolicy = field(default_factory=PortPolicy)
+    exemptions: frozenset[str] = frozenset()
+    node_addresses: frozenset[str] = frozenset()
+    networks: Mapping[IPv4Network, str] = field(default_factory=dict)
+    """The cluster's address ranges, each with what it is for."""
+
+    def judge(self, claim: Claim) -> Verdict:
+        """Decide about a claim. A refusal says why, and how the administrator allows it."""
+        is_holder = any(row.holder == f"{claim.namespace}/{claim.service}" for row in self.reserved if row.holder)
+        limit = self.policy.namespaces
+        if self.policy.allows(claim):
+            return Verdict()
+        if limit is not None and claim.namespace not in limit and not is_holder:
+            remedy = f"an administrator can add it to 'namespaces' in {_POLICY}"
+            return Verdict(False, f"the namespace {claim.namespace} may not publish ports ({remedy})")
+        row = self._reservation(claim)
+        reason = f"the port is {row.reason}" if row else self._address_owner(claim)
+        if not reason:
+            return Verdict()
+        remedy = f"with the line '{claim.namespace} {claim.address}:{claim.port}' under 'allow' in {_POLICY}"
+        if claim.record in self.exemptions and not (row and row.is_bound and claim.kind == "LoadBalancer"):
+            return Verdict(True, f"{reason}, and is kept only because it was in use before; confirm that {remedy}")
+        return Verdict(False, f"{reason} (an administrator can allow it {remedy})")
+
+    def _reservation(self, claim: Claim) -> ReservedPort | None:
+        if claim.kind == "externalIP" and claim.address not in self.node_addresses:
+            return None
+        rows = [row for row in self.reserved if row.overlaps(claim)]
+        rows = [] if any(row.holder == f"{claim.namespace}/{claim.service}" for row in rows) else rows
+        return max(rows, key=lambda row: row.is_bound, default=None)
+
+    def _address_owner(self, claim: Claim) -> str:
+        if claim.kind != "externalIP" or (address := parse_network(claim.address)) is None:
+            return ""
+        if claim.address in self.node_addresses or address.is_loopback:
+            return "the address is a node's"
+        uses = (use for network, use in self.networks.items() if address.subnet_of(network))
+        return next((f"the address is in the range of {use}" for use in uses), "")

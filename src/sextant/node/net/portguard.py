@@ -1,0 +1,204 @@
+"""The one place where a node decides about claims to its machine's ports and addresses.
+
+It joins the cluster's table of ports with the administrator's ConfigMaps and the Nodes, and follows their changes.
+"""
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from sextant.api import hostports
+from sextant.api.hostports import Claim, PortPolicy, parse_network
+from sextant.apimachinery import meta
+from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
+from sextant.client.cache.informer import EventHandler
+from sextant.client.events import EventRecorder
+from sextant.client.resources import CONFIGMAPS, NODES
+from sextant.client.rest import RestClient, Selection
+from sextant.foundation.component import Host
+from sextant.foundation.conntrack import local_addresses
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.net.boundary import boundary_chains
+from sextant.node.net.ownership import Ownership, ReservedPort, Verdict
+from sextant.node.net.tunnel import ADDRESS_ANNOTATION
+from sextant.node.services.model import ServicePort, cluster_ip_owners
+from sextant.wire.egress import ALLOW_LIST_NAME, AllowList, is_localhost_name
+
+REFUSED = "PortRefused"
+EXEMPTED = "PortExempted"
+LIST_SECONDS = 10.0
+POLL_SECONDS = 10.0
+"""The interval at which the machine's addresses and routes are read again."""
+_ROUTES = Path("/proc/net/route")
+_CONFIG_MAPS = (hostports.POLICY_NAME, hostports.EXEMPTIONS_NAME, ALLOW_LIST_NAME)
+
+logger = logging.getLogger("sextant.node.ports")
+
+
+class PortGuard:
+    """Decides about the claims of LoadBalancers, node ports, external IPs and host ports on one node.
+
+    ``pod_cidr`` and ``service_cidr`` are the node's ranges. Until it is started, it knows only ``reserved``.
+    """
+
+    def __init__(
+        self,
+        client: RestClient,
+        node_name: str,
+        reserved: Sequence[ReservedPort],
+        pod_cidr: str = "",
+        service_cidr: str = "",
+    ) -> None:
+        self._reserved = tuple(reserved)
+        self._ranges = {
+            IPv4Network(cidr): use for cidr, use in ((pod_cidr, "pods"), (service_cidr, "cluster IPs")) if cidr
+        }
+        self._events = EventRecorder(client, "port-guard", host=node_name)
+        self._informers = InformerFactory(client)
+        self._nodes = self._informers.informer(NODES)
+        self._config_maps = {
+            name: self._informers.informer(
+                CONFIGMAPS, hostports.POLICY_NAMESPACE, Selection(fields=f"metadata.name={name}")
+            )
+            for name in _CONFIG_MAPS
+        }
+        self._subscribers: list[Callable[[], None]] = []
+        self._reported: set[tuple[str, str]] = set()
+        self._routes = ""
+        self.ownership = Ownership(self._reserved)
+
+    async def start(self, host: Host) -> None:
+        """Read the policy, so that no claim is honoured before it is known."""
+        for informer in self._config_maps.values():
+            informer.add_handler(EventHandler(self._refresh, self._refresh, self._refresh))
+        self._nodes.add_handler(EventHandler(self._refresh, self._node_updated, self._refresh))
+        host.spawn(self._informers.run(), name="port policy")
+        host.spawn(self._events.run(), name="port events")
+        try:
+            await self._informers.wait_synced(LIST_SECONDS)
+        except CacheSyncTimeoutError as error:
+            logger.warning("the port policy is not applied until this node may read it: %s", error)
+        self._refresh()
+        host.spawn(self._poll(host), name="machine addresses")
+
+    async def stop(self) -> None:
+        """Do nothing: the tasks end with the host."""
+
+    def subscribe(self, wake: Callable[[], None]) -> None:
+        """Call ``wake`` whenever a decision may have changed."""
+        self._subscribers.append(wake)
+
+    def host_port_refusal(self, pod: JSONObject) -> str:
+        """Return why a pod cannot have its host ports, or "" if it can."""
+        for claim in hostports.pod_claims(meta.namespace(pod), pod["spec"]):
+            verdict = self.ownership.judge(claim)
+            if not verdict.is_honoured:
+                return _describe(claim, verdict)
+            if verdict.message:
+                self._events.warning(pod, EXEMPTED, _describe(claim, verdict))
+        return ""
+
+    def screen(self, services: Sequence[JSONObject], ports: Iterable[ServicePort]) -> list[ServicePort]:
+        """Return the Services' ``ports`` without the node ports and external IPs that are refused.
+
+        Each refusal and each exemption is recorded once, as an event of its Service.
+        """
+        refused, reported = set(), set()
+        for service, claim, verdict in self._verdicts(services):
+            if not verdict.is_honoured:
+                refused.add((claim.namespace, claim.service, claim.address, claim.port, claim.protocol))
+            if verdict.message:
+                reported.add(report := (meta.uid(service), _describe(claim, verdict)))
+                if report not in self._reported:
+                    self._events.warning(service, EXEMPTED if verdict.is_honoured else REFUSED, report[1])
+        self._reported = reported
+
+        def screened(port: ServicePort) -> ServicePort:
+            def has(address: str, number: int) -> bool:
+                return (port.namespace, port.service, address, number, port.protocol) not in refused
+
+            addresses = tuple(address for address in port.addresses if has(address, port.port))
+            node_port = port.node_port if has(hostports.EVERY_ADDRESS, port.node_port) else 0
+            return replace(port, addresses=addresses, node_port=node_port)
+
+        return [screened(port) if refused else port for port in ports]
+
+    def boundary(self, bridge: str, gateway: str) -> dict[str, list[str]]:
+        """Return the nftables chains that keep other machines than the nodes out of this node's ranges."""
+        ownership = self.ownership
+        nodes = filter(None, map(parse_network, ownership.node_addresses))
+        pods = (network for network, use in ownership.networks.items() if use == "pods")
+        return boundary_chains(bridge, gateway, self._ranges, [*nodes, *pods, *ownership.policy.sources], self._routes)
+
+    def _verdicts(self, services: Sequence[JSONObject]) -> Iterator[tuple[JSONObject, Claim, Verdict]]:
+        """Decide about the Services' claims. Of two that have one external IP and port, the older keeps them."""
+        owners = cluster_ip_owners(services)
+        holders = {
+            (ingress.get("ip"), port["port"], port.get("protocol") or "TCP"): meta.key_of(service)
+            for service in services
+            for ingress in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+            for port in service["spec"].get("ports") or ()
+        }
+        claims = [(service, claim) for service in services for claim in hostports.proxy_claims(service)]
+        claims.sort(key=lambda pair: (pair[0]["metadata"].get("creationTimestamp", ""), meta.key_of(pair[0])))
+        for service, claim in claims:
+            key, verdict = meta.key_of(service), self.ownership.judge(claim)
+            if claim.kind == "externalIP" and claim.address in owners:
+                if owners[claim.address] != key:
+                    yield service, claim, Verdict(False, "a cluster IP always leads to its own Service")
+            elif claim.kind == "externalIP" and verdict.is_honoured:
+                holder = holders.setdefault((claim.address, claim.port, claim.protocol), key)
+                yield service, claim, verdict if holder == key else Verdict(False, "another Service had it first")
+            else:
+                yield service, claim, verdict
+
+    async def _poll(self, host: Host) -> None:
+        while True:
+            await host.clock.sleep(POLL_SECONDS)
+            self._refresh()
+
+    def _node_updated(self, old: JSONObject, new: JSONObject) -> None:
+        if (_addresses(old), _pod_ranges(old)) != (_addresses(new), _pod_ranges(new)):
+            self._refresh()
+
+    def _data(self, name: str) -> dict[str, str]:
+        config_map = self._config_maps[name].lister.get(name, hostports.POLICY_NAMESPACE) or {}
+        return dict(config_map.get("data") or {})
+
+    def _refresh(self, *_change: object) -> None:
+        nodes = self._nodes.lister.list()
+        ownership = Ownership(
+            (*self._reserved, *_egress_ports(self._data(ALLOW_LIST_NAME).get("allow", ""))),
+            PortPolicy.parse(self._data(hostports.POLICY_NAME)),
+            frozenset(self._data(hostports.EXEMPTIONS_NAME).get(hostports.EXEMPTIONS_KEY, "").splitlines()),
+            local_addresses().union(*map(_addresses, nodes)),
+            {network: "pods" for node in nodes for network in _pod_ranges(node)} | self._ranges,
+        )
+        routes = _ROUTES.read_text()
+        if (ownership, routes) != (self.ownership, self._routes):
+            self.ownership, self._routes = ownership, routes
+            for wake in self._subscribers:
+                wake()
+
+
+def _describe(claim: Claim, verdict: Verdict) -> str:
+    return f"{claim.kind} {claim.address}:{claim.port}/{claim.protocol}: {verdict.message}"
+
+
+def _addresses(node: JSONObject) -> set[str]:
+    reported = {entry.get("address", "") for entry in (node.get("status") or {}).get("addresses") or ()}
+    return {*reported, meta.annotations(node).get(ADDRESS_ANNOTATION, "")} - {""}
+
+
+def _pod_ranges(node: JSONObject) -> list[IPv4Network]:
+    return list(filter(None, map(parse_network, (node.get("spec") or {}).get("podCIDRs") or ())))
+
+
+def _egress_ports(allow_list: str) -> Iterator[ReservedPort]:
+    """Yield the loopback ports that the egress allow-list names. An entry without a port reserves nothing."""
+    for host, port in AllowList.parse(allow_list).endpoints:
+        if port and (is_localhost_name(host) if isinstance(host, str) else host.is_loopback):
+            address = str(host.network_address) if isinstance(host, IPv4Network) else hostports.LOOPBACK
+            yield ReservedPort(port, f"trusted by the egress allow-list {ALLOW_LIST_NAME}", address)

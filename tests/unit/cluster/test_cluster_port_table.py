@@ -1,0 +1,292 @@
+"""Every way to claim a port or an address of the machine, against every row of the table of ports."""
+
+import contextlib
+import re
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from sextant.addons.pipelines.controller import PipelinesConfig
+from sextant.api import hostports
+from sextant.api.hostports import Claim, PortPolicy
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.port_exemptions import RECORDED_KEY, record_port_exemptions
+from sextant.client import resources as r
+from sextant.cluster.bundled.ingress import _gateway_manifests
+from sextant.cluster.bundled.services import COLLECTOR, INFERENCE, ISTIOD
+from sextant.cluster.configured_ports import loopback_endpoints
+from sextant.cluster.defaults.config_files import metrics_configuration, telemetry_configuration
+from sextant.cluster.layout import Layout
+from sextant.cluster.port_table import port_table
+from sextant.cluster.ports import LISTENERS
+from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.systems import BALANCER, SYSTEMS
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.images.registry.server import RegistryConfig
+from sextant.mesh.server.config import MeshConfig
+from sextant.node.dns.server import DNS_PORT
+from sextant.node.net import localports, tunnel
+from sextant.node.net.ownership import Ownership
+from sextant.node.net.portguard import PortGuard
+from sextant.node.services.model import service_ports
+from sextant.store.engine import DeleteRangeRequest
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.clusters import CHECKOUT
+from tests.support.waits import becomes
+
+SETTINGS = ClusterSettings(port=30443, kubelet_port=7250)
+NODE_ADDRESS, OTHER_NODE = "192.0.2.1", "192.0.2.2"
+PODS, SERVICES = SETTINGS.pod_cidr, "198.18.0.0/16"
+TRUSTED = {7001: "registry.yaml", 7002: "metrics.yaml", 7003: "hosts.toml", 7004: "certs.d", 9418: "sextant-egress"}
+FREE = 54323  # the host port of Kubernetes' conformance tests
+
+
+@pytest.fixture
+def layout(tmp_path):
+    layout = Layout(tmp_path).create()
+    save_settings(layout, SETTINGS)
+    return layout
+
+
+@pytest.fixture
+def table(layout):
+    files = {
+        "registry.yaml": "python_upstream: http://ci:secret@LOCALHOST:7001/simple\r\n# 127.0.0.1:7999\r\n",
+        "metrics.yaml": "remote_write: [{url: 'http://127.0.0.1:7002/write'}, {url: 'http://example.com:7998'}]",
+        "certs.d/docker.io/hosts.toml": '[host."http://127.0.0.1:7003"]',
+        "certs.d/localhost:7004/ca.crt": "",
+        "pipelines.yaml": "webhook_port: 7005",
+    }
+    for name, text in files.items():
+        (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (layout.root / name).write_text(text, encoding="utf-16" if name == "registry.yaml" else "utf-8")
+    return port_table(SETTINGS, layout)
+
+
+class Node:
+    """A port guard with a node's own rights, and what it makes of each kind of claim."""
+
+    def __init__(self, cluster, table):
+        self.admin = cluster.client()
+        self.client = cluster.client("system:node:n", ("system:nodes",))
+        self.guard = PortGuard(self.client, "n", table, PODS, SERVICES)
+        self.guard._events = self.events = Mock(run=AsyncMock())
+
+    async def configure(self, name, **data):
+        before = self.guard.ownership
+        with contextlib.suppress(StatusError):
+            await self.admin.delete(r.CONFIGMAPS, name, "kube-system")
+        await self.admin.create(r.CONFIGMAPS, {"metadata": {"name": name}, "data": data}, "kube-system")
+        await becomes(lambda: self.guard._data(name) == data and self.guard.ownership != before)
+
+    async def load_balancer(self, port, protocol, **metadata):
+        return await self.publish(service(port, protocol, type="LoadBalancer", metadata=metadata))
+
+    async def gateway(self, port, protocol):
+        """A Gateway is served by a LoadBalancer Service that inherits its annotations."""
+        annotations = {hostports.PORTS_ANNOTATION: f"80:{port}"}
+        return await self.publish(service(80, protocol, type="LoadBalancer", metadata={"annotations": annotations}))
+
+    async def publish(self, wanted):
+        publisher = localports.LocalPortPublisher(self.client, "n", (), guard=self.guard)
+        publisher._services, publisher._events = Mock(lister=Mock(list=lambda: [wanted])), self.events
+        self.events.reset_mock()
+        await publisher._sync(Mock())
+        return bool(publisher._forwarders), self.warning()
+
+    async def node_port(self, port, protocol):
+        wanted = service(80, protocol, type="NodePort")
+        wanted["spec"]["ports"][0]["nodePort"] = port
+        return self.proxied(wanted)[0].node_port == port, self.warning()
+
+    async def external_ip(self, port, protocol, address=NODE_ADDRESS):
+        return address in self.proxied(service(port, protocol, externalIPs=[address]))[0].addresses, self.warning()
+
+    async def host_port(self, port, protocol, address=""):
+        ports = [{"containerPort": 80, "hostPort": port, "protocol": protocol, "hostIP": address}]
+        self.events.reset_mock()
+        refusal = self.guard.host_port_refusal(
+            {"metadata": {"namespace": "red"}, "spec": {"containers": [{"ports": ports}]}}
+        )
+        return not refusal, refusal or self.warning()
+
+    def proxied(self, *services):
+        self.events.reset_mock()
+        self.guard.screen([], [])  # a warning is recorded once
+        return self.guard.screen(services, service_ports(services, [], "n"))
+
+    def warning(self):
+        return " ".join(call.args[2] for call in self.events.warning.call_args_list)
+
+
+def service(port, protocol="TCP", metadata=None, **spec):
+    identity = {"namespace": "red", "name": "web", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z"}
+    spec = {"clusterIP": "198.18.0.9", "ports": [{"port": port, "protocol": protocol}], **spec}
+    return {"metadata": identity | (metadata or {}), "spec": spec}
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def node(cluster, table, monkeypatch):
+    monkeypatch.setattr(localports, "PortForwarder", lambda *_, **__: AsyncMock())
+    node = Node(cluster, table)
+    for name, address in (("n", NODE_ADDRESS), ("m", OTHER_NODE)):
+        status = {"addresses": [{"type": "InternalIP", "address": address}]}
+        await node.admin.create(r.NODES, {"metadata": {"name": name}, "status": status})
+    async with StandaloneHost("node") as host:
+        await node.guard.start(host)
+        await node.configure("sextant-egress", allow="localhost:9418\n127.0.0.0/8\nexample.com:7997")
+        yield node
+
+
+WAYS = ("load_balancer", "gateway", "node_port", "external_ip", "host_port")
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_no_row_can_be_claimed_until_the_administrator_allows_it(node, way):
+    rows = node.guard.ownership.reserved
+    assert {port for listener in LISTENERS for port in listener.ports} < {row.port for row in rows}
+    assert {30443, 30444, 7250, 7005, *TRUSTED} < {row.port for row in rows}
+    claims = [(row, protocol) for row in rows for protocol in row.protocols]
+    if way in ("load_balancer", "gateway"):  # they publish only unprivileged TCP ports
+        claims = [(row, protocol) for row, protocol in claims if protocol == "TCP" and row.port >= 1024]
+    if way == "node_port":  # not served on loopback
+        claims = [(row, protocol) for row, protocol in claims if not row.address.startswith("127.")]
+    lines = []
+    for row, protocol in claims:
+        is_honoured, message = await getattr(node, way)(row.port, protocol)
+        assert not is_honoured, row
+        assert row.reason in message or "a node's" in message
+        assert way == "external_ip" or TRUSTED.get(row.port, "the cluster's own") in message
+        lines += re.findall(r"with the line '(.*)' under 'allow' in the ConfigMap kube-system/sextant-ports", message)
+    await node.configure("sextant-ports", allow="\n".join(line.replace("red", "blue") for line in lines))
+    assert not (await getattr(node, way)(claims[0][0].port, "TCP"))[0]
+    await node.configure("sextant-ports", allow="\n".join(lines))
+    for row, protocol in claims:
+        assert await getattr(node, way)(row.port, protocol) == (True, ""), row
+
+
+async def test_other_ports_are_free_unless_publishing_is_limited(node):
+    async def claims():
+        ways = [getattr(node, way)(FREE, "TCP") for way in WAYS if way != "external_ip"]
+        ways += [node.host_port(FREE, "UDP", NODE_ADDRESS), node.host_port(FREE, "TCP", "127.0.0.1")]
+        return {await way for way in (*ways, node.external_ip(80, "TCP", "203.0.113.250"))}
+
+    assert await claims() == {(True, "")}
+    for port in (7997, 7998, 7999):
+        assert await node.load_balancer(port, "TCP") == (True, "")
+    assert await node.host_port(53, "UDP", NODE_ADDRESS) == (True, "")
+    await node.configure("sextant-ports", namespaces="Blue, green")
+    for is_honoured, message in await claims():
+        assert not is_honoured
+        assert "red may not publish ports (an administrator can add it to 'namespaces'" in message
+    (gateway,) = [manifest for manifest in _gateway_manifests() if manifest["kind"] == "Service"]
+    assert await node.publish(service(80, metadata=gateway["metadata"], **gateway["spec"])) == (True, "")
+    await node.configure("sextant-ports", namespaces="blue\r\nred # the shop")
+    assert await claims() == {(True, "")}
+
+
+async def test_external_ips_take_no_address_of_the_cluster(node):
+    for address in (NODE_ADDRESS, OTHER_NODE, SETTINGS.gateway, "198.18.3.4"):
+        is_honoured, message = await node.external_ip(22, "TCP", address)
+        assert not is_honoured
+        assert f"externalIP {address}:22/TCP: the address is" in message
+    await node.configure("sextant-ports", allow="red 0.0.0.0")
+    owner = service(4318, metadata={"namespace": "zoo"}, clusterIP="198.18.0.7")
+    assert [port.addresses for port in node.proxied(service(4318, externalIPs=["198.18.0.7"]), owner)] == [
+        ("198.18.0.9",),
+        ("198.18.0.7",),
+    ]
+    assert "a cluster IP always leads to its own Service" in node.warning()
+    owner["spec"]["externalIPs"], owner["metadata"]["creationTimestamp"] = ["203.0.113.1"], "2025-01-01T00:00:00Z"
+    assert node.proxied(service(4318, externalIPs=["203.0.113.1"]), owner)[0].addresses == ("198.18.0.9",)
+    assert "another Service had it first" in node.warning()
+
+
+async def test_stored_claims_are_kept_with_a_warning_and_later_ones_are_not(cluster, node):
+    async def store(name, port, **spec):
+        await node.admin.create(
+            r.SERVICES, {"metadata": {"name": name}, "spec": {"ports": [{"port": port}], **spec}}, "red"
+        )
+
+    await node.admin.create(r.NAMESPACES, {"metadata": {"name": "red"}})
+    await store("ssh", 22, externalIPs=[NODE_ADDRESS])
+    await store("locust", 8089, type="LoadBalancer")
+    await store("never-published", 9090, type="LoadBalancer")
+    container = {"name": "c", "image": "i", "ports": [{"containerPort": 1, "hostPort": 4317}]}
+    job = {"spec": {"template": {"spec": {"containers": [container], "restartPolicy": "Never"}}}}
+    await node.admin.create(
+        r.CRONJOBS, {"metadata": {"name": "j"}, "spec": {"schedule": "@daily", "jobTemplate": job}}, "red"
+    )
+    server = cluster.api.server
+    await record_port_exemptions(server)
+    with pytest.raises(StatusError, match="not found"):
+        await node.admin.get(r.CONFIGMAPS, hostports.EXEMPTIONS_NAME, "kube-system")
+
+    await server.engine.delete_range(DeleteRangeRequest(RECORDED_KEY))  # as in the store of an earlier release
+    await record_port_exemptions(server)
+    await becomes(lambda: bool(node.guard.ownership.exemptions))
+    for claim in (node.external_ip(22, "TCP"), node.load_balancer(8089, "TCP"), node.host_port(4317, "TCP")):
+        is_honoured, message = await claim
+        assert is_honoured
+        assert "kept only because it was in use before; confirm that with the line 'red " in message
+    for claim in (node.external_ip(23, "TCP"), node.load_balancer(9090, "TCP"), node.host_port(8089, "TCP")):
+        assert not (await claim)[0]
+    assert not (await node.load_balancer(8089, "TCP", namespace="blue"))[0]
+
+
+async def test_a_node_reads_no_other_config_map(node):
+    with pytest.raises(StatusError, match="forbidden"):
+        await node.client.get(r.CONFIGMAPS, "extension-apiserver-authentication", "kube-system")
+
+
+def test_every_default_listener_has_a_row(layout):
+    """EventListeners have no port of their own: all share the ``webhook_port`` of the pipelines system."""
+    save_settings(layout, ClusterSettings())
+    texts = [telemetry_configuration(layout).read_text(), metrics_configuration(layout).read_text()]
+    texts += [word for system in (*SYSTEMS, BALANCER) for word in system.command(layout)]
+    ports = {DNS_PORT, tunnel.PORT, *(port["port"] for one in (COLLECTOR, INFERENCE, ISTIOD) for port in one.ports)}
+    ports |= {int(port) for text in texts for port in re.findall(r"-port=(\d+)", text)}
+    for config in (PipelinesConfig(), RegistryConfig(), MeshConfig()):
+        for name, value in msgspec.structs.asdict(config).items():
+            texts.append(f"localhost:{value}" if name.endswith("port") else str(value))
+    ports |= {port for text in texts for _, port in loopback_endpoints(text)}
+    assert {8089, 15017, 16686, 8033} < ports <= {port for listener in LISTENERS for port in listener.ports}
+
+
+def test_the_manual_has_the_same_table():
+    page = (CHECKOUT / "docs/reference/ports-and-security.md").read_text()
+    rows = re.search(r"\| Address \| System .*?\n\n", page, re.DOTALL)[0].splitlines()[2:-1]
+    documented = {
+        (row.split("|")[2].strip().lower().replace(" ", "-"), int(port))
+        for row in rows
+        for port in re.findall(r"(?<![\d.])\d{2,5}(?![\d.])", row.split("|")[1])
+    }
+    own = {(listener.system, port) for listener in LISTENERS for port in listener.ports}
+    assert documented == own | {("node", 6443)}  # the node forwards pods' connections to the API
+
+
+def test_what_the_policy_cannot_read_allows_nothing():
+    policy = PortPolicy.parse({"allow": "red\nred 192.0.2.1:70000\nred 192.0.2.0/24:22", "sources": "lan", "x": ""})
+    assert len(policy.warnings) == 4
+    claim = Claim("red", "externalIP", NODE_ADDRESS, 22)
+    assert policy.allows(claim)
+    assert not policy.allows(replace(claim, address=hostports.EVERY_ADDRESS))
+    assert not Ownership(policy=PortPolicy.parse({"namespaces": "?"})).judge(claim).is_honoured
+
+
+@settings(max_examples=100, derandomize=True, deadline=None)
+@given(st.text("red 019./:,#\n²", max_size=24))
+def test_any_text_is_a_policy(text):
+    policy = PortPolicy.parse(dict.fromkeys(("namespaces", "allow", "sources"), text))
+    assert not policy.allows(Claim("blue", "hostPort", NODE_ADDRESS, 22))
+    assert all(0 < port < 65536 for _, port in loopback_endpoints(f"127.0.0.1{text}"))
