@@ -55,3 +55,20 @@ def test_the_defaults_of_the_second_release_are_replaced(layout, second_release)
     assert "otlp_http/metrics" not in (layout.root / "telemetry.yaml").read_text()
     assert "otlp_http/metrics" in config_files.telemetry_configuration(layout).read_text()
     assert "promote_resource_attributes" in config_files.metrics_configuration(layout).read_text()
+
+
+def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, last_release):
+    environment = os.environ | {"PYTHONPATH": str(last_release / "src")}
+    script = WRITE.replace("cli.layout", "cluster.layout")
+    script = script.replace("cli.wiring import", "cluster.defaults import config_files as")
+    subprocess.run([sys.executable, "-c", script, layout.root], env=environment, check=True)
+    file, settings = layout.root / "telemetry.yaml", ClusterSettings()
+    released = file.read_text()
+    assert "verify_senders" not in released
+    assert "verify_senders" in config_files.telemetry_configuration(layout).read_text()
+    assert config_files.telemetry_warning(layout, settings) == ""
+
+    file.write_text(edited := released.replace("limit_mib: 512", "limit_mib: 64"))
+    assert config_files.telemetry_configuration(layout).read_text() == edited
+    assert "has no 'verify_senders'" in config_files.telemetry_warning(layout, settings)
+    assert config_files.telemetry_warning(layout, ClusterSettings(without=("telemetry",))) == ""

@@ -12,7 +12,8 @@ import click
 from sextant.cli.options import Connection, ResourceCommand, connection_options
 from sextant.cli.runoptions import log_format_option, log_level_option
 from sextant.cluster.layout import Layout, default_data_dir
-from sextant.cluster.systems import CONSOLE_PORT, chosen, console_directory, console_sources
+from sextant.cluster.ports import CONSOLE_PORT
+from sextant.cluster.systems import chosen, console_directory, console_sources
 from sextant.console.web.config import ConsoleConfig
 
 if TYPE_CHECKING:

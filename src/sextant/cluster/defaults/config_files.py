@@ -7,10 +7,11 @@ from pathlib import Path
 
 import orjson
 
-from sextant.cluster.defaults.scrape_jobs import cluster_jobs
+from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.files import write_atomic, write_if_changed
+from sextant.images.oci.documents import as_utf8
 
 ALERTS_FILE = Path(__file__).with_name("alerts.yaml")
 
@@ -72,6 +73,12 @@ _POD_PROCESSOR = """\
     pod_association:
       - sources: [{{from: resource_attribute, name: k8s.pod.uid}}]
       - sources: [{{from: connection}}]
+    # A pod's namespace, name and workload come from its address, whatever it claims.
+    verify_senders:
+      # Who may speak for others: addresses, and the NAMESPACE/SERVICE_ACCOUNT of your own collectors.
+      trusted: [127.0.0.0/8, "::1", {gateway}]
+      reserved_jobs: [{jobs}]
+{relayed}\
 """
 
 METRICS = """\
@@ -131,15 +138,35 @@ def telemetry_configuration(layout: Layout) -> Path:
     settings = load_settings(layout) or ClusterSettings(node=False)
     left_out = {*settings.without, *settings.displaced}
     has_bridge = settings.node and os.geteuid() == 0  # a rootless node forwards its pods' connections to loopback
+    pod_processor = _POD_PROCESSOR.format(
+        kubeconfig=_quoted(layout.root / _KUBECONFIG),
+        gateway=settings.gateway,
+        jobs=", ".join((*JOB_NAMES, "pods")),
+        relayed="" if has_bridge else f"      relayed_pod_network: {settings.pod_cidr}\n",
+    )
     text = TELEMETRY.format(
         directory=_quoted(layout.root / "telemetry"),
         pod_receiver=_POD_RECEIVER.format(gateway=settings.gateway) if has_bridge else "",
-        pod_processor=_POD_PROCESSOR.format(kubeconfig=_quoted(layout.root / _KUBECONFIG)) if settings.node else "",
+        pod_processor=pod_processor if settings.node else "",
         receivers="otlp, otlp/pods" if has_bridge else "otlp",
         processors="memory_limiter, k8s_attributes" if settings.node else "memory_limiter",
         metrics_exporter="debug" if "metrics" in left_out else "otlp_http/metrics",
     )
     return _written(layout.root / "telemetry.yaml", text)
+
+
+def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
+    """Return a warning if the user's own ``telemetry.yaml`` lets pods claim any identity; else ""."""
+    path = layout.root / "telemetry.yaml"
+    if not settings.node or settings.joined or "telemetry" in (*settings.without, *settings.displaced):
+        return ""
+    text = as_utf8(path.read_bytes()).decode(errors="replace") if path.exists() else None
+    if text is None or "verify_senders" in text or _is_unedited(text, layout.root):
+        return ""
+    return (
+        f"{path} was edited and has no 'verify_senders', so a pod can send telemetry in the name of another pod or of "
+        "the cluster: move the file away and restart to get today's default, or mention the key in a comment"
+    )
 
 
 def relocate_telemetry(old: Layout, new: Layout) -> None:

@@ -15,6 +15,8 @@ _CONTROL_PLANE: Final = (
     ("kube-scheduler", "keep", "(scheduler|process)_.*"),
 )
 """The control plane's jobs. One process exposes the metrics of all three."""
+JOB_NAMES: Final = (*(name for name, _, _ in _CONTROL_PLANE), "kubelet", "kube-state-metrics", "prometheus")
+"""The values of the label ``job`` that these jobs write."""
 
 
 def cluster_jobs(layout: Layout, port: int) -> list[JSONObject]:

@@ -39,6 +39,7 @@ from sextant.node.net.localports import LocalPortPublisher
 from sextant.node.net.portguard import PortGuard
 from sextant.runtime.net.netns import open_socket
 from sextant.wire.http.accept import IP_FREEBIND
+from sextant.wire.relayed import relay_source
 
 _ENTER = Path(__file__).with_name("enter.py")
 _PORTS_FOR_PODS = (("telemetry", 4317), ("telemetry", 4318), ("mesh", 15012), ("inference", 8008), ("inference", 8033))
@@ -148,7 +149,8 @@ def _system_forwarders(settings: ClusterSettings, inside: SocketMaker) -> Iterat
     for system, port in _PORTS_FOR_PODS:
         if system in running:
             target = ROOTLESS_INFERENCE_ADDRESS if system == "inference" else LOOPBACK
-            yield PortForwarder(settings.gateway, port, target, port, near=before_the_bridge)
+            source = relay_source if system == "telemetry" else None
+            yield PortForwarder(settings.gateway, port, target, port, near=before_the_bridge, source=source)
     for system, port in _REGISTRY_PORTS:
         if system in running:
             yield PortForwarder(LOOPBACK, port, LOOPBACK, port, near=inside)

@@ -15,6 +15,7 @@ import click
 from sextant.cluster import outbound
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
 from sextant.cluster.confinement.sandbox import is_confined
+from sextant.cluster.defaults.config_files import telemetry_warning
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
@@ -225,6 +226,8 @@ def _has_telemetry(settings: ClusterSettings) -> bool:
 
 def say_ready(layout: Layout, settings: ClusterSettings) -> None:
     _warn_of_unconfined(layout, settings)
+    if warning := telemetry_warning(layout, settings):
+        click.echo(f"warning: {warning}", err=True)
     if CONTROL_PLANE not in [system.name for system in chosen(settings)]:
         click.echo(f"ready: {', '.join(system.name for system in chosen(settings))}", err=True)
         return

@@ -31,7 +31,8 @@ class PortForwarder:
     """Forwards TCP connections from ``host:port`` to ``target_host:target_port`` (both IPv4).
 
     ``near`` and ``far`` create the listening and the outgoing sockets, possibly in different network namespaces.
-    ``per_peer`` limits the connections per client address.
+    ``per_peer`` limits the connections per client address. ``source`` maps a client's address to the one from which its
+    connection is forwarded.
     """
 
     def __init__(
@@ -44,7 +45,9 @@ class PortForwarder:
         near: SocketMaker = local_socket,
         far: SocketMaker = local_socket,
         per_peer: int = MAX_CONNECTIONS_PER_PEER,
+        source: Callable[[str], str] | None = None,
     ) -> None:
+        self._source = source
         self._listen = (host, port)
         self._target = (target_host, target_port)
         self._near = near
@@ -90,7 +93,7 @@ class PortForwarder:
         assert task is not None
         self._open.add(task)
         try:
-            await self._forward(reader, writer)
+            await self._forward(reader, writer, peer)
         except OSError as error:
             logger.info("a connection to %s:%d was dropped: %s", *self._target, error)
         finally:
@@ -100,18 +103,20 @@ class PortForwarder:
                 del self._peers[peer]
             writer.close()
 
-    async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect(self, peer: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         sock = self._far()
         try:
             sock.setblocking(False)
+            if self._source is not None:
+                sock.bind((self._source(peer), 0))
             await asyncio.get_running_loop().sock_connect(sock, self._target)
             return await asyncio.open_connection(sock=sock)
         except BaseException:
             sock.close()
             raise
 
-    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        far_reader, far_writer = await self._connect()
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: str) -> None:
+        far_reader, far_writer = await self._connect(peer)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(_copy(reader, far_writer))

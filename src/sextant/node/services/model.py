@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from functools import partial
 from ipaddress import AddressValueError, IPv4Address
 
-from sextant.apimachinery.meta import key_of
 from sextant.foundation.jsonio import JSONMapping
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
@@ -64,7 +63,7 @@ def service_ports(
     ports: list[ServicePort] = []
     for service in services:
         meta = service["metadata"]
-        key, own_slices = key_of(service), by_service.get((meta["namespace"], meta["name"]), ())
+        key, own_slices = _key(service), by_service.get((meta["namespace"], meta["name"]), ())
         addresses = tuple(address for address in addresses_of(service) if owners.get(address, key) == key)
         ports.extend(_ports_of(service, addresses, own_slices, node_name, zone))
     return sorted(ports, key=lambda port: port.key)
@@ -73,11 +72,15 @@ def service_ports(
 def cluster_ip_owners(services: Iterable[JSONMapping]) -> dict[str, str]:
     """Return ``NAMESPACE/NAME`` by cluster IP. No other Service gets traffic to that address, on any port."""
     return {
-        address: key_of(service)
+        address: _key(service)
         for service in services
         for address in service["spec"].get("clusterIPs") or [service["spec"].get("clusterIP")]
         if address and address != "None"
     }
+
+
+def _key(service: JSONMapping) -> str:
+    return f"{service['metadata']['namespace']}/{service['metadata']['name']}"
 
 
 def addresses_of(service: JSONMapping) -> tuple[str, ...]:

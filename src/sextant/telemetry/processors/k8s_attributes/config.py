@@ -1,6 +1,8 @@
 """Configuration of the ``k8s_attributes`` processor."""
 
 import os
+import re
+from ipaddress import IPv4Network, ip_network
 from typing import Final, Literal
 
 import msgspec
@@ -144,6 +146,32 @@ class Exclude(Config, frozen=True):
     )
 
 
+def is_service_account(entry: str) -> bool:
+    """Whether an entry of ``verify_senders::trusted`` is ``NAMESPACE/SERVICE_ACCOUNT``."""
+    return re.fullmatch(r"[a-z0-9-]+/[a-z0-9.-]+", entry) is not None
+
+
+class SenderVerification(Config, frozen=True):
+    """``verify_senders``, which the Collector does not have: the connection's address decides who sent the data."""
+
+    trusted: list[str] = msgspec.field(default_factory=lambda: ["127.0.0.0/8", "::1"])
+    """The addresses, CIDRs and ``NAMESPACE/SERVICE_ACCOUNT`` of the senders that may speak for others."""
+    reserved_jobs: list[str] = msgspec.field(default_factory=list)
+    """The Prometheus jobs whose series only trusted senders may write."""
+    relayed_pod_network: str = ""
+    """The range of the pods whose connections a rootless node relays to loopback."""
+
+    def __post_init__(self) -> None:
+        for entry in self.trusted:
+            try:
+                if not is_service_account(entry):
+                    ip_network(entry, strict=False)
+            except ValueError:
+                raise ValueError(f"trusted: {entry!r} is not an address, a CIDR or NAMESPACE/SERVICE_ACCOUNT") from None
+        if self.relayed_pod_network:
+            IPv4Network(self.relayed_pod_network)
+
+
 class K8sAttributesConfig(ClusterAccess, frozen=True):
     """Configuration of ``k8s_attributes``.
 
@@ -159,8 +187,11 @@ class K8sAttributesConfig(ClusterAccess, frozen=True):
     wait_for_metadata_timeout: Duration = Duration(10)
     watch_sync_period: Duration = Duration(300)
     pod_delete_grace_period: Duration = Duration(120)
+    verify_senders: SenderVerification | None = None
 
     def __post_init__(self) -> None:
+        if self.passthrough and self.verify_senders is not None:
+            raise ValueError("verify_senders needs to know the pods, so it cannot be used with passthrough")
         for name in ("watch_sync_period", "pod_delete_grace_period"):
             if getattr(self, name) < 0:
                 raise ValueError(f"{name} must be greater than or equal to 0")

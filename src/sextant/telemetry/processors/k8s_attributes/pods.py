@@ -67,6 +67,7 @@ class PodCache:
         self.rules = {kind: FieldRules(kind, config.extract) for kind in _KINDS}
         self._pods: dict[Identifier, Object] = {}
         self._leaving: deque[tuple[float, Identifier, Object]] = deque()
+        self._running: set[str] = set()
         self._by_uid: dict[str, dict[str, Object]] = {}
         self._registrations = list(self._follow(factory))
 
@@ -107,6 +108,15 @@ class PodCache:
         found = self._pods.get(identifier)
         return None if found is None or self.is_ignored(found) else found
 
+    def at_address(self, address: str) -> Object | None:
+        """Return the pod that has, or last had, an IP address. Unlike ``pod``, this finds ignored pods too."""
+        self._expire()
+        return self._pods.get((("", address),))
+
+    def holds_address(self, pod: Object) -> bool:
+        """Whether a pod has neither ended nor been deleted, so that no other pod can have its address."""
+        return pod["metadata"]["uid"] in self._running
+
     def _expire(self) -> None:
         now = self._clock.monotonic()
         while self._leaving and self._leaving[0][0] <= now:
@@ -119,6 +129,8 @@ class PodCache:
         return self._by_uid.get(kind, {}).get(key)
 
     def _add(self, pod: Object) -> None:
+        if (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed"):
+            self._running.add(pod["metadata"]["uid"])
         started = (pod.get("status") or {}).get("startTime") or ""
         for identifier in self._identifiers(pod):
             known = self._pods.get(identifier)
@@ -133,6 +145,7 @@ class PodCache:
     def _remove(self, pod: Object, kept: frozenset[Identifier] = frozenset()) -> None:
         """Expire a pod's association identifiers, except those in ``kept``, after a grace period for late telemetry."""
         self._expire()
+        self._running.discard(pod["metadata"]["uid"])
         at = self._clock.monotonic() + self._config.pod_delete_grace_period
         for identifier in set(self._identifiers(pod)) - kept:
             known = self._pods.get(identifier)

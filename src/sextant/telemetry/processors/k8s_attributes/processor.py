@@ -12,6 +12,7 @@ from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConf
 from sextant.telemetry.processors.k8s_attributes.containers import add_container, add_missing
 from sextant.telemetry.processors.k8s_attributes.owners import Object
 from sextant.telemetry.processors.k8s_attributes.pods import Identifier, PodCache, check_environment
+from sextant.telemetry.processors.k8s_attributes.senders import Sender, SenderVerifier, export_point_identities
 
 _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
@@ -28,6 +29,7 @@ class K8sAttributes(StatelessProcessor):
         self._settings = settings
         self._client: RestClient | None = None
         self._view: PodCache | None = None
+        self._verifier: SenderVerifier | None = None
 
     async def start(self, host: Host) -> None:
         if self._config.passthrough:
@@ -36,6 +38,8 @@ class K8sAttributes(StatelessProcessor):
         self._client = self._config.client(self._settings.clock)
         factory = InformerFactory(self._client)
         self._view = PodCache(self._config, factory, self._settings.clock)
+        if self._config.verify_senders is not None:
+            self._verifier = SenderVerifier(self._config.verify_senders, self._view, self._settings.clock)
         host.spawn(factory.run(), name="pods")
         if self._config.wait_for_metadata:
             await factory.wait_synced(self._config.wait_for_metadata_timeout)
@@ -45,14 +49,37 @@ class K8sAttributes(StatelessProcessor):
         if self._client is not None:
             await self._client.close()
 
+    async def consume(self, payload: Payload) -> None:
+        if self._verifier is not None:
+            await self._verifier.wait_for_pod(payload.client.host)
+        await super().consume(payload)
+
     def process(self, payload: Payload) -> Payload | None:
+        verifier, address = self._verifier, payload.client.host
+        if verifier is not None and (sender := verifier.sender(address)) is not None:
+            return self._verified(payload, verifier, sender)
         message = payload.editable_resources()
         for holder in message.resources:
-            self._complete(Map(holder.resource.attributes), payload.client.host)
+            attributes = Map(holder.resource.attributes)
+            self._complete(attributes, self._identifier(attributes, address))
         return payload.replaced(message)
 
-    def _complete(self, attributes: Map, address: str) -> None:
-        identifier = self._identifier(attributes, address)
+    def _verified(self, payload: Payload, verifier: SenderVerifier, sender: Sender) -> Payload:
+        """Return a payload with the identity of its ``sender`` in place of the one that it claims."""
+        is_metrics = self._signal is Signal.METRICS
+        message = payload.editable_resources()
+        for holder in message.resources:
+            attributes = Map(holder.resource.attributes)
+            verifier.replace_identity(attributes, sender)
+            self._complete(attributes, (("", sender.address),))
+            if is_metrics:
+                verifier.leave_reserved_jobs(attributes, sender)
+        if is_metrics and any(b"k8s" in scope for holder in message.resources for scope in holder.scopes):
+            message = payload.replaced(message).editable()
+            export_point_identities(message)
+        return payload.replaced(message)
+
+    def _complete(self, attributes: Map, identifier: Identifier) -> None:
         connection = next((value for name, value in identifier if not name), "")
         if connection and (self._config.passthrough or "k8s.pod.ip" in self._config.extract.wanted):
             add_missing(attributes, "k8s.pod.ip", connection)
