@@ -5,6 +5,7 @@ test.
 """
 
 import contextlib
+import json
 import os
 import pwd
 import shutil
@@ -12,6 +13,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -143,6 +145,17 @@ def test_pods_reach_other_networks_but_not_the_loopback_of_the_machine(web: Kube
         fetch = "exec deployment/hello -- wget -q -O /dev/null"
         web.ok(f"{fetch} http://{OUTSIDE}:18081/")
         web.fails(f"{fetch} http://10.0.2.2:18081/")
+
+
+def test_a_pods_telemetry_carries_its_own_identity(web: Kubectl) -> None:
+    resource = {"attributes": [{"key": "k8s.namespace.name", "value": {"stringValue": "blue"}}]}
+    metric = {"name": "forged", "gauge": {"dataPoints": [{"asInt": "0", "timeUnixNano": str(time.time_ns())}]}}
+    body = json.dumps({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [metric]}]}]})
+    post = "exec deploy/hello -- wget -q -O - --header=Content-Type:application/json"
+    until(lambda: web(post, f"--post-data={body}", "http://otel-collector.kube-system:4318/v1/metrics").code == 0)
+    query = ["curl", "-s", "--noproxy", "*", "http://127.0.0.1:9090/api/v1/query?query=forged"]
+    (series,) = until(lambda: web.cluster.run(query).json["data"]["result"])
+    assert series["metric"]["k8s_namespace_name"] == "default"
 
 
 def test_a_claim_gets_a_volume_that_any_user_may_write(web: Kubectl) -> None:

@@ -20,13 +20,16 @@ def boundary_chains(
 
     A peer's packet must arrive on the interface that leads to it. ``routes`` is the text of /proc/net/route. If it
     shows that no pods are behind the bridge, CNI plug-ins connect them by interfaces of any name; then only packets
-    from the interfaces with a default route are dropped.
+    from the interfaces with a default route are dropped. Where another network of the host lies within ``ranges``,
+    that network and the host's address in it stay reachable.
     """
     table = list(_parse_routes(routes))
     has_pods = any(link == bridge and IPv4Address(gateway) in network for link, network in table)
     uplinks = sorted({link for link, network in table if not network.prefixlen})
     outside = ["drop"] if has_pods else [f'iifname "{link}" drop' for link in uplinks]
-    protected = _set([*ranges, IPv4Network(gateway)])
+    foreign = [network for link, network in table if link != bridge and any(map(network.subnet_of, ranges))]
+    protected = f"ip daddr {_set(ranges)} fib daddr type != local"
+    protected += f" ip daddr != {_set(foreign)}" if foreign and has_pods else ""
     return {
         "boundary": [
             "ct state established,related accept",
@@ -36,7 +39,8 @@ def boundary_chains(
         ],
         "boundary_prerouting": [
             f"type filter hook prerouting priority {_BEFORE_DNAT}; policy accept;",
-            f"ip daddr {protected} goto boundary",
+            f"ip daddr {gateway} goto boundary",
+            f"{protected} goto boundary",
         ],
         # a node port may lead to the bridge address
         "boundary_input": ["type filter hook input priority 0; policy accept;", f"ip daddr {gateway} goto boundary"],
