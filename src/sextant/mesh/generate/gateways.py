@@ -237,7 +237,7 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
         context = RouteContext(world, proxy, port)
         by_host = ingress_routes(context, ingresses)
         if proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true":
-            by_host = localhost_routes(context, ingresses) | by_host
+            by_host |= localhost_routes(context, ingresses)
         for host, routes in by_host.items():
             _merge_routes(layout, name, port, [host], routes)
 

@@ -91,15 +91,25 @@ def ingress_routes(context: RouteContext, ingresses: Iterable[Config]) -> dict[s
 def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict[str, list[Route]]:
     """Return the routes of each Ingress's first host under ``NAME.localhost`` and ``NAME.NAMESPACE.localhost``.
 
-    Where two namespaces have an Ingress of one name, the older one gets the short form.
+    The qualified name belongs to its namespace, whatever other namespaces call their Ingresses or hosts. The short
+    one goes to the rules that name it as their host, else to the oldest Ingress of that name.
     """
-    by_host: dict[str, list[Route]] = {}
+    short: dict[str, list[Route]] = {}
+    qualified: dict[str, list[Route]] = {}
+    named = {(host, config.namespace) for config in ingresses for host in _ingress_hosts(config)}
+    hosts = {host for host, _ in named}
     for config in sorted(ingresses, key=lambda ingress: ingress.seniority):
-        routes = ingress_routes(context, [config])
-        first = next((rule.get("host") or "*" for rule in config.spec.get("rules") or ()), "*")
-        for name in (config.name, f"{config.name}.{config.namespace}"):
-            by_host.setdefault(f"{name}.localhost", routes.get(first, []))
-    return by_host
+        routes = ingress_routes(context, [config]).get(next(iter(_ingress_hosts(config)), "*"), [])
+        if (host := f"{config.name}.localhost") not in hosts:
+            short.setdefault(host, routes)
+        if (host := f"{config.name}.{config.namespace}.localhost", config.namespace) in named:
+            routes = ingress_routes(context, [own for own in ingresses if own.namespace == config.namespace])[host]
+        qualified[host] = routes
+    return short | qualified
+
+
+def _ingress_hosts(config: Config) -> list[str]:
+    return [rule.get("host") or "*" for rule in config.spec.get("rules") or ()]
 
 
 def _ingress_match(entry: JSONMapping) -> RouteMatch:

@@ -1,0 +1,40 @@
+"""The names under which the bundled gateway serves each Ingress."""
+
+import re
+
+import pytest
+
+from sextant.mesh.generate.config_generator import snapshot_for
+from sextant.mesh.model.ingress import LOCALHOST_NAMES_LABEL
+from sextant.mesh.model.workloads import Workload
+from sextant.mesh.xds.documents import document_of
+from sextant.mesh.xds.resources import ROUTES
+from tests.support.meshes import obj, world_of
+
+LABELS = frozenset({("istio", "ingressgateway"), (LOCALHOST_NAMES_LABEL, "true")})
+GATEWAY = Workload("router", namespace="istio-system", label_items=LABELS)
+
+
+def ingress(key, host="", year=2025):
+    path = "{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}"
+    meta = {"annotations": {"kubernetes.io/ingress.class": "istio"}, "creationTimestamp": f"{year}-01-01T00:00:00Z"}
+    return obj("Ingress", f"rules: [{{host: '{host}', http: {{paths: [{path}]}}}}]", key, **meta)
+
+
+def namespaces_behind(host, *ingresses):
+    services = [obj("Service", "ports: [{name: http, port: 80}]", f"{name}/web") for name in ("red", "blue")]
+    (table,) = map(document_of, snapshot_for(world_of(*services, *ingresses), GATEWAY, ())[ROUTES].resources.values())
+    (routes,) = [one["routes"] for one in table["virtual_hosts"] if host in one["domains"]]
+    return set(re.findall(r"web\.(\w+)\.svc", str(routes)))
+
+
+@pytest.mark.parametrize("older", [ingress("red/shop.blue"), ingress("red/other", "shop.blue.localhost")])
+@pytest.mark.parametrize("host", ["", "shop.blue.localhost"])
+def test_a_qualified_name_belongs_to_its_namespace(older, host):
+    assert namespaces_behind("shop.blue.localhost", older, ingress("blue/shop", host, 2026)) == {"blue"}
+
+
+def test_a_short_name_goes_to_a_rule_that_names_it_or_to_the_oldest():
+    shops = (ingress("red/shop"), ingress("blue/shop", year=2026))
+    assert namespaces_behind("shop.localhost", *shops) == {"red"}
+    assert namespaces_behind("shop.localhost", *shops, ingress("blue/other", "shop.localhost")) == {"blue"}
