@@ -135,6 +135,43 @@ async def test_dashboards_from_a_file_and_from_a_config_map(kubectl, link, page)
     await expect(region("Absent")).to_contain_text("No data")
 
 
+SLOW = "/^(.*)*(.*)*(.*)*(.*)*!$/"
+
+
+async def test_a_second_dashboard_with_a_uid_is_shown_and_cannot_hang_the_page(kubectl, link, page):
+    def region(name):
+        return page.get_by_role("region", name=name, exact=True)
+
+    def rename(title, regex):
+        steps = [{"id": "renameByRegex", "options": {"regex": regex, "renamePattern": "$1 bytes"}}]
+        return panel("table", title, "sum(used)", transformations=steps)
+
+    mapped = {"mappings": [{"type": "regex", "options": {"pattern": "(4)6.*", "result": {"text": "about $1k"}}}]}
+    odd = {"mappings": [{"type": "regex", "options": {"pattern": SLOW.replace("!", "#"), "result": {}}}]}
+    labels = {"reduceOptions": {"fields": "/^disk$/"}}
+    variables = [DISKS | {"regex": SLOW}, DISKS | {"name": "plain", "regex": "/^(?!C)s(?<value>.*)/", "multi": False}]
+    panels = [
+        panel("stat", "Slow", "used", defaults=odd, options=labels),
+        panel("timeseries", "Mapped", "sum(used)", defaults=mapped),
+        rename("Renamed", "(Val)ue"),
+    ]
+    for name, title in (("ours", "Shop"), ("theirs", "A copy")):
+        board = json.dumps({"title": title, "uid": "shop", "templating": {"list": variables}, "panels": panels})
+        metadata = {"name": name, "labels": {"grafana_dashboard": "1"}}
+        kubectl.apply(json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"b": board}}))
+    await page.goto(link.replace("/#", "/d/shop?from=now-5m#"))
+    await expect(page.get_by_role("heading", name="2 dashboards have this UID")).to_be_visible()
+    await expect(page.get_by_text('Another dashboard also has the UID "shop".')).to_have_count(2)
+    await require_sound(page)
+    await page.get_by_role("link", name="Shop").click()
+    await expect(page.get_by_role("alert")).to_have_text(f"disk: The pattern {SLOW} was stopped after 2 seconds.")
+    await expect(region("Slow")).to_contain_text("was stopped after 2 seconds")
+    await expect(page.get_by_label("plain").locator("option")).to_have_text(["All", "da"])
+    await expect(region("Mapped")).to_contain_text("about 4k")
+    await expect(region("Renamed")).to_contain_text("Val bytes")
+    assert page.url.endswith("/ours/b?from=now-5m")
+
+
 VARIABLES = [
     {"name": "zone", "type": "custom", "query": "East : eu.1, West : it's", "multi": True},
     {"name": "host", "type": "custom", "query": "a,b", "includeAll": True, "allValue": "$prefix.*"},

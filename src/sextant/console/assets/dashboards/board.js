@@ -5,6 +5,7 @@ import { moment } from "../ui/format.js";
 import { supported } from "./fields.js";
 import { COLUMNS } from "./model.js";
 import { DRAWERS, transformationsOf } from "./panels.js";
+import { withPatterns } from "./patterns.js";
 import { periodOf } from "./period.js";
 import { runQueries } from "./queries.js";
 import { ALL, interpolate, repeated, resolve } from "./variables.js";
@@ -121,7 +122,12 @@ class Panel {
     }
     if (definition.type !== "table" && transformationsOf(definition).length)
       warn("Transformations are supported only in tables.");
-    return { state: "data", content: drawer(definition, data, { scope, warn, zoom, kept }) };
+    const { content, notes } = await withPatterns(() => {
+      const notes = [];
+      return { content: drawer(definition, data, { scope, warn: (text) => notes.push(text), zoom, kept }), notes };
+    });
+    for (const note of notes) warn(note);
+    return { state: "data", content };
   }
 
   /** @param {import("./period.js").Period} period @param {AbortSignal} signal */

@@ -1,7 +1,7 @@
 // How a panel shows a field, that is a series or a column: overrides, reducers, value mappings and thresholds.
 import { optionalNumber } from "./model.js";
+import { parsePattern } from "./patterns.js";
 import { formatUnit } from "./units.js";
-import { parsePattern } from "./variables.js";
 
 /** @typedef {{name: string, refId?: string, type?: string}} Field */
 
@@ -110,9 +110,7 @@ function mapped({ type, options }, value) {
   }
   if (type === "regex") {
     const pattern = parsePattern(options.pattern);
-    return (
-      pattern.test(value) && { ...options.result, text: String(value).replace(pattern, options.result.text ?? "$&") }
-    );
+    return pattern.test(value) && { ...options.result, text: pattern.replace(value, options.result.text ?? "$&") };
   }
   const [isNull, isNotANumber] = [value === null, Number.isNaN(value)];
   const special = { null: isNull, nan: isNotANumber, "null+nan": isNull || isNotANumber, empty: value === "" };

@@ -3,9 +3,10 @@ import { Chart, onGrid } from "../ui/chart.js";
 import { button, element, fill, link, svg, table } from "../ui/dom.js";
 import { display, hexColor, reduce, scaleOf, settingsOf, thresholdsOf } from "./fields.js";
 import { optionalNumber } from "./model.js";
+import { isProvisional, parsePattern } from "./patterns.js";
 import { compareCells, tablesOf, transform } from "./tables.js";
 import { formatUnit, isBinary } from "./units.js";
-import { interpolate, parsePattern, withValues } from "./variables.js";
+import { interpolate, withValues } from "./variables.js";
 
 /**
  * @typedef {object} Context
@@ -46,6 +47,12 @@ function toShares(series) {
 /** @type {Drawer} */
 function timeSeries(panel, data, context) {
   const fields = fieldsOf(panel, data, context).filter(({ settings }) => !settings["custom.hideFrom"]?.viz);
+  // The chart formats values later, when its patterns can no longer be run.
+  for (const { samples, settings } of fields) {
+    if (settings.mappings?.some(({ type }) => type === "regex"))
+      for (const [, value] of samples) display(value, settings);
+  }
+  if (isProvisional()) return undefined;
   const common =
     (fields.find(({ settings }) => settings["custom.axisPlacement"] !== "right") ?? fields[0])?.settings ?? {};
   /** @type {import("../ui/chart.js").Series[]} */

@@ -19,7 +19,9 @@ const MOST_STEPS = 360;
 function nameOf(labels, legend, expression) {
   const keys = Object.keys(labels);
   if (legend === "__auto" && keys.length === 1) return labels[keys[0]];
-  const filled = legend.replace(/\{\{\s*(.+?)\s*\}\}/g, (_, key) => (Object.hasOwn(labels, key) ? labels[key] : ""));
+  const filled = legend.replace(/\{\{([^{}]+)\}\}/g, (_, key) =>
+    Object.hasOwn(labels, key.trim()) ? labels[key.trim()] : "",
+  );
   return (legend !== "__auto" && filled) || seriesName(labels) || expression;
 }
 

@@ -1,6 +1,6 @@
 // The tables of a table panel: one for each query, and Grafana's transformations of them.
 import { reduce, supported } from "./fields.js";
-import { parsePattern } from "./variables.js";
+import { parsePattern } from "./patterns.js";
 
 /** @typedef {{columns: string[], rows: Map<string, any>[]}} Table A row has no entry for an empty cell. */
 
@@ -146,7 +146,7 @@ const TRANSFORMATIONS = {
   merge,
   organize: eachTable(organize),
   renameByRegex: eachTable((table, { regex, renamePattern }) =>
-    renamed(table, (name) => name.replace(parsePattern(regex), renamePattern)),
+    renamed(table, (name) => parsePattern(regex).replace(name, renamePattern)),
   ),
   seriesToColumns: joinByField,
   sortBy: eachTable(sortBy),

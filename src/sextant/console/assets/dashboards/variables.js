@@ -1,5 +1,6 @@
 // A dashboard's variables: their options, their chosen values, and their substitution in queries and titles.
 import { prometheus } from "../api.js";
+import { limited, parsePattern, withPatterns } from "./patterns.js";
 
 /**
  * @typedef {{text: string, value: string}} Option
@@ -14,7 +15,7 @@ import { prometheus } from "../api.js";
 
 export const ALL = "$__all";
 export const SCRAPE_SECONDS = 15;
-const REFERENCE = /\$(\w+)|\[\[(\w+)(?::(\w+))?\]\]|\$\{([^:}]+)(?::([^}]+))?\}/g;
+const REFERENCE = /\$(\w+)|\[\[(\w+)(?::(\w+))?\]\]|\$\{([^:{}]+)(?::([^{}]+))?\}/g;
 const LOCAL_TYPES = ["constant", "custom", "interval"];
 const collator = new Intl.Collator(undefined, { numeric: true });
 
@@ -109,12 +110,6 @@ export function repeated(scope, name) {
   return variable.chosen.map((one) => new Map(scope).set(name, { ...variable, isAll: false, chosen: [one] }));
 }
 
-/** Grafana's patterns: /pattern/flags matches anywhere, and a pattern without slashes the whole text. @param {string} text */
-export function parsePattern(text) {
-  const [, source, flags] = /^\/(.*)\/([gimsy]*)$/s.exec(text) ?? [];
-  return source === undefined ? new RegExp(`^${text}$`) : new RegExp(source, flags.replace(/[gy]/g, ""));
-}
-
 /** A series as Prometheus writes it. @param {Record<string, string>} metric */
 export function seriesName({ __name__: name = "", ...labels }, separator = ", ") {
   const pairs = Object.entries(labels).map(([key, value]) => `${key}="${value}"`);
@@ -133,8 +128,9 @@ async function find(query, period, signal) {
   if (name === "label_names")
     return prometheus("labels", matching(argument && `{__name__=~".*${argument}.*"}`), signal);
   if (name === "metrics") {
-    const pattern = new RegExp(argument);
-    return (await prometheus("label/__name__/values", period, signal)).filter((one) => pattern.test(one));
+    const pattern = limited(new RegExp(argument));
+    const names = await prometheus("label/__name__/values", period, signal);
+    return withPatterns(() => names.filter((one) => pattern.test(one)));
   }
   if (!name) return (await prometheus("series", matching(query), signal)).map((metric) => seriesName(metric, ","));
   const { resultType, result } = await prometheus("query", { query: argument, time: period.end }, signal);
@@ -164,7 +160,8 @@ async function optionsOf(definition, scope, period, signal) {
   if (definition.type === "query") {
     requirePrometheus(definition.datasource);
     const text = interpolate(query, withTimes(scope, period), "promql").trim();
-    return refined(await find(text, period, signal), definition, scope);
+    const found = await find(text, period, signal);
+    return withPatterns(() => refined(found, definition, scope));
   }
   if (!LOCAL_TYPES.includes(definition.type)) throw new Error(`variables of type ${definition.type} are not supported`);
   const listed = (interpolate(query, scope, "raw").match(/(?:\\,|[^,])+/g) ?? []).map((entry) => {

@@ -26,6 +26,8 @@ async function stored(namespace, signal) {
       }
     }),
   );
+  const byUid = Map.groupBy(found, ({ uid }) => uid);
+  for (const one of found) one.isShared = Boolean(one.uid) && byUid.get(one.uid)?.length !== 1;
   return found.sort((a, b) => a.title.localeCompare(b.title));
 }
 
@@ -58,6 +60,20 @@ async function saveButton(text, title, namespace) {
   return (await may({ verb: "create", resource: "configmaps", namespace })) && button("Save as ConfigMap", save);
 }
 
+/** @param {any[]} dashboards @param {(page: string) => string} addressOf */
+function listing(dashboards, addressOf) {
+  const cells = ({ metadata, title, page, error, uid, isShared }) => [
+    [
+      link(page && addressOf(page), title),
+      error && element("div", { class: "problem" }, error),
+      isShared && element("div", {}, quiet(`Another dashboard also has the UID "${uid}".`)),
+    ],
+    metadata.namespace,
+    linkTo({ kind: "ConfigMap", ...metadata }, metadata.name),
+  ];
+  return card("", table(["Dashboard", "Namespace", "ConfigMap"], dashboards, cells));
+}
+
 /** @param {import("../router.js").View} view */
 async function list({ namespace, signal }) {
   const notice = element("div");
@@ -71,11 +87,6 @@ async function list({ namespace, signal }) {
     fill(notice, problem(error.message));
     return [];
   });
-  const cells = ({ metadata, title, page, error }) => [
-    [link(page && address(page, { namespace }), title), error && element("div", { class: "problem" }, error)],
-    metadata.namespace,
-    linkTo({ kind: "ConfigMap", ...metadata }, metadata.name),
-  ];
   const hint = ["Open a Grafana dashboard's JSON file, or put it into a ConfigMap labelled ", code(LABEL), "."];
   return [
     heading(
@@ -85,20 +96,21 @@ async function list({ namespace, signal }) {
     ),
     notice,
     found.length
-      ? card("", table(["Dashboard", "Namespace", "ConfigMap"], found, cells))
+      ? listing(found, (page) => address(page, { namespace }))
       : empty(namespace ? `No dashboards in the namespace ${namespace}` : "No dashboards", hint),
   ];
 }
 
-/** The text of the dashboard that the address names. Dashboards link to each other by /d/UID. @param {import("../router.js").View} view */
-async function textOf({ path, namespace, signal }) {
-  if (location.pathname.startsWith("/d/")) {
-    const found = (await stored("", signal).catch(ifAbsent(null))) ?? (await stored(namespace, signal));
-    const page = found.find(({ uid }) => uid === path[0])?.page;
-    if (!page) throw new Error(`No ConfigMap has a dashboard with the UID "${path[0]}".`);
-    history.replaceState(null, "", page + location.search);
-    return textOf({ path: page.split("/").slice(2).map(decodeURIComponent), query: {}, namespace, signal });
-  }
+/** The dashboards at /d/UID, by which they link to each other. Any team can use any UID. @param {import("../router.js").View} view */
+async function withUid({ path, namespace, signal }) {
+  const all = (await stored("", signal).catch(ifAbsent(null))) ?? (await stored(namespace, signal));
+  const found = all.filter(({ uid }) => uid === path[0]);
+  if (!found.length) throw new Error(`No ConfigMap has a dashboard with the UID "${path[0]}".`);
+  return found;
+}
+
+/** The text of the dashboard at a path. @param {string[]} path @param {AbortSignal} signal */
+async function textOf(path, signal) {
   if (path.length === 1 && path[0] === "file" && sessionStorage.dashboard) return sessionStorage.dashboard;
   if (path.length !== 3) throw new Error("This browser tab has no such dashboard. Open its file again.");
   const { data = {} } = await kubernetes(pathTo("configmaps", path[0], path[1]), { signal });
@@ -112,7 +124,16 @@ export default async function dashboards(view) {
     return [heading("Dashboards"), empty("No metrics to show", quiet(session.obstacles.prometheus))];
   }
   if (!view.path.length) return list(view);
-  const text = await textOf(view);
+  let { path } = view;
+  if (location.pathname.startsWith("/d/")) {
+    const found = await withUid(view);
+    if (found.length > 1) {
+      return [heading(`${found.length} dashboards have this UID`), listing(found, (page) => page + location.search)];
+    }
+    history.replaceState(null, "", found[0].page + location.search);
+    path = found[0].page.split("/").slice(2).map(decodeURIComponent);
+  }
+  const text = await textOf(path, view.signal);
   const dashboard = parseDashboard(text);
   const isFile = location.pathname === "/dashboards/file";
   return board(
