@@ -163,13 +163,7 @@ class DistributionAPI:
     async def _get_blob(self, call: _Call) -> Response:
         self._unused.discard(call.target)
         path = self._source(call).blob(call.target)
-        size = path.stat().st_size
-        span = _span(call.request.headers.get("range"), size)
-        start, end = span or (0, size)
-        headers = [("content-type", "application/octet-stream"), ("content-length", str(end - start))]
-        headers += [(_DIGEST, call.target), ("accept-ranges", "bytes")]
-        headers += [("content-range", f"bytes {start}-{end - 1}/{size}")] if span else []
-        return Response(206 if span else 200, headers, file_pieces(path, start, end))
+        return file_response(call.request, path, [("content-type", "application/octet-stream"), (_DIGEST, call.target)])
 
     async def _delete_blob(self, call: _Call) -> Response:
         call.repository.blob(call.target)
@@ -242,6 +236,16 @@ def _page(request: Request, key: str, names: list[str], **fields: str) -> Respon
     if 0 < len(page) < len(rest):
         headers.append(("link", f'<{request.path}?{urlencode({"n": count, "last": page[-1]})}>; rel="next"'))
     return Response(200, headers, orjson.dumps({**fields, key: page}))
+
+
+def file_response(request: Request, path: Path, headers: list[tuple[str, str]]) -> Response:
+    """Return a file that never changes, or the range of it that the request asks for."""
+    size = path.stat().st_size
+    span = _span(request.headers.get("range"), size)
+    start, end = span or (0, size)
+    headers = [*headers, ("content-length", str(end - start)), ("accept-ranges", "bytes")]
+    headers += [("content-range", f"bytes {start}-{end - 1}/{size}")] if span else []
+    return Response(206 if span else 200, headers, file_pieces(path, start, end))
 
 
 def _span(header: str, size: int) -> tuple[int, int] | None:

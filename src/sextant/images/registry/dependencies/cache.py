@@ -5,20 +5,27 @@ import contextlib
 import hashlib
 import os
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
+from sextant.images.registry.dependencies.download import Download, write_pieces
 from sextant.images.registry.dependencies.errors import MissingError, ProxyError
+
+__all__ = ["FRESH_SECONDS", "DependencyCache", "Fill", "Receive", "write_pieces"]
 
 FRESH_SECONDS = 300.0
 _PATIENCE_SECONDS = 5.0
 """How long a request waits for a newer listing when it has an older one. pip gives up after 15 s."""
+_QUIET_SECONDS = 3.0
+"""How long a request waits for a whole file before it follows the download. Only until then can it be told a reason."""
 
 Fill = Callable[[Path], Awaitable[None]]
 """Writes and verifies a file, or raises ``ProxyError``."""
+Receive = Callable[[Download], Awaitable[None]]
+"""Receives and verifies a download, or raises ``ProxyError``."""
 
 
 class DependencyCache:
@@ -27,7 +34,7 @@ class DependencyCache:
     def __init__(self, directory: Path, host: Host) -> None:
         self._directory, self._partial = directory, directory / "partial"
         self._host = host
-        self._downloads: dict[str, asyncio.Future[Exception | None]] = {}
+        self._downloads: dict[str, Download] = {}
         self._checked: dict[str, float] = {}
         shutil.rmtree(self._partial, ignore_errors=True)
 
@@ -39,6 +46,17 @@ class DependencyCache:
         if not self.path(key).exists():
             await self._download(key, fill)
         return self.path(key)
+
+    async def streamed(self, key: str, receive: Receive) -> Path | Download:
+        """Like ``immutable``, but a download that takes long is returned while it is under way."""
+        if self.path(key).exists():
+            return self.path(key)
+        download = self._join(key, receive)
+        with contextlib.suppress(TimeoutError):
+            async with timeout(self._host.clock, _QUIET_SECONDS):
+                return await download.finished()
+        await download.begun()
+        return download
 
     async def listing(self, key: str, read: Callable[[], Awaitable[bytes]]) -> bytes:
         """Return a document that is read again after ``FRESH_SECONDS``. If the upstream fails, the old one stays."""
@@ -78,40 +96,32 @@ class DependencyCache:
             raise MissingError(f"{key} was not found when the upstream last answered") from problem
 
     async def _download(self, key: str, fill: Fill) -> None:
-        if key not in self._downloads:
-            self._downloads[key] = asyncio.get_running_loop().create_future()
-            self._host.spawn(self._run(key, fill), name="download of a dependency")
-        if problem := await asyncio.shield(self._downloads[key]):
-            raise problem
+        await self._join(key, lambda download: fill(download.partial)).finished()
 
-    async def _run(self, key: str, fill: Fill) -> None:
-        partial, done = self._partial / self.path(key).name, self._downloads[key]
+    def _join(self, key: str, receive: Receive) -> Download:
+        if key not in self._downloads:
+            self._downloads[key] = Download(self._partial / self.path(key).name, self.path(key))
+            self._host.spawn(self._run(key, receive), name="download of a dependency")
+        return self._downloads[key]
+
+    async def _run(self, key: str, receive: Receive) -> None:
+        download = self._downloads[key]
+        problem: Exception | None = ProxyError("the registry is stopping")
         try:
             self._partial.mkdir(parents=True, exist_ok=True)
-            await fill(partial)
-            await asyncio.to_thread(self._publish, partial)
-        except Exception as problem:  # noqa: BLE001 - raised in the requests that wait for it
-            done.set_result(problem)
-        else:
-            done.set_result(None)
+            await receive(download)
+            await asyncio.to_thread(self._publish, download.partial)
+            problem = None
+        except Exception as error:  # noqa: BLE001 - raised in the requests that wait for it
+            problem = error
         finally:
             del self._downloads[key]
-            done.cancel()
+            download.end(problem)
             with contextlib.suppress(OSError):
-                partial.unlink()
+                download.partial.unlink()
 
     def _publish(self, partial: Path) -> None:
         with partial.open("rb") as file:
             os.fsync(file.fileno())
         partial.replace(self._directory / partial.name)
         fsync_dir(self._directory)
-
-
-async def write_pieces(file: Path, pieces: AsyncIterator[bytes]) -> str:
-    """Write a download to ``file``, and return its SHA-256 in hexadecimal."""
-    digest = hashlib.sha256()
-    with file.open("wb") as output:
-        async for piece in pieces:
-            digest.update(piece)
-            output.write(piece)
-    return digest.hexdigest()

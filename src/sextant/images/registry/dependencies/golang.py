@@ -7,9 +7,11 @@ import re
 import zipfile
 import zlib
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
-from sextant.images.registry.dependencies.cache import DependencyCache, write_pieces
+from sextant.images.registry.dependencies.cache import DependencyCache
+from sextant.images.registry.dependencies.download import Download
 from sextant.images.registry.dependencies.errors import ChecksumError, MissingError
 from sextant.images.registry.dependencies.retrieval import Retrieval, Served
 from sextant.images.registry.dependencies.rules import matches_prefix
@@ -49,8 +51,8 @@ class GoProxy:
         if kind in ("mod", "zip"):
             if not is_fixed:
                 raise MissingError(f"{version!r} is not a canonical version")
-            file = await self._cache.immutable(f"go/{path}", lambda file: self._download(found, file, retrieval))
-            if file not in self._verified:
+            file = await self._cache.streamed(f"go/{path}", partial(self._download, found, retrieval))
+            if isinstance(file, Path) and file not in self._verified:
                 await self._verify_cached(found, file)
             if kind == "zip":
                 retrieval.record("pull")
@@ -65,9 +67,10 @@ class GoProxy:
     async def _read(self, path: str) -> bytes:
         return (await self._upstream.read(self._upstream.url + path))[0]
 
-    async def _download(self, request: re.Match[str], file: Path, retrieval: Retrieval) -> None:
-        await write_pieces(file, self._upstream.stream(self._upstream.url + request[0], MAX_MODULE_BYTES))
-        checksum, database = await asyncio.to_thread(_checksum, file, request["kind"]), self._database_of(request)
+    async def _download(self, request: re.Match[str], retrieval: Retrieval, download: Download) -> None:
+        await download.receive(self._upstream, self._upstream.url + request[0], MAX_MODULE_BYTES)
+        checksum = await asyncio.to_thread(_checksum, download.partial, request["kind"])
+        database = self._database_of(request)
         if database and not await _is_recorded(database, request, checksum):
             raise ChecksumError(
                 f"checksum mismatch: the upstream has sent {_line(request, checksum)}, which {database.name} lacks"

@@ -1,12 +1,14 @@
 """The dependency proxy's routes in the registry: ``/go/`` and ``/pypi/simple/``."""
 
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 from urllib.parse import unquote
 
-from sextant.images.registry.api import file_pieces
+from sextant.images.registry.api import file_response
 from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.dependencies.download import Download
 from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
 from sextant.images.registry.dependencies.retrieval import Retrieval, Served
 from sextant.images.registry.dependencies.rules import GO, PYPI, Rules
@@ -38,7 +40,8 @@ class DependencyProxy:
             return _text(405, "dependencies can only be read")
         if request.path == PREFIXES[name]:
             return _text(200, f"a caching proxy for {name}; it does not list its packages")
-        retrieval = Retrieval(name, self.rules, self.audit, {"user": user, "address": request.peer.address})
+        client = {"user": user, "address": request.peer.address}
+        retrieval = Retrieval(name, self.rules, self.audit, client, ",".join(request.headers.get_all("accept")))
         try:
             served = await self.ecosystems[name].answer(_path_of(request, PREFIXES[name]), retrieval)
         except ProxyError as refusal:
@@ -46,10 +49,22 @@ class DependencyProxy:
                 retrieval.record("rejected", reason=str(refusal))
             return _text(refusal.status, str(refusal))
         headers = [("content-type", served.content_type)]
-        if not isinstance(served.content, Path):
-            return Response(200, headers, served.content)
-        size = served.content.stat().st_size
-        return Response(200, [*headers, ("content-length", str(size))], file_pieces(served.content, 0, size))
+        if isinstance(served.content, Path):
+            return file_response(request, served.content, headers)
+        if isinstance(served.content, Download):
+            headers += [] if served.content.size is None else [("content-length", str(served.content.size))]
+            return Response(200, headers, _follow(served.content, retrieval))
+        return Response(200, [*headers, ("vary", "accept")], served.content)
+
+
+async def _follow(download: Download, retrieval: Retrieval) -> AsyncIterator[bytes]:
+    """Yield a download's pieces. If it fails, the server logs why and breaks the connection."""
+    try:
+        async for piece in download.pieces():
+            yield piece
+    except ChecksumError as refusal:
+        retrieval.record("rejected", reason=str(refusal))
+        raise
 
 
 def _path_of(request: Request, prefix: str) -> str:

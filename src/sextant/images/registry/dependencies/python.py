@@ -1,45 +1,43 @@
 """Python's simple repository API. A file is cached only if it has the SHA-256 that the upstream's index gives it."""
 
 import asyncio
+import hashlib
 import re
-from html import escape
-from html.parser import HTMLParser
+import zipfile
+import zlib
+from functools import partial
 from pathlib import Path
-from urllib.parse import quote, quote_plus, unquote, urldefrag, urljoin
+from urllib.parse import quote, quote_plus
 
 import msgspec
 from packaging.utils import canonicalize_name, parse_wheel_filename
 from packaging.version import Version
 
-from sextant.images.registry.dependencies.cache import DependencyCache, write_pieces
-from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
+from sextant.images.registry.dependencies.cache import DependencyCache
+from sextant.images.registry.dependencies.download import Download
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError
 from sextant.images.registry.dependencies.retrieval import Retrieval, Served
-from sextant.images.registry.dependencies.upstream import Upstream
+from sextant.images.registry.dependencies.simple_pages import (
+    JSON,
+    File,
+    negotiate,
+    parse_page,
+    write_html,
+    write_json,
+)
+from sextant.images.registry.dependencies.upstream import MAX_DOCUMENT_BYTES, Upstream
+
+__all__ = ["PythonProxy", "parse_page"]
 
 _REQUEST = re.compile(r"(?P<project>[A-Za-z0-9][A-Za-z0-9._-]*+)(?:/(?P<file>[^/]*))?")
-_ACCEPT = "application/vnd.pypi.simple.v1+json, text/html;q=0.1"
+_ACCEPT = f"{JSON}, text/html;q=0.1"
 _SOURCE_ARCHIVE = re.compile(r"(.+?)\.(?:tar\.(?:gz|bz2|xz)|tgz|tar|zip)")
-_SHA256 = re.compile(r"[0-9a-f]{64}")
-
-
-class _File(msgspec.Struct, frozen=True, rename="kebab"):
-    filename: str
-    url: str
-    hashes: dict[str, str]
-    requires_python: str | None = None
-    yanked: bool | str | None = False
-
-    @property
-    def sha256(self) -> str:
-        return digest if _SHA256.fullmatch(digest := self.hashes.get("sha256", "").lower()) else ""
-
-
-class _Page(msgspec.Struct, frozen=True):
-    files: list[_File]
+_METADATA = ".metadata"
+_METADATA_IN_WHEEL = re.compile(r"[^/]+\.dist-info/METADATA")
 
 
 class PythonProxy:
-    """Serves ``PROJECT/`` and ``PROJECT/FILE``."""
+    """Serves ``PROJECT/``, ``PROJECT/FILE`` and ``PROJECT/FILE.metadata``."""
 
     def __init__(self, upstream: Upstream, cache: DependencyCache, max_bytes: int) -> None:
         self._upstream = upstream
@@ -52,66 +50,52 @@ class PythonProxy:
         project, name = canonicalize_name(found["project"]), found["file"]
         retrieval.require(project)
         if not name:
-            page = await asyncio.to_thread(_render, project, await self._files(project), retrieval)
-            return Served(page, "text/html; charset=utf-8")
-        if not (version := _version_of(project, name)):
+            return await asyncio.to_thread(_page, project, await self._files(project), retrieval)
+        if not (version := _version_of(project, name.removesuffix(_METADATA))):
             raise MissingError(f"{name!r:.200} is neither a wheel nor a source distribution")
         retrieval.require(project, version)
-        file = await self._cache.immutable(
-            f"pypi/{project}/{name}", lambda file: self._download(project, name, file, retrieval)
-        )
-        retrieval.record("pull", file=name)
+        file = await self._cache.streamed(f"pypi/{project}/{name}", partial(self._download, project, name, retrieval))
+        if not name.endswith(_METADATA):
+            retrieval.record("pull", file=name)
         return Served(file, "application/octet-stream")
 
-    async def _files(self, project: str) -> list[_File]:
+    async def _files(self, project: str) -> list[File]:
         async def read() -> bytes:
             page, url = await self._upstream.read(f"{self._upstream.url}{project}/", _ACCEPT)
             return msgspec.json.encode(await asyncio.to_thread(parse_page, page, url))
 
-        return msgspec.json.decode(await self._cache.listing(f"pypi/{project}/", read), type=list[_File])
+        return msgspec.json.decode(await self._cache.listing(f"pypi/{project}/", read), type=list[File])
 
-    async def _download(self, project: str, name: str, file: Path, retrieval: Retrieval) -> None:
-        listed = next((one for one in await self._files(project) if one.filename == name), None)
-        if listed is None:
+    async def _download(self, project: str, name: str, retrieval: Retrieval, download: Download) -> None:
+        distribution = name.removesuffix(_METADATA)
+        listed = next((file for file in await self._files(project) if file.filename == distribution), None)
+        if listed is None or (name != distribution and not listed.metadata_sha256):
             raise MissingError(f"the upstream's page of {project} has no {name}")
-        if not listed.sha256:
+        url, expected = listed.url, listed.sha256
+        if name != distribution:
+            address, mark, query = url.partition("?")
+            url, expected = f"{address}{_METADATA}{mark}{query}", listed.metadata_sha256
+        if not expected:
             raise ChecksumError(f"the upstream's index gives no SHA-256 for {name}")
-        digest = await write_pieces(file, self._upstream.stream(listed.url, self._max_bytes))
-        if digest != listed.sha256:
-            raise ChecksumError(f"checksum mismatch: {name} has the SHA-256 {digest}, its index says {listed.sha256}")
-        await retrieval.record_fetch(file=name, checksum=f"sha256:{digest}", verified_by=self._upstream.url)
+        wheel = self._cache.path(f"pypi/{project}/{distribution}")
+        if name == distribution or not await asyncio.to_thread(_extract_metadata, wheel, expected, download.partial):
+            digest = await download.receive(self._upstream, url, self._max_bytes)
+            if digest != expected:
+                raise ChecksumError(f"checksum mismatch: {name} has the SHA-256 {digest}, its index says {expected}")
+        await retrieval.record_fetch(file=name, checksum=f"sha256:{expected}", verified_by=self._upstream.url)
 
 
-def parse_page(page: bytes, url: str) -> list[_File]:
-    """Return the files on a project's page, which is JSON or HTML, with absolute URLs."""
+def _extract_metadata(wheel: Path, sha256: str, target: Path) -> bool:
+    """Copy the core metadata out of a cached wheel, which so needs no upstream. Return whether it has that SHA-256."""
     try:
-        if page.lstrip().startswith(b"{"):
-            files = msgspec.json.decode(page, type=_Page).files
-        else:
-            parser = _Links()
-            parser.feed(page.decode(errors="replace"))
-            files, url = parser.files, urljoin(url, parser.base)
-        safe = "%/:?&=@+,;~[]!$'()*"
-        return [msgspec.structs.replace(one, url=quote(urldefrag(urljoin(url, one.url)).url, safe)) for one in files]
-    except (msgspec.DecodeError, ValueError, AssertionError) as problem:  # html.parser asserts on bad declarations
-        raise ProxyError(f"{url} is not a page of the simple repository API: {problem}") from problem
-
-
-class _Links(HTMLParser):
-    def __init__(self) -> None:
-        super().__init__()
-        self.files: list[_File] = []
-        self.base = ""
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        given = dict(attrs)
-        url, _, fragment = (given.get("href") or "").partition("#")
-        if tag == "base":
-            self.base = self.base or url
-        elif tag == "a" and url:
-            name, (algorithm, _, digest) = unquote(url.partition("?")[0].rpartition("/")[2]), fragment.partition("=")
-            yanked = "data-yanked" in given and (given["data-yanked"] or True)
-            self.files.append(_File(name, url, {algorithm: digest}, given.get("data-requires-python"), yanked))
+        with zipfile.ZipFile(wheel) as archive:
+            name = next(filter(_METADATA_IN_WHEEL.fullmatch, archive.namelist()), "")
+            with archive.open(name) as member:
+                metadata = member.read(MAX_DOCUMENT_BYTES)
+    except (FileNotFoundError, KeyError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError):
+        return False
+    target.write_bytes(metadata)
+    return hashlib.sha256(metadata).hexdigest() == sha256
 
 
 def _version_of(project: str, filename: str) -> str:
@@ -128,20 +112,30 @@ def _version_of(project: str, filename: str) -> str:
         return ""
 
 
-def _render(project: str, files: list[_File], retrieval: Retrieval) -> bytes:
-    """Write a project's page. A denied version is marked as yanked, so that installers choose another.
+def _page(project: str, files: list[File], retrieval: Retrieval) -> Served:
+    """Write a project's page in the form that the client prefers."""
+    versions = {file.filename: _version_of(project, file.filename) for file in files if "/" not in file.filename}
+    offered = [
+        _offer(project, file, retrieval.refusal(project, version))
+        for file in files
+        if (version := versions.get(file.filename))
+    ]
+    if (content_type := negotiate(retrieval.accept)) == JSON:
+        return Served(write_json(project, offered, [*filter(None, dict.fromkeys(versions.values()))]), JSON)
+    return Served(write_html(project, offered), f"{content_type}; charset=utf-8")
+
+
+def _offer(project: str, file: File, refusal: str) -> File:
+    """Return an upstream's file as the proxy lists it. A denied one is yanked, so that installers choose another.
 
     Its link carries the reason, because pip shows only the URL of a download that is refused.
     """
-    lines = ['<!DOCTYPE html>\n<meta name="pypi:repository-version" content="1.0">', f"<title>{project}</title>"]
-    for file in files:
-        if "/" not in file.filename and (version := _version_of(project, file.filename)):
-            refusal, link = retrieval.refusal(project, version), f"/pypi/simple/{project}/{quote(file.filename)}"
-            link += f"?{quote_plus(refusal, ':')}" if refusal else ""
-            link += f"#sha256={file.sha256}" if file.sha256 else ""
-            attributes = {"href": link, "data-requires-python": file.requires_python}
-            if yanked := refusal or file.yanked:
-                attributes["data-yanked"] = "yanked upstream" if yanked is True else yanked
-            text = " ".join(f'{name}="{escape(value)}"' for name, value in attributes.items() if value)
-            lines.append(f"<a {text}>{escape(file.filename)}</a><br>")
-    return "\n".join(lines).encode(errors="replace")
+    query = f"?{quote_plus(refusal, ':')}" if refusal else ""
+    return msgspec.structs.replace(
+        file,
+        url=f"/pypi/simple/{project}/{quote(file.filename)}{query}",
+        hashes={"sha256": file.sha256} if file.sha256 else {},
+        yanked=refusal or file.yanked or False,
+        core_metadata={"sha256": file.metadata_sha256} if file.metadata_sha256 and not refusal else None,
+        dist_info_metadata=None,
+    )

@@ -5,20 +5,27 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.dependencies.download import Download
 from sextant.images.registry.dependencies.errors import DeniedError
 from sextant.images.registry.dependencies.rules import Rules
 
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    content: bytes | Path
+    content: bytes | Path | Download
     content_type: str
 
 
 class Retrieval:
-    """``details`` go into every record. They say who asks, and after ``require`` what for."""
+    """``details`` go into every record. They say who asks, and after ``require`` what for.
 
-    def __init__(self, ecosystem: str, rules: Rules, audit: AuditLog, details: dict[str, str]) -> None:
+    ``accept`` is the request's ``Accept`` header.
+    """
+
+    def __init__(
+        self, ecosystem: str, rules: Rules, audit: AuditLog, details: dict[str, str], accept: str = ""
+    ) -> None:
+        self.accept = accept
         self._ecosystem = ecosystem
         self._rules = rules
         self._audit = audit

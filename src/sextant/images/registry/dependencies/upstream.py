@@ -1,12 +1,13 @@
 """An upstream of the dependency proxy: a base URL, and the downloads that it leads to."""
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from urllib.parse import unquote, urljoin, urlsplit
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.config import ConfigError
 from sextant.images.registry.dependencies.errors import MissingError, ProxyError
+from sextant.images.remote.auth import request_headers
 from sextant.images.remote.hosts import RegistryHost
 from sextant.images.remote.http import RegistryHttp, RegistryReply
 from sextant.wire.egress import EgressPolicy, entry_for
@@ -44,8 +45,13 @@ class Upstream:
         async with self._get(url, accept) as (reply, final):
             return b"".join([piece async for piece in _pieces(reply, final, MAX_DOCUMENT_BYTES)]), final
 
-    async def stream(self, url: str, max_bytes: int) -> AsyncIterator[bytes]:
+    async def stream(
+        self, url: str, max_bytes: int, announce: Callable[[int], None] | None = None
+    ) -> AsyncIterator[bytes]:
+        """Yield a file's pieces. If the server says how large it is, ``announce`` is first called with that."""
         async with self._get(url, "*/*") as (reply, final):
+            if announce and (length := reply.headers.get("content-length")).isdecimal():
+                announce(int(length))
             async for piece in _pieces(reply, final, max_bytes):
                 yield piece
 
@@ -56,7 +62,7 @@ class Upstream:
                 if not url.startswith(("https://", self._origin.partition("//")[0])):
                     raise ProxyError(f"{self.url} leads to {url:.200}, which is not HTTPS")
                 login = self._login if url.startswith(self._origin) else []
-                reply = await self._http.send("GET", url, [("accept", accept), *login])
+                reply = await self._http.send("GET", url, request_headers((), [("accept", accept), *login]))
                 try:
                     if reply.status == 200:
                         yield reply, url
@@ -74,8 +80,9 @@ class Upstream:
 
 
 async def _pieces(reply: RegistryReply, url: str, max_bytes: int) -> AsyncIterator[bytes]:
-    size = 0
+    size, length = 0, reply.headers.get("content-length")
+    announced = int(length) if length.isdecimal() else 0
     while piece := await reply.read():
-        if (size := size + len(piece)) > max_bytes:
+        if max(size := size + len(piece), announced) > max_bytes:
             raise ProxyError(f"{url.partition('?')[0]} has more than {max_bytes} bytes")
         yield piece
