@@ -32,7 +32,7 @@ __all__ = [
     "steady_time",
 ]
 
-pytest_plugins = ["tests.support.tiers", "tests.support.cpu_times", "tests.support.skips"]
+pytest_plugins = ["tests.support.engines", "tests.support.tiers", "tests.support.cpu_times", "tests.support.skips"]
 
 # A shell's background job ignores SIGINT, and its children would inherit that. Tests send it to them as Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:

@@ -15,11 +15,12 @@ from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.telemetry.connectors.span_metrics.span_metrics import SpanMetrics
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.ottl.values import raw
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, Client
 from sextant.telemetry.pdata.shallow import count_decoded, count_items
 from sextant.telemetry.pdata.validation import MalformedError, received
 from sextant.telemetry.pdata.wire_check import Checker
-from sextant.telemetry.pdata.wire_reader import is_compiled, read_key
+from sextant.telemetry.pdata.wire_reader import read_key
 from sextant.telemetry.processors.tail_sampling.fragments import joined, split, split_encoded
 from sextant.telemetry.processors.tail_sampling.trace import EncodedTrace
 from sextant.telemetry.wireplan.compiler import UnplannedError
@@ -350,14 +351,17 @@ def test_a_memo_gives_the_same_results_while_it_pauses():
     assert [memo.call(text) for text in texts] == [text.upper() for text in texts]
 
 
+@pytest.mark.usefixtures("each_engine")
 def test_the_debug_log_says_which_statements_fall_back_and_why():
     settings, records = recording("transform", logging.DEBUG)
     statements = ['set(span.name, "a")', 'set(span.attributes["n"], Len(span.events))']
     stage = processor("transform", json.dumps({"trace_statements": statements}), Signal.TRACES, Sink(), None, settings)
     reason = f"{statements[1]}: the path span.events needs the decoded message"
     assert stage.steps is None
-    assert [record.reason for record in records] == [reason if is_compiled() else "this installation is not compiled"]
+    assert [record.reason for record in records] == [
+        reason if prefers_encoded() else "this installation is not compiled"
+    ]
     with pytest.raises(UnplannedError, match=r"span\.events"):
         stage.plan()
     usual = processor("transform", json.dumps({"trace_statements": statements[:1]}), Signal.TRACES, Sink())
-    assert (usual.steps is not None) == is_compiled()
+    assert (usual.steps is not None) == prefers_encoded()

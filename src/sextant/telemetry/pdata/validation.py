@@ -14,18 +14,17 @@ from google.protobuf.message import DecodeError
 
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.pdata.decode_limits import exceeds_decode_limit
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES, NOBODY, Client, Payload
 from sextant.telemetry.pdata.profiles import inline_strings
 from sextant.telemetry.pdata.shallow import ItemsData, count_items
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.wire_check import Checker
-from sextant.telemetry.pdata.wire_reader import is_compiled
 
 TOO_MANY_MESSAGES: Final = "the request has too many messages for its size: send it in parts"
 _Field = descriptor_pb2.FieldDescriptorProto
 _TRACE_ID: Final = frozenset((0, 16))
 _SPAN_ID: Final = frozenset((0, 8))
-_CHECKERS: Final = {signal: Checker(MESSAGE_TYPES[signal].DESCRIPTOR) for signal in Signal if is_compiled()}
 _IDS: Final = itemgetter(slice(0, 28))
 _USUAL: Final = re.compile(rb"(?:\x0a\x10.{16}\x12\x08.{8})*", re.DOTALL)
 
@@ -44,7 +43,7 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
     kind = MESSAGE_TYPES[signal]
     if exceeds_decode_limit(kind.DESCRIPTOR, data):
         raise MalformedError(TOO_MANY_MESSAGES)
-    if signal in _CHECKERS and (count := _CHECKERS[signal].count(data)) >= 0:
+    if prefers_encoded() and (count := _checker(signal).count(data)) >= 0:
         return Payload(
             signal, (data,), client, counts=(count,), message=kind.FromString(data) if keeps_message else None
         )
@@ -60,6 +59,11 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
             raise MalformedError(str(error)) from None
     count = count_items(signal, data) if signal is Signal.PROFILES else _checked_count(signal, message, data)
     return Payload(signal, (data,), client, counts=(count,), message=message if keeps_message else None)
+
+
+@cache
+def _checker(signal: Signal) -> Checker:
+    return Checker(MESSAGE_TYPES[signal].DESCRIPTOR)
 
 
 def _count_usual_spans(data: bytes) -> int | None:

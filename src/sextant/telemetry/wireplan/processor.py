@@ -8,7 +8,7 @@ from sextant.telemetry.component import Consumer, Level, Payload, PermanentError
 from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
-from sextant.telemetry.pdata.wire_reader import is_compiled
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.wireplan.compiler import UnplannedError
 from sextant.telemetry.wireplan.steps import Step, run_steps
 from sextant.telemetry.wireplan.views import PayloadView
@@ -50,7 +50,7 @@ class PlannedProcessor(StatelessProcessor):
     def planned(self, logger: logging.Logger) -> Self:
         """Switch to a wire plan if there can be one, and log the reasons if not."""
         reasons: Sequence[str] = [NOT_COMPILED]
-        if is_compiled():
+        if prefers_encoded():
             try:
                 self.steps, self.needs = self.plan(), Level.COUNT
                 reasons = self.decoded_for

@@ -10,13 +10,12 @@ from opentelemetry.proto.logs.v1.logs_pb2 import ResourceLogs
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import EvalError, ParseError
 from sextant.telemetry.ottl.functions.hashes import xxh3_64, xxh3_128
-from sextant.telemetry.ottl.functions.standard import functions_for
 from sextant.telemetry.ottl.signature import Environment
-from sextant.telemetry.ottl.statements import Parser
 from sextant.telemetry.ottl.values import Map, Slice, get_value, raw, set_value
+from sextant.telemetry.wireplan.compiler import UnplannedError
+from tests.support.ottl_engines import evaluate, matches, parser, results_of
 
 ENVIRONMENT = Environment(now=lambda: 0, random=bytes)
-PARSER = Parser("log", functions_for("log"), ENVIRONMENT)
 WORDS = [
     *("set", "Concat", "IsMatch", "attributes", "body", "log", "where", "and", "or", "not", "nil", "true", "x", "_"),
     *("(", ")", "[", "]", "{", "}", ",", ".", ":", "=", "==", "!=", "=>", "<", "+", "-", "*", "/"),
@@ -35,7 +34,9 @@ def context() -> Context:
 def outcome(text: str) -> str:
     """What becomes of a text: nothing else may."""
     try:
-        PARSER.statement(text).execute(context())
+        results_of(context(), [parser(ENVIRONMENT).statement(text).execute])
+    except UnplannedError:
+        return "falls back"
     except ParseError as error:
         return f"refused at {error}"
     except EvalError as error:
@@ -68,7 +69,7 @@ def test_arithmetic_is_that_of_python() -> None:
     choose = random.Random(21)
     for _ in range(300):
         text = expression(choose, 5)
-        assert PARSER.value(text)(context()) == eval(text), text
+        assert evaluate(context(), text, ENVIRONMENT) == eval(text), text
 
 
 def logic(choose: random.Random, depth: int) -> str:
@@ -83,7 +84,7 @@ def test_logic_is_that_of_python() -> None:
     choose = random.Random(22)
     for _ in range(300):
         text = logic(choose, 4)
-        assert PARSER.condition(text).matches(context()) == eval(text), text
+        assert matches(context(), text, ENVIRONMENT) == eval(text), text
 
 
 VALUES = st.recursive(

@@ -1,6 +1,5 @@
 """What statements do to a log record, one statement a case."""
 
-import logging
 from typing import Any
 
 import pytest
@@ -8,10 +7,11 @@ from opentelemetry.proto.logs.v1.logs_pb2 import ResourceLogs
 
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.errors import EvalError, ParseError
-from sextant.telemetry.ottl.functions.standard import functions_for
-from sextant.telemetry.ottl.signature import Environment
-from sextant.telemetry.ottl.statements import ErrorMode, Parser, StatementSequence
+from sextant.telemetry.ottl.functions.standard import STANDARD
+from sextant.telemetry.ottl.signature import INT, MAP_TARGET, STRING, Environment, declare, declare_builder
+from sextant.telemetry.ottl.statements import ErrorMode
 from sextant.telemetry.ottl.values import Identifier, Map, Slice, get_value, raw, set_map
+from tests.support.ottl_engines import evaluate, execute
 
 NOW = 1_581_452_772_000_000_321  # 2020-02-11 20:26:12 and 321 ns
 ENVIRONMENT = Environment(now=lambda: NOW, random=lambda count: bytes(range(count)))
@@ -46,9 +46,7 @@ def record() -> Context:
 
 def run(*statements: str) -> Context:
     context = record()
-    parser = Parser("log", functions_for("log"), ENVIRONMENT)
-    for statement in parser.statements(statements):
-        statement.execute(context)
+    execute(context, statements, ENVIRONMENT)
     return context
 
 
@@ -57,7 +55,7 @@ def attributes(context: Context) -> dict[str, Any]:
 
 
 def value_of(expression: str) -> Any:
-    found = Parser("log", functions_for("log"), ENVIRONMENT).value(expression)(record())
+    found = evaluate(record(), expression, ENVIRONMENT)
     return raw(found) if isinstance(found, Map | Slice | dict | list) else found
 
 
@@ -450,24 +448,42 @@ def test_mistakes_are_told_with_their_place(statement: str, message: str) -> Non
 )
 def test_data_that_does_not_fit_is_an_error_and_changes_nothing(statement: str, message: str) -> None:
     context = record()
-    parsed = Parser("log", functions_for("log"), ENVIRONMENT).statement(statement)
     with pytest.raises(EvalError) as caught:
-        parsed.execute(context)
+        execute(context, [statement], ENVIRONMENT)
     assert message in str(caught.value)
     assert attributes(context) == ATTRIBUTES
 
 
 def test_error_modes(caplog: pytest.LogCaptureFixture) -> None:
-    parser = Parser("log", functions_for("log"), ENVIRONMENT)
-    statements = parser.statements(['set(attributes["x"], Len(5))', 'set(attributes["y"], 1)'])
-    logger = logging.getLogger("ottl")
+    statements = ['set(attributes["x"], Len(5))', 'set(attributes["y"], 1)']
     for mode, messages in ((ErrorMode.IGNORE, 1), (ErrorMode.SILENT, 0)):
         caplog.clear()
         context = record()
-        StatementSequence(statements, mode, logger).execute(context)
+        execute(context, statements, ENVIRONMENT, mode)
         assert attributes(context)["y"] == 1
         assert len(caplog.records) == messages
     context = record()
     with pytest.raises(Exception, match="failed to execute statement: set"):
-        StatementSequence(statements, ErrorMode.PROPAGATE, logger).execute(context)
+        execute(context, statements, ENVIRONMENT, ErrorMode.PROPAGATE)
     assert "y" not in attributes(context)
+
+
+def test_a_new_function_needs_one_implementation(monkeypatch: pytest.MonkeyPatch) -> None:
+    added = {}
+
+    @declare(added, "Repeat", ("target", STRING), ("count", INT))
+    def repeat(text, count):
+        return text * count
+
+    @declare_builder(added, "count_keys", ("target", MAP_TARGET))
+    def count_keys(_, target):
+        def edit(context):
+            mapping = target.get(context)
+            mapping.put("keys", len(mapping))
+
+        return edit
+
+    for name, function in added.items():
+        monkeypatch.setitem(STANDARD, name, function)
+    context = run('set(attributes["flags"], Repeat(attributes["http.method"], 2))', "count_keys(attributes)")
+    assert attributes(context) == ATTRIBUTES | {"flags": "getget", "keys": len(ATTRIBUTES)}

@@ -26,8 +26,8 @@ from sextant.telemetry.connectors.span_metrics.signatures import (
 )
 from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.pdata.wire_reader import is_compiled
 from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
 from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_form
@@ -86,7 +86,7 @@ class SpanMetrics(Connector):
         every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
         self._signer = every.signer(counts_events=config.events.enabled)
         reasons = ["self times need the decoded spans"] if config.histogram.self_time else []
-        reasons += [] if is_compiled() else [NOT_COMPILED]
+        reasons += [] if prefers_encoded() else [NOT_COMPILED]
         log_form(settings.logger, reasons)
         self.needs = Level.FULL if reasons else Level.COUNT
 

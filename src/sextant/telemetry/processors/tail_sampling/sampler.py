@@ -6,7 +6,7 @@ from typing import Final
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings
 from sextant.telemetry.isolation import send_detached
-from sextant.telemetry.pdata.wire_reader import is_compiled
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.processors.tail_sampling.buffer import TraceBuffer
 from sextant.telemetry.processors.tail_sampling.config import TailSamplingConfig
 from sextant.telemetry.processors.tail_sampling.fragments import split, split_encoded
@@ -25,7 +25,7 @@ class TailSampler(Processor):
         self._settings = settings
         self._buffer = TraceBuffer(config, settings)
         self._has_room = asyncio.Event()
-        self.needs = Level.COUNT if is_compiled() else Level.FULL
+        self.needs = Level.COUNT if prefers_encoded() else Level.FULL
 
     async def start(self, host: Host) -> None:
         host.spawn(self._tick_on(), name="sampling decisions")

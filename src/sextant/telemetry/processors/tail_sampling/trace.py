@@ -3,12 +3,13 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Final, final
+from typing import Any, final
 
 from mypy_extensions import mypyc_attr
 
 from sextant.telemetry.ottl.values import Map, get_value
-from sextant.telemetry.pdata.wire_reader import is_compiled, key_of, next_field
+from sextant.telemetry.pdata.engine import prefers_encoded
+from sextant.telemetry.pdata.wire_reader import key_of, next_field
 from sextant.telemetry.processors.tail_sampling.fragments import Fragment, joined
 from sextant.telemetry.wireplan.views import (
     RESOURCE_SPANS,
@@ -18,8 +19,6 @@ from sextant.telemetry.wireplan.views import (
     View,
     status_code,
 )
-
-_IS_COMPILED: Final = is_compiled()
 
 
 class Decision(Enum):
@@ -69,7 +68,7 @@ class EncodedTrace:
         self.id = id_
         self.span_count = span_count
         self.size = size
-        self.is_encoded = _IS_COMPILED
+        self.is_encoded = prefers_encoded()
         self._fragments = fragments
         self._decoded: Trace | None = None
         self._views: list[View] | None = None
