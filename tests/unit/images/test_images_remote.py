@@ -118,18 +118,34 @@ async def test_a_login_in_hosts_toml_goes_to_the_token_server_and_yields_to_the_
     assert registry.requests[-1].headers.get_all("authorization") == [f"Bearer {registry.host} repository:app:pull"]
 
 
-async def test_a_default_port_that_is_spelled_out_is_the_same_host(registry, monkeypatch):
-    """The mock is also the proxy, which alone knows the registry's name."""
+@pytest.fixture
+def proxied(registry, monkeypatch):
+    """The mock is also the proxy, which alone knows the names below ``invalid``."""
+    for name in ("NO_PROXY", "no_proxy"):
+        monkeypatch.setenv(name, "")
+    monkeypatch.setenv("HTTP_PROXY", registry.url)
 
+
+async def test_a_redirect_cannot_have_a_login_sent_in_the_clear(registry, proxied):
+    async def redirect(request):
+        if request.headers.get("host") == "other.invalid":
+            return Response(401, [("www-authenticate", "Basic")])
+        return Response(307, [("location", f"http://other.invalid{request.path}")])
+
+    registry.override = redirect
+    async with opened(registry, logins={"other.invalid": ME}) as repository:
+        with pytest.raises(PermissionDeniedError, match="no basic auth credentials"):
+            await repository.resolve()
+    assert registry.authorizations == set()
+
+
+async def test_a_default_port_that_is_spelled_out_is_the_same_host(registry, proxied):
     async def begin(request):
         if request.method == "POST":
             return Response(202, [("location", "http://Registry.invalid:80/v2/app/blobs/uploads/session")])
         return None
 
     registry.guarded = begin
-    for name in ("NO_PROXY", "no_proxy"):
-        monkeypatch.setenv(name, "")
-    monkeypatch.setenv("HTTP_PROXY", registry.url)
     access = Access({"registry.invalid": ME}, ["registry.invalid"], (), NotingClock())
     async with access.open(parse_reference("registry.invalid/app:1")) as repository:
         await repository.put_blob(BLOB, DATA)
