@@ -5,12 +5,12 @@ NAME ?=
 WORKERS ?= 3
 TIER ?= quick
 PYTEST_FLAGS ?=
-PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+PYTEST_ARGUMENTS = -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test test-all check native bench docs site
+.PHONY: help up down peers test test-all coverage check native bench docs site
 
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -26,11 +26,18 @@ peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other p
 	scripts/install_peers.sh $(BIN)/python
 
 test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot run is skipped with a reason
-	$(PYTEST) --tier $(TIER) $(PYTEST_FLAGS)
+	$(BIN)/python $(PYTEST_ARGUMENTS) --tier $(TIER) $(PYTEST_FLAGS)
 
 test-all: $(TEST_TOOLS) ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
-	SEXTANT_LONG=1 $(PYTEST) --tier all $(PYTEST_FLAGS)
+	SEXTANT_LONG=1 $(BIN)/python $(PYTEST_ARGUMENTS) --tier all $(PYTEST_FLAGS)
 	scripts/test_other_pythons.sh $(BIN)/python
+
+coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data/coverage
+coverage: $(TEST_TOOLS) ## branch coverage of `make test` and its subprocesses, or of everything with TIER=all
+	rm -rf build/coverage && mkdir -p -m 777 build/coverage/data
+	$(BIN)/python -m coverage run $(PYTEST_ARGUMENTS) --tier $(TIER) --timeout 600 $(PYTEST_FLAGS); passed=$$?; \
+	  $(BIN)/python -m coverage combine -q && $(BIN)/python -m coverage report -m >build/coverage/report.txt && \
+	  sed -n '1p;$$p' build/coverage/report.txt | tr -s ' ' '\t' && exit $$passed
 
 check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budgets, docs
 	node_modules/.bin/biome ci . && node_modules/.bin/tsc

@@ -38,7 +38,7 @@ for version in $versions; do
   [ "$version" != "$(version_of "$tested")" ] || continue
   echo "== the unit tests on Python $version"
   python=$(find_python "$version") &&
-    make test PY="$python" VENV=".venv-$version" TIER=all PYTEST_FLAGS="${SEXTANT_UNIT_TESTS:-tests/unit}" ||
+    make test PY="$python" VENV=".venv-$version" TIER=all PYTEST_FLAGS=tests/unit ||
     failed+=("$version")
 done
 if [ ${#failed[@]} -gt 0 ]; then

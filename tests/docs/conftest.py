@@ -48,6 +48,8 @@ class DemoShell:
         private = ["unshare", "--net"] if os.geteuid() == 0 else []
         path = f"{Path(sys.prefix) / 'bin'}:{os.environ['PATH']}"
         environment = {"PATH": path, "HOME": str(self.directory), "SEXTANT_DATA_DIR": str(self.data), "LANG": "C.UTF-8"}
+        if search_path := os.environ.get("PYTHONPATH"):  # it selects the compiled form
+            environment["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search_path.split(os.pathsep)))
         result = subprocess.run(
             [*private, "timeout", "160", "bash", self._script(script)],
             cwd=self.directory,

@@ -125,6 +125,7 @@ def node(tmp_path: Path) -> Iterator[Node]:
             node.cluster.stop()
 
 
+@pytest.mark.long
 def test_kills_lose_no_container_and_leak_nothing(node: Node, tmp_path: Path) -> None:
     kubectl, chance = Kubectl(node.cluster, "default"), random.Random(1)
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)

@@ -13,7 +13,7 @@ from sextant.foundation.clock import SystemClock
 from tests.support.browsers import MARKUP, browser_page, find_chromium, require_sound
 from tests.support.clusters import IMAGE, needs_kubectl, needs_node, own_namespace, until
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(600)]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster-tools"), pytest.mark.timeout(600)]
 expect.set_options(timeout=60_000)
 
 CONSOLE = "http://127.0.0.1:7470"
@@ -144,6 +144,7 @@ async def test_from_the_overview_to_a_crash_and_from_a_spike_to_its_span(shop, p
     await require_sound(page)
 
 
+@pytest.mark.long
 async def test_edit_scale_and_terminal(shop, page):
     await sign_in(page, shop)
     await page.goto(f"{CONSOLE}/resources/pods?namespace=console")
@@ -184,6 +185,7 @@ async def test_edit_scale_and_terminal(shop, page):
     assert shop.path("deployment web", "{.spec.replicas}") == "2"
 
 
+@pytest.mark.long
 async def test_restart_roll_back_and_delete(shop, page):
     async def act(verb):
         await page.get_by_role("button", name=verb).click()

@@ -10,7 +10,7 @@ from tests.support.browsers import MARKUP, require_sound
 from tests.support.clusters import CHECKOUT, needs_kubectl, until
 from tests.support.metrics_servers import OURS, TEXT, exposing, job, server
 
-pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.xdist_group("api-cluster"), pytest.mark.timeout(400)]
+pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.xdist_group("api-cluster"), pytest.mark.timeout(400)]
 expect.set_options(timeout=60_000)
 
 SOURCE = CHECKOUT / "src/sextant"

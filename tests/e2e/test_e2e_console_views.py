@@ -18,7 +18,7 @@ from tests.support.browsers import MARKUP, require_sound
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 from tests.support.metrics_servers import OURS, TEXT, exposing, job, server
 
-pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.timeout(400)]
 expect.set_options(timeout=60_000)
 
 FROM_WEB = 'source_workload="web",source_workload_namespace="default"'

@@ -24,7 +24,7 @@ pytestmark = [
     *needs_node,
     *needs_kubectl,
     needs_peer("hostpathplugin"),
-    pytest.mark.xdist_group("node-cluster"),
+    pytest.mark.xdist_group("node-cluster-tools"),
     pytest.mark.timeout(600),
 ]
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.clusters import IMAGE, Cluster, Lines, namespace_name, needs_node, until
 
-pytestmark = [*needs_node, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(400)]
+pytestmark = [*needs_node, pytest.mark.xdist_group("node-cluster-tools"), pytest.mark.timeout(400)]
 needs_buildah = pytest.mark.skipif(shutil.which("buildah") is None, reason="buildah is not installed")
 
 DOCKERFILE = f"""\
@@ -132,6 +132,7 @@ def test_an_edit_reaches_the_running_container_and_a_broken_one_is_undone(shop):
     assert shop.ask(url) == "Hi from shop"
 
 
+@pytest.mark.long
 def test_failures_of_a_python_project_keep_the_last_good_version(shop):
     listener = "import socket, sys; s = socket.create_server(('127.0.0.1', 8765)); print(flush=True); sys.stdin.read()"
     with shop.cluster.running([sys.executable, "-c", listener]) as holder:
@@ -154,6 +155,7 @@ def test_failures_of_a_python_project_keep_the_last_good_version(shop):
 
 
 @needs_buildah
+@pytest.mark.long
 def test_a_dockerfile_is_built_on_the_nodes_image_and_its_failures_leave_nothing(project):
     (project.folder / "Dockerfile").write_text(DOCKERFILE)
     (project.folder / "index.html").write_text("one")
@@ -211,6 +213,7 @@ def test_the_services_of_a_compose_file_reach_each_other(project):
     assert project.ask("http://localhost:5066") == "stored"
 
 
+@pytest.mark.long
 def test_objects_in_other_namespaces_are_created_and_deleted(project):
     other = Project(project.cluster, project.folder, f"{project.namespace}-b")
     manifest = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a, namespace: {other.namespace}}}"

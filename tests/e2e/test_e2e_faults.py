@@ -408,6 +408,7 @@ def site(tmp_path) -> Iterator[Site]:
         machine.destroy()
 
 
+@pytest.mark.long
 def test_the_node_recovers_from_every_fault_by_itself(site: Site) -> None:
     for number, fault in enumerate(schedule(), 1):
         print(f"{time.strftime('%X')} seed {SEED}, fault {number}: {fault.__name__}")

@@ -4,6 +4,8 @@ The machine is a small Debian made for the test, with a network and processes of
 ways that are set up here: variables and files of package clients are taken over.
 """
 
+import fcntl
+import hashlib
 import json
 import os
 import re
@@ -11,13 +13,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from tests.support.clusters import until
 from tests.support.demos import ROOT, demos, matches
-from tests.support.peers import PEERS
+from tests.support.wheels import CACHE
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
@@ -58,17 +61,29 @@ def why_not() -> str:
 pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.skipif(bool(why_not()), reason=why_not())]
 
 
+def cached_debian() -> Path:
+    """Return a minimal Debian. It is made once a month, or when the packages to include have changed."""
+    words = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm"]
+    digest = hashlib.sha256(f"{words} {datetime.now(UTC):%Y-%m}".encode()).hexdigest()[:16]
+    (folder := CACHE / "bare-debian").mkdir(parents=True, exist_ok=True)
+    with (CACHE / "bare-debian.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / digest).exists():
+            shutil.rmtree(folder)
+            # What debootstrap mounts ends with its namespace, also if it is killed.
+            command = ["unshare", "--mount", *words, folder / "partial"]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            if done.returncode:
+                pytest.skip(f"debootstrap cannot make a Debian here: {done.stdout[-300:]}{done.stderr[-300:]}")
+            (folder / "partial").rename(folder / digest)
+    return folder / digest
+
+
 @pytest.fixture
 def debian(tmp_path: Path) -> Iterator[Path]:
-    """A Debian with the checkout in it. The folder ``bookworm`` of the peers is copied if it exists."""
+    """A Debian with the checkout in it."""
     root = tmp_path / "debian"
-    if (made := PEERS / "bookworm").is_dir():
-        subprocess.run(["cp", "-a", "--reflink=auto", made, root], check=True)
-    else:
-        words = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", str(root)]
-        done = subprocess.run(words, capture_output=True, text=True, check=False)
-        if done.returncode:
-            pytest.skip(f"debootstrap cannot make a Debian here: {done.stdout[-300:]}{done.stderr[-300:]}")
+    subprocess.run(["cp", "-a", "--reflink=auto", cached_debian(), root], check=True)
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=True)
     for name in filter(None, listed.stdout.split("\0")):
         if (ROOT / name).is_file():
@@ -144,6 +159,7 @@ def test_a_wheel_takes_a_new_project_to_its_trace_and_metric_with_and_without_ro
         "python3 -m pip --python /opt/venv/bin/python install -q /opt/*.whl",
         "bash /opt/first-request.sh",
         f"echo '{MARKER}'",
+        "apt-get update -qq",
         "apt-get install -y -qq --no-install-recommends uidmap slirp4netns >/dev/null",
         "useradd --create-home user",
         "mknod -m 666 /run/tun c 10 200 && mount --bind /run/tun /dev/net/tun",

@@ -13,7 +13,7 @@ from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_n
 from tests.support.egress import allow_list
 from tests.support.registries import BY_KEY, KEY, policy
 
-pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(600)]
+pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster-tools"), pytest.mark.timeout(600)]
 SEXTANT = [sys.executable, "-m", "sextant"]
 
 

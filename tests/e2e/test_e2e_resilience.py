@@ -81,6 +81,7 @@ def test_the_control_plane_dies_and_nothing_is_lost(web: Kubectl) -> None:
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.long
 def test_writes_acknowledged_before_the_kill_are_there(pods: Kubectl) -> None:
     for number in range(20):
         pods.ok(f"create configmap c{number}")
@@ -91,6 +92,7 @@ def test_writes_acknowledged_before_the_kill_are_there(pods: Kubectl) -> None:
 
 
 @pytest.mark.timeout(150)
+@pytest.mark.long
 def test_what_changed_while_the_agent_was_away_is_done_when_it_returns(web: Kubectl) -> None:
     kill(web, "node")
     victim = web.path("pods -l app=web", "{.items[0].metadata.name}")

@@ -178,6 +178,7 @@ spec:
     web.ok("wait --for=delete pvc/writer-v --timeout=20s")
 
 
+@pytest.mark.long
 def test_containers_outlive_the_killed_node(web: Kubectl) -> None:
     started = "exec deployment/hello -- cut -d' ' -f22 /proc/1/stat"
     before = web.ok(started)

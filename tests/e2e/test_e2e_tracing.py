@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.clusters import IMAGE, Kubectl, needs_kubectl, needs_node, until
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster")]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster-tools")]
 
 DEPLOYMENT = f"""
 apiVersion: apps/v1

@@ -13,7 +13,7 @@ from tests.support.applications import BROKEN, HEALTHY, SHARED, obj
 from tests.support.clusters import KUBECTL, Kubectl, needs_kubectl, needs_node, until
 from tests.support.effort import LONG
 
-pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(400)]
+pytestmark = [*needs_node, *needs_kubectl, pytest.mark.xdist_group("node-cluster-tools"), pytest.mark.timeout(400)]
 
 SAMPLE = ("selector", "target-port", "variable", "secret", "secret-key", "cpu", "quota", "ok-web", "ok-job")
 APPLICATIONS = {name: application for name, application in (BROKEN | HEALTHY).items() if LONG or name in SAMPLE}

@@ -1,8 +1,8 @@
 """Whole clusters for tests, started as a user starts them: by the ``sextant`` command, in processes of their own.
 
 One without a node, for what the API server alone answers, and one with a node in a network namespace of its own,
-where containers run for real. A worker of pytest-xdist that asks for one keeps it for its session: mark modules with
-``xdist_group("api-cluster")`` or ``xdist_group("node-cluster")`` so that all tests of a cluster go to one worker.
+where containers run for real. Modules with the same ``xdist_group`` run in a row on one worker and share their cluster,
+which is stopped after the last of them.
 """
 
 import contextlib
@@ -11,6 +11,7 @@ import os
 import re
 import shlex
 import shutil
+import ssl
 import subprocess
 import sys
 import threading
@@ -18,11 +19,15 @@ import time
 import zlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from http.client import HTTPSConnection
 from pathlib import Path
 from typing import IO, Any
+from urllib.parse import urlsplit
 
 import pytest
 
+from sextant.client.kubeconfig import load_file
+from sextant.cluster.systems import SYSTEMS
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 from tests.support.peers import find_peer
@@ -31,6 +36,8 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 IMAGE = "sextant.local/hello:1"
 _CLOCK = SystemClock()
 KUBECTL = find_peer("kubectl")
+_SHORT_LIVED_GO = {"GOGC": "off", "GOMEMLIMIT": "512MiB"}
+"""Without garbage collection, a run of kubectl takes a fifth less CPU time."""
 
 needs_kubectl = [
     pytest.mark.kubectl,
@@ -93,8 +100,16 @@ class Cluster:
         return {**os.environ, "KUBECONFIG": str(self.kubeconfig), "KUBECACHEDIR": str(self.root / "cache")}
 
     def start(self, *flags: str) -> None:
+        if "COVERAGE_PROCESS_CONFIG" in os.environ:
+            self._let_sandboxes_record_coverage()
         started = self.sextant("up", "--detach", *flags, timeout=100)
         assert started.code == 0, f"{started.err}\n{self.logs()}"
+
+    def _let_sandboxes_record_coverage(self) -> None:
+        grant = {"write": [str(Path(os.environ["COVERAGE_FILE"]).parent)]}
+        self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not (file := self.data_dir / "confinement.yaml").exists():
+            file.write_text(json.dumps({system.name: grant for system in SYSTEMS if system.confinement}))
 
     def stop(self) -> None:
         stopped = self.sextant("down", timeout=60)
@@ -105,6 +120,18 @@ class Cluster:
         return "\n".join(
             f"--- {path.name}\n{path.read_text()[-3000:]}" for path in sorted((self.data_dir / "logs").glob("*.log"))
         )
+
+    def request(self, method: str, path: str, body: object = None) -> int:
+        """Return the status of an administrator's request from this process, which must be in the cluster's network."""
+        pki = self.data_dir / "pki"
+        tls = ssl.create_default_context(cafile=pki / "ca.crt")
+        tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")
+        address = urlsplit(load_file(self.kubeconfig).client_config().server).netloc
+        with contextlib.closing(HTTPSConnection(address, context=tls, timeout=30)) as connection:
+            connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+            with connection.getresponse() as response:
+                response.read()
+                return response.status
 
     def sextant(self, command: str, *arguments: str, timeout: float = 30) -> Result:
         data = ["--data-dir", str(self.data_dir)]
@@ -168,14 +195,13 @@ class Kubectl:
         self, command: str, *more: str, stdin: str | None = None, timeout: float = 40, env: dict[str, str] | None = None
     ) -> Result:
         """Run ``command``, split as a shell would, with ``more`` arguments as they are."""
+        env = _SHORT_LIVED_GO | (env or {})
         return self.cluster.run(self.arguments(command, *more), stdin=stdin, timeout=timeout, env=env)
 
     def arguments(self, command: str, *more: str) -> list[str]:
         assert KUBECTL is not None
         words = [*shlex.split(command), *more]
         # a plug-in style sub-command must come first, and what follows "--" is not kubectl's
-        with (self.cluster.root / "invocations.log").open("a") as log:
-            log.write(shlex.join(words) + "\n")
         return [KUBECTL, words[0], "--namespace", self.namespace, *words[1:]]
 
     def ok(self, command: str, *more: str, **options: Any) -> str:
@@ -240,14 +266,19 @@ class Lines:
 
 
 def until(condition: Callable[[], Any], seconds: float = 60, what: str = "") -> Any:
-    """Return the first truthy answer of ``condition``."""
-    deadline = _CLOCK.monotonic() + seconds
+    """Return the first truthy answer of ``condition``.
+
+    A costly condition, such as one that starts a program, is asked ever less often: it competes with what it awaits.
+    """
+    started = _CLOCK.monotonic()
     while True:
+        asked = _CLOCK.monotonic()
         answer = condition()
         if answer:
             return answer
-        assert _CLOCK.monotonic() < deadline, f"not so after {seconds:g} s: {what or condition}"
-        time.sleep(0.1)
+        now = _CLOCK.monotonic()
+        assert now < started + seconds, f"not so after {seconds:g} s: {what or condition}"
+        time.sleep(max(0.1, min(4 * (now - asked), (now - started) / 4, 1)))
 
 
 def namespace_name(request: pytest.FixtureRequest) -> str:
@@ -257,9 +288,20 @@ def namespace_name(request: pytest.FixtureRequest) -> str:
 
 
 # ------------------------------------------------------------------------------------------------------------- fixtures
-@pytest.fixture(scope="session")
-def api_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def api_cluster(group_resources, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     """A cluster without a node: pods stay pending."""
+    return group_resources.enter(_running_api_cluster, tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def node_cluster(group_resources, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    """A cluster with a node, in a network namespace of its own; it has the image of the first example."""
+    return group_resources.enter(_running_node_cluster, tmp_path_factory)
+
+
+@contextlib.contextmanager
+def _running_api_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("api-cluster"))
     try:
         cluster.start("--only", "control-plane", "--port", str(free_port()))
@@ -268,9 +310,8 @@ def api_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         cluster.stop()
 
 
-@pytest.fixture(scope="session")
-def node_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster with a node, in a network namespace of its own; it has the image of the first example."""
+@contextlib.contextmanager
+def _running_node_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     root = tmp_path_factory.mktemp("node-cluster")
     with network_namespace() as prefix:
         cluster = Cluster(root, prefix)
@@ -311,9 +352,12 @@ def own_namespace(cluster: Cluster, name: str) -> Iterator[Kubectl]:
 
 @pytest.fixture
 def kubectl(api_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
-    """The real kubectl on the cluster without a node."""
-    with own_namespace(api_cluster, namespace_name(request)) as found:
-        yield found
+    """The real kubectl on the cluster without a node. Its namespace is made without the cost of three more runs."""
+    name = namespace_name(request)
+    assert api_cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}}) == 201
+    until(lambda: api_cluster.request("GET", f"/api/v1/namespaces/{name}/serviceaccounts/default") == 200)
+    yield Kubectl(api_cluster, name)
+    api_cluster.request("DELETE", f"/api/v1/namespaces/{name}")
 
 
 @pytest.fixture
