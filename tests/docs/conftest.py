@@ -10,6 +10,13 @@ import pytest
 from sextant.testing.ports import free_port
 from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 
+# Each starts a cluster to show what other quick tests check too.
+LONG_PAGES = {
+    "docs/how-to/back-up-and-restore.md",
+    "docs/how-to/keep-data.md",
+    "examples/01-hello/README.md",
+}
+
 
 class DemoShell:
     """A shell in a folder that looks like the checkout, with a cluster of its own."""
@@ -77,7 +84,8 @@ def demo_shell(tmp_path: Path) -> DemoShell:
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "demo" in metafunc.fixturenames:
-        metafunc.parametrize("demo", demos(), ids=str)
+        cases = [pytest.param(demo, marks=[pytest.mark.long] if demo.page in LONG_PAGES else []) for demo in demos()]
+        metafunc.parametrize("demo", cases, ids=str)
 
 
 @pytest.fixture

@@ -80,6 +80,7 @@ async def room_left(client, name):
 
 @needs_peer("kube-apiserver")
 @pytest.mark.timeout(600)
+@pytest.mark.long
 async def test_nothing_is_dearer(tmp_path):
     async with started(Commands([APISERVER], SEXTANT.etcd), tmp_path) as theirs:
         for number, source in enumerate(SOURCES):

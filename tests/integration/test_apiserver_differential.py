@@ -14,6 +14,7 @@ RECENT = ("recent-", "template-container")
 
 @needs_peer("kube-apiserver")
 @pytest.mark.timeout(300)
+@pytest.mark.long
 async def test_mutated_objects_get_the_same_verdict(tmp_path):
     objects = {title: obj for title, obj in valid_objects().items() if not title.startswith(RECENT)}
     totals, differences = await run(peer("kube-apiserver"), tmp_path, objects, sample(objects, range(1)))

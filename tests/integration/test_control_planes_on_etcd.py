@@ -22,6 +22,7 @@ pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(300)]
 SEXTANT = [sys.executable, "-m", "sextant"]
 
 
+@pytest.mark.long
 def test_a_cluster_moves_to_etcd_and_gets_a_second_control_plane(tmp_path):
     first, second = Cluster(tmp_path / "first"), Cluster(tmp_path / "second")
     with etcd_server(tmp_path) as etcd:
