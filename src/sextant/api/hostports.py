@@ -152,6 +152,13 @@ class PortPolicy:
         limit = frozenset(namespaces) if "namespaces" in data else None
         return cls(limit, tuple(grants), tuple(sources), tuple(warnings))
 
+    def namespace_refusal(self, namespace: str) -> str:
+        """Return why a namespace may not publish ports, and the remedy; "" if it may."""
+        if self.namespaces is None or namespace in self.namespaces:
+            return ""
+        remedy = f"an administrator can add it to 'namespaces' in the ConfigMap {POLICY_NAMESPACE}/{POLICY_NAME}"
+        return f"the namespace {namespace} may not publish ports ({remedy})"
+
     def allows(self, claim: Claim) -> bool:
         """Whether an entry of ``allow`` covers the claim."""
         claimed = parse_network("0.0.0.0/0" if claim.address == EVERY_ADDRESS else claim.address)

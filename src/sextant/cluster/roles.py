@@ -91,6 +91,7 @@ PIPELINES: Final = (
     "create | authorization.k8s.io | subjectaccessreviews",
     "get | core | pods/log serviceaccounts",
     "get create | core | persistentvolumeclaims secrets",
+    "get | core | configmaps | sextant-ports",
     _EVENTS,
     _EGRESS_POLICY,
 )

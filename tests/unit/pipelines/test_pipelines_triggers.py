@@ -17,7 +17,7 @@ from sextant.addons.pipelines.triggers import expressions, templates
 from sextant.addons.pipelines.triggers.event import Event, TriggerError
 from sextant.addons.pipelines.triggers.kinds import BINDINGS, EVENTLISTENERS, GITPOLLERS, TEMPLATES, TRIGGERS
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import EVENTS, SECRETS, SERVICEACCOUNTS, ResourceType
+from sextant.client.resources import CONFIGMAPS, EVENTS, SECRETS, SERVICEACCOUNTS, ResourceType
 from sextant.foundation.config import ConfigError
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.client import HttpClient
@@ -221,6 +221,23 @@ async def test_mistakes_are_refused_when_they_are_written(cluster):
             await create(cluster, resource, "x", spec=spec)
     with pytest.raises(ConfigError, match="--insecure"):
         PipelinesConfig(webhook_host="192.0.2.1").webhook_listener()
+
+
+async def test_a_listener_chooses_no_port_and_obeys_the_port_policy(cluster):
+    await grant(cluster)
+    own_port = {"kubernetesResource": {"serviceType": "LoadBalancer", "servicePort": 9090}}
+    post = await listen(cluster, triggers=[TARGET], resources=own_port)
+    assert ":9090/" not in (await reports(cluster, EVENTLISTENERS, "l", "Listening"))["status"]["address"]["url"]
+    policy = {"metadata": {"name": "sextant-ports"}, "data": {"namespaces": "blue"}}
+    await cluster.client().create(CONFIGMAPS, policy, "kube-system")
+    status, answer = await post(b'{"after": "1"}')
+    assert status == 403
+    assert "an administrator can add it to 'namespaces'" in answer
+    await create(cluster, EVENTLISTENERS, "later", spec={"triggers": [TARGET]})
+    assert "address" not in (await reports(cluster, EVENTLISTENERS, "later", "PortRefused"))["status"]
+    await cluster.client().delete(CONFIGMAPS, "sextant-ports", "kube-system")
+    await post(b'{"after": "2"}')
+    assert await commits(cluster) == ["2"]
 
 
 async def test_a_port_in_use_is_the_listeners_problem_alone():

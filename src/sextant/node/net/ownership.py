@@ -60,12 +60,10 @@ class Ownership:
     def judge(self, claim: Claim) -> Verdict:
         """Decide about a claim. A refusal says why, and how the administrator allows it."""
         is_holder = any(row.holder == f"{claim.namespace}/{claim.service}" for row in self.reserved if row.holder)
-        limit = self.policy.namespaces
         if self.policy.allows(claim):
             return Verdict()
-        if limit is not None and claim.namespace not in limit and not is_holder:
-            remedy = f"an administrator can add it to 'namespaces' in {_POLICY}"
-            return Verdict(False, f"the namespace {claim.namespace} may not publish ports ({remedy})")
+        if not is_holder and (refusal := self.policy.namespace_refusal(claim.namespace)):
+            return Verdict(False, refusal)
         row = self._reservation(claim)
         reason = f"the port is {row.reason}" if row else self._address_owner(claim)
         if not reason:

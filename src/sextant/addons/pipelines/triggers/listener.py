@@ -10,8 +10,11 @@ from sextant.addons.pipelines.cluster import Cluster
 from sextant.addons.pipelines.triggers.event import Event
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS
 from sextant.addons.pipelines.triggers.sink import Outcome, Sink, ready_condition
+from sextant.api.hostports import POLICY_NAME, POLICY_NAMESPACE, PortPolicy
 from sextant.apimachinery.meta import key_of
+from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result
+from sextant.client.resources import CONFIGMAPS
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
@@ -26,6 +29,8 @@ MAX_PENDING, MAX_PENDING_BYTES = 256, 64 << 20
 """The limits of the deliveries in progress, which outlast their connections."""
 _NOT_JSON = "the body must be a JSON object: set the hook's type to application/json"
 _RETRY_SECONDS = 10.0
+_POLICY_SECONDS = 60.0
+"""How soon a listener's status shows a new limit of the port policy. Deliveries obey it at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,11 +84,24 @@ class Listeners:
             return None
         binding = await asyncio.shield(self._binding)
         reason = "CannotListen" if binding.problem else "Listening"
+        if refusal := await self._refusal(listener):
+            binding, reason = _Binding(problem=refusal), "PortRefused"
         status: JSONObject = {"conditions": [ready_condition(listener, reason, binding.problem, self._cluster.now())]}
         status |= {"address": {"url": f"{binding.url}/{key}"}} if binding.url else {}
         if status != listener.get("status"):
             await self._cluster.client.update_status(EVENTLISTENERS, listener | {"status": status})
-        return Result(_RETRY_SECONDS) if binding.problem else None
+        return Result(_RETRY_SECONDS if binding.problem else _POLICY_SECONDS)
+
+    async def _refusal(self, listener: JSONObject) -> str:
+        """Return why the port policy keeps a listener's namespace from the host's ports, or ""."""
+        try:
+            config_map = await self._cluster.find(CONFIGMAPS, POLICY_NAME, POLICY_NAMESPACE) or {}
+        except StatusError as error:
+            if error.reason != "Forbidden":
+                raise
+            logger.warning("the port policy is not applied to EventListeners: %s", error)  # a role written by hand
+            return ""
+        return PortPolicy.parse(config_map.get("data") or {}).namespace_refusal(listener["metadata"]["namespace"])
 
     async def _handle(self, request: Request) -> Response:
         if (listener := self._cache.store.get(request.path.strip("/"))) is None:
@@ -106,6 +124,8 @@ class Listeners:
     async def _deliver(self, listener: JSONObject, unparsed: Event) -> Response:
         """Run the listener's triggers. Parsing is costly, so it waits until one of them has accepted the signature."""
         try:
+            if refusal := await self._refusal(listener):
+                return _answer(403, errorMessage=refusal)
             if (outcome := await self._sink.screen(listener, unparsed)) is None:
                 if (body := _parse(unparsed.payload)) is None:
                     return _answer(400, errorMessage=_NOT_JSON)
