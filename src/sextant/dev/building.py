@@ -13,8 +13,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant import __version__
+from sextant.dev.boundary import UNBOUNDED, Boundary
+from sextant.dev.named_paths import check_recipe, check_requirements
 from sextant.dev.project import BuildKind, Source
 from sextant.dev.python_project import PORT, PythonProject
+from sextant.dev.sandbox import BuildSandbox
 from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.builder import build_image, extend_image
@@ -27,7 +30,7 @@ from sextant.images.building.layers import Entry, Tree
 from sextant.images.building.leftovers import WORK_PREFIX
 from sextant.images.building.python import PACKAGES, bytecode_of, pip_command, site_tree
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe, load_recipe
-from sextant.images.building.steps import run_step
+from sextant.images.building.steps import UNCONFINED, Launcher, run_step
 from sextant.images.local import LocalImage
 
 _APP = "/app"
@@ -43,6 +46,8 @@ _PYTHON_BUILD_FILES: tuple[str, ...] = (
     ".flaskenv",
 )
 _PYTHON_BUILD_FILES += ("Pipfile", "Pipfile.lock", "setup.cfg", "setup.py")
+BUILD_INPUTS = (*_BUILD_FILES, *_PYTHON_BUILD_FILES)
+"""The files of a source folder that say how it is built."""
 _CREDENTIALS = re.compile(r"\.env(\.(?!example$|sample$|template$).+)?|\.(env|net|pypi)rc|id_(rsa|ed25519)|.+\.key")
 
 Destinations = Callable[[str], list[str] | None]
@@ -102,17 +107,42 @@ def _dockerfile_of(source: Source) -> Path:
     return source.dockerfile or find_dockerfile(source.directory) or source.directory / FILE_NAMES[0]
 
 
-async def build_artifact(source: Source, options: BuildOptions, cache: BuildCache) -> Artifact:
-    """Build a source folder's container image into the build cache, which the caller must have locked."""
+def check_source(source: Source, boundary: Boundary) -> None:
+    """Raise if building the source would read a path outside ``boundary``.
+
+    Links among the files that are copied stay links, and a Dockerfile's builder keeps to its context.
+    """
+    directory, dockerfile = boundary.check(source.directory, "the source folder"), _dockerfile_of(source)
+    names = _BUILD_FILES if source.kind is BuildKind.DOCKERFILE else BUILD_INPUTS
+    files = (dockerfile, Path(f"{dockerfile}.dockerignore"), *(directory / name for name in names))
+    for file in filter(os.path.lexists, files):
+        boundary.check(file, "the file")
+    if source.kind is BuildKind.RECIPE:
+        check_recipe(*load_recipe(directory), boundary)
+    elif source.kind is BuildKind.PYTHON:
+        check_requirements(PythonProject(directory, boundary=boundary).requirement_files(), directory, boundary)
+
+
+async def build_artifact(
+    source: Source, options: BuildOptions, cache: BuildCache, sandbox: BuildSandbox | None = None
+) -> Artifact:
+    """Build a source folder's container image into the build cache, which the caller must have locked.
+
+    With a ``sandbox``, the build keeps within its boundary, and the build code of packages runs in it.
+    """
+    launcher, boundary = (sandbox, sandbox.boundary) if sandbox else (UNCONFINED, UNBOUNDED)
+    await asyncio.to_thread(check_source, source, boundary)
     snapshot = await asyncio.to_thread(source_snapshot, source)
     if source.kind is BuildKind.PYTHON:
-        image, destinations = await _build_python(PythonProject(source.directory, options.command), snapshot, cache)
+        project = PythonProject(source.directory, options.command, boundary)
+        image, destinations = await _build_python(project, snapshot, cache, launcher)
     elif source.kind is BuildKind.DOCKERFILE:
         image, destinations = await _build_dockerfile(source, options, cache)
     else:
         recipe, directory = load_recipe(source.directory)
         base = None if recipe.base == SCRATCH or recipe.base_is_archive else await cache.base_image(recipe.base)
-        image, destinations = await build_image(recipe, directory, cache.content, cache.access, base), lambda _: None
+        image = await build_image(recipe, directory, cache.content, cache.access, base, launcher)
+        return Artifact(source, image, image.config().process, snapshot, lambda _: None)
     return Artifact(source, image, image.config().process, snapshot, destinations)
 
 
@@ -128,19 +158,21 @@ async def _build_dockerfile(
     return image, lambda name: None if name in inputs else dockerfile.destinations(name, workdir)
 
 
-async def _build_python(project: PythonProject, files: Snapshot, cache: BuildCache) -> tuple[LocalImage, Destinations]:
+async def _build_python(
+    project: PythonProject, files: Snapshot, cache: BuildCache, launcher: Launcher
+) -> tuple[LocalImage, Destinations]:
     """Build three layers: this machine's Python, the dependencies, and the sources. The first two are cached."""
     project.require_python()
     if names := credential_files(project.directory, files):
         cache.progress(f"warning: the image gets {', '.join(names)}: name files with secrets in .dockerignore")
-    base = await _with_dependencies(await _host_python(cache), project, cache)
+    base = await _with_dependencies(await _host_python(cache), project, cache, launcher)
     search_path = [_APP, *([f"{_APP}/src"] if (project.directory / "src").is_dir() else []), PACKAGES]
     env: dict[str, str | int] = {"PORT": PORT, "PYTHONUNBUFFERED": 1, "PYTHONPATH": ":".join(search_path)}
     env["PATH"] = f"{PACKAGES}/bin:/usr/local/bin"
     settings = Recipe(command=project.command(), env=env, user=_NOBODY, workdir=_APP)
     settings.ports = (PORT,) if any(word.endswith(str(PORT)) for word in project.command()) else ()
     image = await asyncio.to_thread(lambda: extend_image(base, {"sources": _source_tree(project, files)}, settings))
-    inputs = {*_BUILD_FILES, *_PYTHON_BUILD_FILES, *project.requirement_files()}
+    inputs = {*BUILD_INPUTS, *project.requirement_files()}
     installed = tuple(f"{path}/" for path in project.local_requirements())
 
     def destinations(name: str) -> list[str] | None:
@@ -188,11 +220,14 @@ async def _host_python(cache: BuildCache) -> LocalImage:
     return cache.remember_image(key, image)
 
 
-async def _with_dependencies(base: LocalImage, project: PythonProject, cache: BuildCache) -> LocalImage:
+async def _with_dependencies(
+    base: LocalImage, project: PythonProject, cache: BuildCache, launcher: Launcher
+) -> LocalImage:
     texts = project.requirement_files()
     if not any(text.strip() for text in texts.values()):
         return base
-    key = f"dependencies {base.top.digest} {json.dumps(texts)}"
+    paths = await asyncio.to_thread(check_requirements, texts, project.directory, project.boundary)
+    key = " ".join([f"dependencies {base.top.digest} {json.dumps(texts)}", *map(str, paths)])
     if not project.local_requirements() and (image := cache.image(key)):
         return image
     with tempfile.TemporaryDirectory(dir=cache.root, prefix=WORK_PREFIX) as name:
@@ -204,11 +239,14 @@ async def _with_dependencies(base: LocalImage, project: PythonProject, cache: Bu
         # pip compares with the packages of Sextant's own environment, which are not in the image.
         env = {"TMPDIR": name, "PIP_NO_WARN_CONFLICTS": "1", "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
         title = f"installing the dependencies of {os.path.relpath(project.directory)}"  # noqa: ASYNC240 - no I/O
+        command = await asyncio.to_thread(launcher.command, command, work, built=paths)
         await run_step(title, command, cache.progress, directory=project.directory, env=env)
-        return cache.remember_image(key, await asyncio.to_thread(_add_site, base, work / "site"))
+        return cache.remember_image(key, await asyncio.to_thread(_add_site, base, work / "site", launcher))
 
 
-def _add_site(base: LocalImage, site: Path) -> LocalImage:
+def _add_site(base: LocalImage, site: Path, launcher: Launcher) -> LocalImage:
+    launcher.check_output(site, site.parent)
     site.mkdir(exist_ok=True)  # pip makes none for a file of comments
     tree = site_tree(site, _HOST_PYTHON)
-    return extend_image(base, {"dependencies": tree | bytecode_of(tree) | shared_libraries(tree)}, Recipe())
+    libraries = shared_libraries(tree, launcher, site.parent)
+    return extend_image(base, {"dependencies": tree | bytecode_of(tree) | libraries}, Recipe())

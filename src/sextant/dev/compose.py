@@ -10,6 +10,7 @@ from typing import Any, Literal
 import msgspec
 
 from sextant.dev import workloads
+from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.compose_variables import interpolate, read_env_file, read_raw_env_file
 from sextant.dev.errors import DevError
 from sextant.dev.project import FRONT_ENDS, BuildKind, Source, resource_name
@@ -77,17 +78,22 @@ def is_compose_file(path: Path) -> bool:
     return bool(_ANY_FILE_NAME.fullmatch(path.name))
 
 
-def translate(file: Path, environment: Mapping[str, str]) -> Translation:
-    """Translate a Compose file. Its variables come from ``environment``, then from the ``.env`` beside it."""
+def translate(file: Path, environment: Mapping[str, str], boundary: Boundary = UNBOUNDED) -> Translation:
+    """Translate a Compose file. Its variables come from ``environment``, then from the ``.env`` beside it.
+
+    The files and folders that it names must lie within ``boundary``.
+    """
     try:
-        return _Translator(file, environment).run()
+        return _Translator(file, environment, boundary).run()
     except (DevError, yamlio.YAMLError) as error:
         raise DevError(f"{file}: {error}") from error
 
 
 class _Translator:
-    def __init__(self, file: Path, environment: Mapping[str, str]) -> None:
-        self._file, dot_env = file, file.parent / ".env"
+    def __init__(self, file: Path, environment: Mapping[str, str], boundary: Boundary) -> None:
+        self._file, self._boundary, dot_env = boundary.check(file, "the Compose file"), boundary, file.parent / ".env"
+        if dot_env.is_file():
+            boundary.check(dot_env, "the file")
         self._result = Translation(env_files=[dot_env])
         self._unset: set[str] = set()
         defaults = read_env_file(dot_env, environment, self._unset) if dot_env.is_file() else {}
@@ -146,7 +152,7 @@ class _Translator:
 
     def _source(self, name: str, build: _Build | str) -> Source:
         build = _Build(build) if isinstance(build, str) else build
-        context = (self._file.parent / build.context).resolve()
+        context = self._boundary.check(self._file.parent / build.context, "the build context").resolve()
         if not context.is_dir():
             raise DevError(f"service {name}: the build context {build.context} is not a folder")
         dockerfile = (context / build.dockerfile).resolve() if build.dockerfile else find_dockerfile(context)
@@ -194,7 +200,8 @@ class _Translator:
         values: dict[str, str] = {}
         for entry in [service.env_file] if isinstance(service.env_file, str) else service.env_file:
             env_file = _EnvFile(entry) if isinstance(entry, str) else entry
-            self._result.env_files.append(path := (self._file.parent / env_file.path).resolve())
+            path = self._boundary.check(self._file.parent / env_file.path, "the env_file").resolve()
+            self._result.env_files.append(path)
             if path.is_file() and env_file.format == "raw":
                 values |= read_raw_env_file(path, self._variables)
             elif path.is_file():

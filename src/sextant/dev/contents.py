@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.compose import Translation, find_compose_file, is_compose_file, translate
 from sextant.dev.errors import DevError
 from sextant.dev.manifests import find_manifests
@@ -21,7 +22,7 @@ class Contents:
     compose_file: Path | None
 
 
-def find_contents(root: Path, name: str, chosen: Sequence[Path]) -> Contents:
+def find_contents(root: Path, name: str, chosen: Sequence[Path], boundary: Boundary = UNBOUNDED) -> Contents:
     """Search the folder of the project ``name``. The files in ``chosen``, if any, replace those that would be found.
 
     A Compose file is used if it is chosen or there are no manifests. If it builds anything, nothing else is built.
@@ -39,5 +40,5 @@ def find_contents(root: Path, name: str, chosen: Sequence[Path]) -> Contents:
     if places and not chosen:
         warning = f"{file.name} is not read, as there are manifests: '-f {os.path.relpath(file)}' uses it instead"
         return Contents(candidates, places, Translation(warnings=[warning]), None)
-    compose = translate(file, os.environ)
+    compose = translate(file, os.environ, boundary)
     return Contents(compose.sources or candidates, places, compose, file)

@@ -61,7 +61,7 @@ class Deployer:
     """
 
     def __init__(self, client: RestClient, project: str, namespace: str) -> None:
-        self._client, self._discovery = client, Discovery(client)
+        self._client, self.discovery = client, Discovery(client)
         self._project, self._namespace = project, namespace
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
 
@@ -83,9 +83,9 @@ class Deployer:
     async def _resource_of(self, obj: JSONObject, *, may_appear: bool) -> ResourceType:
         for _ in range(_POLLS // 6 if may_appear else 0):
             with contextlib.suppress(UnknownResourceError):  # its definition is not established yet
-                return (await self._discovery.resource_of(obj)).type
+                return (await self.discovery.resource_of(obj)).type
             await self._client.clock.sleep(_POLL_SECONDS)
-        return (await self._discovery.resource_of(obj)).type
+        return (await self.discovery.resource_of(obj)).type
 
     async def _apply(self, resource: ResourceType, obj: JSONObject) -> Applied:
         if not resource.namespaced:
@@ -152,7 +152,7 @@ class Deployer:
         """
         resources = [
             resource.type
-            for resource in (await self._discovery.mapper()).preferred()
+            for resource in (await self.discovery.mapper()).preferred()
             if resource.type.namespaced and {"list", "delete"} <= resource.verbs and resource.type.kind != "Event"
         ]
         uids = {change.obj["metadata"]["uid"] for change in keep}
@@ -173,6 +173,18 @@ class Deployer:
                     await self._delete(resource, metadata["name"], metadata["namespace"])
                     deleted.append(f"{resource.kind.lower()}/{metadata['name']}")
         return deleted, kept
+
+    async def cluster_wide_objects(self) -> list[str]:
+        """Return the names of the cluster-wide objects that have the project's label, as far as they can be listed."""
+        served = (await self.discovery.mapper()).preferred()
+        resources = [resource.type for resource in served if not resource.type.namespaced and "list" in resource.verbs]
+        lists = await asyncio.gather(*(self._list(resource, everywhere=True) for resource in resources))
+        return [
+            describe({**item, "kind": resource.kind})
+            for resource, listed in zip(resources, lists, strict=True)
+            for item in listed or ()
+            if _project_of(item) == self._project
+        ]
 
     async def _list(self, resource: ResourceType, *, everywhere: bool) -> list[JSONObject] | None:
         """List the project's objects of one kind; None if that is forbidden or its aggregated API is unavailable."""

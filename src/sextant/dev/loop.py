@@ -52,6 +52,7 @@ class WatchLoop:
     def __init__(self, pipeline: Pipeline, output: Callable[[str], None]) -> None:
         self._pipeline, self._output = pipeline, output
         self._clock, self._progress = pipeline.client.clock, pipeline.progress
+        self._boundary = pipeline.options.boundary
         self._release: Release | None = None
         self._manifests: Snapshot = {}
         self._seen: Snapshot = {}
@@ -97,7 +98,7 @@ class WatchLoop:
 
     def _contents(self) -> Contents:
         options = self._pipeline.options
-        return find_contents(options.directory, options.name, options.manifests)
+        return find_contents(options.directory, options.name, options.manifests, self._boundary)
 
     def _scan(self) -> Snapshot:
         """Take a snapshot of all watched files: sources, manifests, and the Compose file with its variables."""

@@ -5,14 +5,15 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from sextant.cluster.manifests import SUFFIXES, Manifest, parse_manifests
+from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
+from sextant.dev.named_paths import KUSTOMIZATIONS, check_chart, check_kustomization
 from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.oci.documents import as_utf8
 
 _FOLDERS = ("k8s", "kubernetes", "kube", "manifests", "deploy", "deployment", "helm", "chart", "charts", "kustomize")
 _OVERLAYS = ("local", "dev", "development")
-_KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _API_VERSION = re.compile(rb"""^[ \t]{0,4}"?apiVersion"?\s*:\s*["']?([^\s"',]+)""", re.MULTILINE)
 # Files of other tools that have the shape of a manifest.
 _OTHER_TOOLS = (
@@ -53,7 +54,7 @@ def _below(folder: Path) -> Iterator[Path]:
 
 
 def _is_rendered(folder: Path) -> bool:
-    return any((folder / name).is_file() for name in ("Chart.yaml", *_KUSTOMIZATIONS))
+    return any((folder / name).is_file() for name in ("Chart.yaml", *KUSTOMIZATIONS))
 
 
 def _is_manifest(file: Path) -> bool:
@@ -80,20 +81,25 @@ def input_files(place: Path, root: Path) -> Snapshot:
     )
 
 
-async def render_manifests(places: Sequence[Path], release: str, namespace: str) -> list[Manifest]:
+async def render_manifests(
+    places: Sequence[Path], release: str, namespace: str, boundary: Boundary = UNBOUNDED
+) -> list[Manifest]:
     """Return the objects of files, folders, kustomizations and charts.
 
-    A chart is rendered as the release ``release``.
+    A chart is rendered as the release ``release``. All that is read must lie within ``boundary``.
     """
     manifests: list[Manifest] = []
     for place in places:
+        boundary.check(place, "the manifest")
         if (place / "Chart.yaml").is_file():
+            check_chart(place, boundary)
             manifests += await _render_chart(place, release, namespace)
         elif _is_rendered(place):
+            check_kustomization(place, boundary)
             command = ["kustomize", "build"] if find_program("kustomize") else ["kubectl", "kustomize"]
             manifests += await _render(place, [*command, str(place)])
         elif place.is_dir():
-            manifests += await render_manifests(list(_below(place)), release, namespace)
+            manifests += await render_manifests(list(_below(place)), release, namespace, boundary)
         else:
             manifests += parse_manifests(str(place), place.read_bytes())
     return manifests

@@ -4,7 +4,9 @@ A failed deployment is rolled back.
 """
 
 import asyncio
+import contextlib
 import copy
+import os
 import uuid
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -18,7 +20,9 @@ from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision import preflight
 from sextant.cluster.systems import reserved_ports
 from sextant.dev import workloads
-from sextant.dev.building import Artifact, BuildOptions, build_artifact
+from sextant.dev.approval import Approver, Trust
+from sextant.dev.boundary import Boundary
+from sextant.dev.building import Artifact, BuildOptions, build_artifact, check_source
 from sextant.dev.contents import Contents, find_contents
 from sextant.dev.deploying import Applied, Deployer
 from sextant.dev.errors import DevError
@@ -27,12 +31,15 @@ from sextant.dev.ports import Endpoint, LocalPorts, expose, is_forwarded, listen
 from sextant.dev.project import FRONT_ENDS, BuildKind, Source, explain_no_sources, select_sources
 from sextant.dev.pulls import LoginPulls
 from sextant.dev.python_project import PythonProject
+from sextant.dev.review import review
 from sextant.dev.rollout import Rollout
+from sextant.dev.sandbox import BuildSandbox
 from sextant.dev.sync import reloader_config_map
 from sextant.dev.target import Target, explain_full_disk
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile_builders import find_builder
+from sextant.images.errors import InvalidArgumentError
 
 _POLL_SECONDS = 0.1
 _PORT_DISCOVERY_SECONDS = 10.0
@@ -52,6 +59,13 @@ class DevOptions:
     timeout_seconds: float = 180.0
     may_sync: bool = True
     may_install: bool = True
+    trust: Trust = field(default_factory=Trust)
+
+    @property
+    def boundary(self) -> Boundary:
+        """The project's folder, the allowed paths, and the manifests that the user has named outside it."""
+        named = (path for path in self.manifests if not Path(os.path.normpath(path)).is_relative_to(self.directory))
+        return Boundary.of(self.directory, (*self.trust.allowed_paths, *named))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,19 +103,26 @@ class Release:
 
 
 async def read_project(options: DevOptions, namespace: str) -> Project:
-    root = options.directory
-    contents = await asyncio.to_thread(find_contents, root, options.name, options.manifests)
-    objects = [manifest.obj for manifest in await render_manifests(contents.manifest_places, options.name, namespace)]
+    """Find a project's sources and render its objects. Raise if any of them names a path outside its boundary."""
+    root, boundary = options.directory, options.boundary
+    contents = await asyncio.to_thread(find_contents, root, options.name, options.manifests, boundary)
+    manifests = await render_manifests(contents.manifest_places, options.name, namespace, boundary)
+    objects = [manifest.obj for manifest in manifests]
     own = {workloads.describe(obj) for obj in objects}
     objects += [obj for obj in contents.compose.objects if workloads.describe(obj) not in own]
-    if contents.compose.sources:
-        return Project(contents.compose.sources, contents, objects)
+    sources = contents.compose.sources or _own_sources(root, contents, objects)
+    for source in sources:
+        with contextlib.suppress(InvalidArgumentError):  # the build checks again, and reports a malformed recipe
+            await asyncio.to_thread(check_source, source, boundary)
+    return Project(sources, contents, objects)
+
+
+def _own_sources(root: Path, contents: Contents, objects: list[JSONObject]) -> list[Source]:
     named = {workloads.image_name(container) for obj in objects for container in workloads.containers_of(obj)}
     sources = select_sources(contents.candidates, root, named)
     if not sources and (not objects or PythonProject.is_at(root)):
         raise DevError(explain_no_sources(root))
-    sources.sort(key=lambda source: (source.directory != root, source.name not in FRONT_ENDS))
-    return Project(sources, contents, objects)
+    return sorted(sources, key=lambda source: (source.directory != root, source.name not in FRONT_ENDS))
 
 
 def unused_options(options: DevOptions, release: Release) -> Iterator[str]:
@@ -122,6 +143,12 @@ class Pipeline:
         self._cache = cache
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
+        root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
+        self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
+        pip_cache = cache.root / "pip" / uuid.uuid5(uuid.NAMESPACE_URL, str(options.directory)).hex
+        self._sandbox = BuildSandbox(
+            options.boundary, root, self.progress, is_required=options.trust.is_strict, pip_cache=pip_cache
+        )
 
     async def run(self, last: Release | None = None, stale: Collection[str] = ()) -> Release:
         """Build and deploy the project, and return the new release.
@@ -132,6 +159,8 @@ class Pipeline:
         for warning in release.project.warnings:
             if not last or warning not in last.project.warnings:
                 self.progress(f"warning: {warning}")
+        if not last or last.project.objects != release.project.objects:
+            await self._review(release.project.objects)
         try:
             for source in release.project.sources:
                 previous = last.artifacts.get(source.name) if last and source.name not in stale else None
@@ -167,13 +196,21 @@ class Pipeline:
             await self.target.remove_unused_images(list(release.artifacts), keep=images)
         return kept
 
+    async def cluster_wide_objects(self) -> list[str]:
+        """Return the names of the project's cluster-wide objects, which are never deleted."""
+        return await self._deployer.cluster_wide_objects()
+
+    async def _review(self, objects: list[JSONObject]) -> None:
+        discovery, namespace = self._deployer.discovery, self.target.namespace
+        await self._approver.decide(await review(self.client, discovery, objects, self.options.name, namespace))
+
     async def _build(self, source: Source) -> Artifact:
         if source.kind is BuildKind.DOCKERFILE and self.options.may_install and not await find_builder():
             await asyncio.to_thread(preflight.install_programs, preflight.BUILD_PROGRAMS)
         self.progress(f"building {source.name} from {source.kind.value}")
         with explain_full_disk(self.target.layout):
             async with self._cache.locked():
-                artifact = await build_artifact(source, self.options.build, self._cache)
+                artifact = await build_artifact(source, self.options.build, self._cache, self._sandbox)
                 name = self.target.image_name(source.name, artifact.image)
                 await self.target.deliver(artifact.image, name, self._cache.access)
         return artifact

@@ -13,6 +13,7 @@ from urllib.parse import parse_qs, urlsplit
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.utils import canonicalize_name
 
+from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import lines_of, project_table, text_of
 from sextant.images.building.dockerfile import find_dockerfile
@@ -47,11 +48,12 @@ _PYPI = "https://pypi.org/simple"
 class PythonProject:
     """A Python project with a ``pyproject.toml``, a requirements file, a ``Pipfile`` or a ``setup.py``.
 
-    It is run from source, without building a wheel, by ``command`` if that is given.
+    It is run from source, without building a wheel, by ``command`` if that is given. The files that it names
+    must lie within ``boundary``.
     """
 
-    def __init__(self, directory: Path, command: Sequence[str] = ()) -> None:
-        self.directory, self._command = directory, list(command)
+    def __init__(self, directory: Path, command: Sequence[str] = (), boundary: Boundary = UNBOUNDED) -> None:
+        self.directory, self._command, self.boundary = directory, list(command), boundary
         pyproject = read_toml(directory / "pyproject.toml")
         self._project: dict[str, Any] = pyproject.get("project", {})
         self._poetry: dict[str, Any] = pyproject.get("tool", {}).get("poetry", {})
@@ -184,7 +186,7 @@ class PythonProject:
         has_lock = any((self.directory / name).exists() for name in ("uv.lock", "poetry.lock"))
         file = self.requirements_file()
         if file and not (requirements and (has_lock or file != "requirements.txt")):
-            return self._with_includes(file, {})
+            return self.with_includes(file)
         if not requirements and "dependencies" in self._project.get("dynamic", ()) and not self._poetry:
             if not (files := lines_of(self._setuptools.get("dynamic", {}).get("dependencies", {}).get("file"))):
                 cause = "has dynamic dependencies, or a Pipfile with several indexes"
@@ -193,6 +195,10 @@ class PythonProject:
         if self._uv.get("sources") and not (self.directory / "uv.lock").exists():
             raise self._unsupported("pyproject.toml has [tool.uv.sources] but there is no uv.lock")
         return {"requirements": "\n".join(requirements), "constraints": "\n".join(self._pins())} if requirements else {}
+
+    def with_includes(self, name: str) -> dict[str, str]:
+        """Return the contents of a requirements file and of those that it includes, by file name."""
+        return self._with_includes(name, {})
 
     def _with_includes(self, name: str, found: dict[str, str]) -> dict[str, str]:
         found[name] = text = self._text(name)
@@ -264,7 +270,7 @@ class PythonProject:
         return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
 
     def _text(self, name: str) -> str:
-        return text_of(self.directory / name)
+        return text_of(self.boundary.check(self.directory / name, "the file"))
 
 
 def _module_name(file: Path) -> str:

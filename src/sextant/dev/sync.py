@@ -36,12 +36,14 @@ def plan_sync(artifact: Artifact, changed: Collection[Path]) -> JSONObject | Non
     Return None if any change requires an image rebuild.
     """
     files: JSONObject = {}
-    room = MAX_BYTES
+    room, context = MAX_BYTES, artifact.source.directory.resolve()
     for file in sorted(changed):
         if not file.is_relative_to(artifact.source.directory):  # a Dockerfile outside its build context
             return None
         destinations = artifact.destinations(str(file.relative_to(artifact.source.directory)))
         if destinations is None or file.is_symlink() or file.is_dir() or not str(file).isprintable():
+            return None
+        if not file.resolve().is_relative_to(context):  # a folder above it has become a link
             return None
         for destination in destinations:
             try:

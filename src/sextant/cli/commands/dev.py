@@ -11,6 +11,7 @@ import click
 from sextant.cli.commands.supply.registries import build_arg_option
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.output import show
+from sextant.cli.trust import take_trust, trust_options
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.foundation import exit_codes
@@ -83,6 +84,7 @@ def _ports(_context: click.Context, option: click.Parameter, text: str | None) -
     metavar="HOST/PATH",
     help="Push the images to this registry; required for a remote cluster.",
 )
+@trust_options
 @data_dir_option
 @connection_options
 def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: Connection, **flags: Any) -> int:
@@ -142,6 +144,7 @@ def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
         timeout_seconds=seconds,
         may_sync=not (once or flags["no_sync"]),
         may_install=not flags["no_install"],
+        trust=take_trust(flags),
     )
 
 
@@ -193,6 +196,8 @@ async def _run(options: "DevOptions", target: "Target", *, once: bool, delete: b
         if delete:
             for name in await pipeline.clean_up(None):
                 click.echo(f"kept {name}, as it holds data", err=True)
+            for name in await pipeline.cluster_wide_objects():
+                show(f"kept {name}, as it is cluster-wide: 'sextant delete' removes it", err=True)
         elif once:
             release = await pipeline.run()
             await pipeline.clean_up(release)

@@ -109,8 +109,8 @@ def profile_of(
         logins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker").absolute() / "config.json"
         needs.read |= {logins, *_registry_hosts()}
     problems: list[str] = []
-    named = {*_named_grants(needs, layout, own, problems), *map(Grant, _REPLACED if is_update else _installation())}
-    grants = {part for grant in named for form in _with_real_path(grant) for part in _around(form, layout.root)}
+    named = {*_named_grants(needs, layout, own, problems), *map(Grant, _REPLACED if is_update else installed_paths())}
+    grants = {part for grant in named for form in _with_real_path(grant) for part in grants_around(form, layout.root)}
     writable = {*own, *(grant.path for grant in grants if grant.is_writable)}
     grants = {grant for grant in grants if writable.isdisjoint((grant.path, *grant.path.parents))}
     grants |= {*(Grant(path, is_writable=True) for path in writable), Grant(file), Grant(system.credentials(layout))}
@@ -179,7 +179,7 @@ def _create_output(path: Path, *, is_directory: bool) -> None:
         path.touch(mode=0o600)
 
 
-def _installation() -> set[Path]:
+def installed_paths() -> set[Path]:
     """Return the host paths that every sandbox needs.
 
     They are Python and its packages, and the OS' programs, libraries and public settings.
@@ -199,18 +199,18 @@ def _with_real_path(grant: Grant) -> set[Grant]:
     return {grant, Grant(Path(os.path.realpath(grant.path)), grant.is_writable)}
 
 
-def _around(grant: Grant, data_directory: Path) -> Iterator[Grant]:
-    """Yield the sandbox mount ``grant``, or substitutes if it would expose the cluster's data directory.
+def grants_around(grant: Grant, hidden: Path) -> Iterator[Grant]:
+    """Yield the sandbox mount ``grant``, or substitutes if it would expose ``hidden``, such as the data directory.
 
-    A directory that contains the data directory is replaced by mounts of its other entries.
+    A directory that contains it is replaced by mounts of its other entries.
     """
     real = Path(os.path.realpath(grant.path))
-    if not data_directory.is_relative_to(real):
+    if not hidden.is_relative_to(real):
         yield grant
-    elif real not in (data_directory, real.parent):
+    elif real not in (hidden, real.parent):
         for entry in grant.path.iterdir():
             if not entry.is_symlink():
-                yield from _around(Grant(entry, grant.is_writable), data_directory)
+                yield from grants_around(Grant(entry, grant.is_writable), hidden)
 
 
 def _capabilities(needs: Needs, grants: set[Grant]) -> dict[str, str]:

@@ -9,6 +9,7 @@ import contextlib
 import ctypes
 import errno
 import os
+import signal
 import stat
 import struct
 from collections.abc import Collection, Iterable
@@ -30,6 +31,7 @@ CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_BIND_SERVICE": 10}
 """The capabilities that a configuration can require. Neither allows escaping the mount namespace."""
 
 _CLONE_FS, _CLONE_NEWNS, _MS_SLAVE = 0x200, 0x20000, 1 << 19
+_CLONE_NEWIPC, _CLONE_NEWUSER, _CLONE_NEWPID, _PR_SET_PDEATHSIG = 0x8000000, 0x10000000, 0x20000000, 1
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_RDONLY, _MOUNT_ATTR_NOSUID = 1, 4, 1, 2
@@ -65,10 +67,27 @@ class Grant:
         return Path(self.source or self.path)
 
 
-def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
+def unshare_processes() -> None:
+    """Give this process' children a PID and an IPC namespace. Without the right to, first enter a user namespace."""
+    uid, gid = os.geteuid(), os.getegid()
+    try:
+        _call("unshare", _CLONE_NEWPID | _CLONE_NEWIPC)
+    except PermissionError:
+        _call("unshare", _CLONE_NEWUSER | _CLONE_NEWPID | _CLONE_NEWIPC)
+        for name, text in (("setgroups", "deny"), ("uid_map", f"{uid} {uid} 1"), ("gid_map", f"{gid} {gid} 1")):
+            Path("/proc/self", name).write_text(text)
+
+
+def end_with_parent() -> None:
+    """Have the kernel kill this process when its parent ends."""
+    _call("prctl", _PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+
+
+def enter_namespace(grants: Iterable[Grant], scratch: Path, writable: Collection[Path] = ()) -> None:
     """Move this single-threaded process into a mount namespace whose read-only root contains only ``grants``.
 
-    ``scratch`` is any directory; it serves as a temporary mount point.
+    ``scratch`` is any directory; it serves as a temporary mount point. If ``writable`` names directories, they are
+    created empty, and the root, which is in memory, stays writable.
 
     Raises:
         UnavailableError: that is not possible here.
@@ -80,9 +99,11 @@ def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
             _call("unshare", _CLONE_NEWNS)
             mount("none", "/", flags=MS_REC | _MS_SLAVE)
             trees = _clone_all(grants, stack)
-            mount("sandbox", str(scratch), "tmpfs", MS_NOSUID | MS_NODEV, "mode=755,size=1m")
+            mount(
+                "sandbox", str(scratch), "tmpfs", MS_NOSUID | MS_NODEV, f"mode=755,size={'25%' if writable else '1m'}"
+            )
             stack.callback(unmount, scratch)
-            _furnish(scratch, working_directory)
+            _furnish(scratch, (working_directory, *writable))
             os.chdir(scratch)
             _call("pivot_root", b".", b".")
         except OSError as error:
@@ -90,7 +111,8 @@ def enter_namespace(grants: Iterable[Grant], scratch: Path) -> None:
             raise UnavailableError(str(error)) from error
         stack.pop_all()
     _call("umount2", b".", 2)  # MNT_DETACH: the former root, which lies on top of the new one
-    _set_attributes(_AT_FDCWD, b"/", 0, add=_MOUNT_ATTR_RDONLY)
+    if not writable:
+        _set_attributes(_AT_FDCWD, b"/", 0, add=_MOUNT_ATTR_RDONLY)
     _attach_all(trees, ())
     for tree in trees.values():
         os.close(tree)
@@ -165,8 +187,8 @@ def _enter_landlock_domain(abi: int) -> None:
         _call(_LANDLOCK_RESTRICT_SELF, ruleset, 0)
 
 
-def _furnish(root: Path, working_directory: Path) -> None:
-    for directory in ("proc", "dev", working_directory.relative_to("/")):
+def _furnish(root: Path, directories: Iterable[Path]) -> None:
+    for directory in (Path("proc"), Path("dev"), *(path.relative_to("/") for path in directories)):
         (root / directory).mkdir(parents=True, exist_ok=True)
     for name, suffix in _DEVICE_LINKS.items():
         (root / "dev" / name).symlink_to(f"/proc/self/fd{suffix}")

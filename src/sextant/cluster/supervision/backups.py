@@ -53,7 +53,18 @@ _SETTINGS = (
 _VOLUMES = "node/volumes"
 KEPT = ("pki", "store", _VOLUMES, "kubeconfig", "metrics", "mesh", "registry", "run/cluster.json", *_SETTINGS)
 """The paths that a backup includes, besides the systems' configuration files."""
-KNOWN = ("etcd", "runtime", "build-cache", "node", "run", "logs", "telemetry", "image-policies.json", *KEPT)
+KNOWN = (
+    "etcd",
+    "runtime",
+    "build-cache",
+    "node",
+    "run",
+    "logs",
+    "telemetry",
+    "image-policies.json",
+    "approvals",
+    *KEPT,
+)
 _ORIGIN = "comment"
 """The pax header that records the source data directory. Other tar programs ignore it."""
 

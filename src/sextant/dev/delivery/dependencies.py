@@ -1,5 +1,6 @@
 """Installs what a Python project's tests need: the dependencies of its image, its test requirements, and tools."""
 
+import asyncio
 import os
 import re
 import tempfile
@@ -10,12 +11,15 @@ from urllib.parse import urlsplit
 
 from packaging.utils import canonicalize_name
 
+from sextant.dev.boundary import UNBOUNDED
 from sextant.dev.errors import DevError
+from sextant.dev.named_paths import check_requirements
 from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import PythonProject
+from sextant.dev.sandbox import BuildSandbox
 from sextant.images.building.python import pip_command
 from sextant.images.building.recipe import read_toml
-from sextant.images.building.steps import BuildError, Progress, run_step
+from sextant.images.building.steps import UNCONFINED, BuildError, Progress, run_step
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import environment_proxy
@@ -27,12 +31,24 @@ _NOT_FOUND = re.compile(r"No matching distribution found for ([\w.-]+)")
 
 
 async def install_dependencies(
-    directory: Path, target: Path, tools: Sequence[str], progress: Progress | None, env: Mapping[str, str] | None = None
+    directory: Path,
+    target: Path,
+    tools: Sequence[str],
+    progress: Progress | None,
+    env: Mapping[str, str] | None = None,
+    sandbox: BuildSandbox | None = None,
 ) -> None:
-    """Install into ``target`` with pip, which also gets ``env``. The project's own version of a tool comes first."""
-    project, texts = PythonProject(directory), PythonProject(directory).requirement_files()
+    """Install into ``target`` with pip, which also gets ``env``. The project's own version of a tool comes first.
+
+    With a ``sandbox``, pip runs in it, and the requirements must keep within its boundary.
+    """
+    launcher, boundary = (sandbox, sandbox.boundary.allowing(target)) if sandbox else (UNCONFINED, UNBOUNDED)
+    project = PythonProject(directory, boundary=boundary)
     project.require_python()
-    for_tests, named = requirements_for_tests(directory)
+    texts, (for_tests, named) = project.requirement_files(), requirements_for_tests(directory)
+    files = [word.removeprefix("--requirement=") for word in for_tests if word.startswith("--requirement=")]
+    test_texts = project.with_includes(files[0]) if files else {"": named}
+    paths = check_requirements(texts | test_texts, directory, boundary)
     pinned = {
         _name_of(line)
         for text in (named, *texts.values())
@@ -48,14 +64,19 @@ async def install_dependencies(
         # With one hash, pip wants one for every requirement. It keeps what an earlier call has put into the target.
         has_hashes = any("--hash" in text for text in (named, *texts.values()))
         for arguments in filter(None, [own, for_tests, wanted] if has_hashes else [own + for_tests + wanted]):
-            await _pip_install([f"--target={target}", *arguments], directory, progress, {**os.environ, **(env or {})})
+            pip = [*pip_command(), "install", "--no-input", "--progress-bar=off", f"--target={target}", *arguments]
+            command = await asyncio.to_thread(launcher.command, pip, Path(work), target, built=paths)
+            try:
+                await _pip_install(command, directory, progress, {**os.environ, **(env or {})})
+            finally:
+                launcher.check_output(target, target)
     if project.name:  # for importlib.metadata.version(), as in the image
         metadata = f"Metadata-Version: 2.1\nName: {project.name}\nVersion: {project.version}\n"
         _write(target / f"{canonicalize_name(project.name).replace('-', '_')}.dist-info", {"METADATA": metadata})
 
 
-async def _pip_install(arguments: list[str], directory: Path, progress: Progress | None, env: dict[str, str]) -> None:
-    command, lines = [*pip_command(), "install", "--no-input", "--progress-bar=off", *arguments], list[str]()
+async def _pip_install(command: list[str], directory: Path, progress: Progress | None, env: dict[str, str]) -> None:
+    lines: list[str] = []
     env = env | {"PIP_NO_WARN_CONFLICTS": "1", "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "0"}
 
     def show(line: str) -> None:

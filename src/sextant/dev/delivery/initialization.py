@@ -2,13 +2,15 @@
 
 import os
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from sextant.client.rest import RestClient
 from sextant.cluster.images import open_build_cache
-from sextant.cluster.layout import Layout
+from sextant.cluster.layout import Layout, default_data_dir
+from sextant.dev.approval import Approver, Trust
+from sextant.dev.boundary import Boundary
 from sextant.dev.delivery.base_images import copy_base_image
 from sextant.dev.delivery.installation import Installation
 from sextant.dev.delivery.manifests import PIPELINE, Flow
@@ -16,8 +18,10 @@ from sextant.dev.delivery.planning import CopyImage, is_go, project_directory, s
 from sextant.dev.delivery.repository import find_repository, unignore
 from sextant.dev.delivery.stages import Choices
 from sextant.dev.delivery.tools import ToolImages
+from sextant.dev.delivery.vetting import check_checkout
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
+from sextant.dev.sandbox import BuildSandbox
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.building.python import pip_command
 from sextant.images.building.steps import Progress
@@ -55,12 +59,15 @@ class Options:
     data_dir: Path | None = None
     """That of the node whose images and mirrors provide a Dockerfile's bases. Without it, runs pull them."""
     commit_status: str | None = None
+    trust: Trust = field(default_factory=Trust)
 
 
 async def initialize(options: Options, namespace: str, client: RestClient | None, say: Progress) -> None:
     """Write the project's files, except those that exist. With a ``client``, install them in its cluster."""
-    installation = Installation(client) if client else None
+    approver = Approver(options.trust, options.directory, f"pipeline {namespace}", options.data_dir, say)
+    installation = Installation(client, say, approver) if client else None
     if (directory := project_directory(options.directory)) != options.directory:
+        Boundary.of(options.directory, options.trust.allowed_paths).check(directory, "the folder")
         say(f"the project is in {directory}")
         options = replace(options, directory=directory)
     if installation:
@@ -97,6 +104,8 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
 
 async def _plan(options: Options, namespace: str, registry: str, say: Progress, *, asks_registry: bool) -> Flow:
     repository = await find_repository(options.directory, options.url, options.branch)
+    boundary = Boundary.of(repository.root, options.trust.allowed_paths)
+    check_checkout(repository, boundary)
     name = resource_name(options.name or repository.name)[:_MAX_NAME_LENGTH].rstrip("-")
     if options.name not in ("", name):
         raise DevError(f"--name: {options.name!r} is not a DNS label of at most {_MAX_NAME_LENGTH} characters")
@@ -122,6 +131,9 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         command=options.command,
         port=options.port,
         rehearsal=say if asks_registry and is_new else None,
+        sandbox=BuildSandbox(
+            boundary, options.data_dir or default_data_dir(), say, is_required=options.trust.is_strict
+        ),
     )
     stages = await stages_of(repository, choices, options.uses_dockerfile, copy_image)
     if ".gitmodules" in repository.files:

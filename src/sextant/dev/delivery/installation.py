@@ -1,6 +1,7 @@
 """Gives a cluster what a project's pipeline needs: tasks, keys, policies, the staging namespace and the manifests."""
 
 import base64
+import logging
 import secrets
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -18,22 +19,30 @@ from sextant.client.discovery import Discovery
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import RestClient
-from sextant.dev.delivery.manifests import BUILD_CACHE, PIPELINE, RELEASE_KEY, TRIGGERS, Flow, claim_spec, manifest
+from sextant.dev.approval import Approver, Trust
+from sextant.dev.delivery.manifests import BUILD_CACHE, RELEASE_KEY, Flow, claim_spec, manifest
 from sextant.dev.delivery.tools import image_kind
+from sextant.dev.delivery.vetting import concerns_of, own_documents
 from sextant.dev.errors import DevError
+from sextant.dev.review import ENFORCE_LABEL, Concern, host_access, host_concerns
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.steps import Progress
 from sextant.images.signing.keys import PrivateKey, load_private_key
 from sextant.wire import egress
 
 _OWN_MANAGER, _APPLY_MANAGER = "sextant-pipeline-init", "sextant"
 _START = "start the cluster with 'sextant up --with registry,pipelines'"
 _READY_SECONDS = 90.0
+_BASELINE = {ENFORCE_LABEL: "baseline"}
+
+logger = logging.getLogger("sextant.dev")
 
 
 class Installation:
-    def __init__(self, client: RestClient) -> None:
-        self._client = client
+    def __init__(self, client: RestClient, say: Progress = logger.warning, approver: Approver | None = None) -> None:
+        self._client, self._say = client, say
+        self._approver = approver or Approver(Trust(), Path(), "", None, say)
         self._discovery = Discovery(client)
 
     async def require_controller(self) -> None:
@@ -48,23 +57,25 @@ class Installation:
         return str(hosting["host"])
 
     async def install(self, flow: Flow, directory: Path, image_of: Callable[[str], Awaitable[str]]) -> JSONObject:
-        """Apply the project's manifests as they are in ``directory``, and what they refer to. Keys that exist are kept.
+        """Apply the pipeline's own objects in ``directory``, and what they refer to. Keys that exist are kept.
 
         ``image_of`` returns a tools image by its kind. Return the listener or poller, once it is ready.
         """
-        documents = [
-            obj for name in (PIPELINE, TRIGGERS) for obj in yamlio.load_all((directory / name).read_bytes()) if obj
+        documents, (*roles, definition) = own_documents(flow, directory, self._say), image_policy.manifests()
+        concerns = [Concern(obj, "is cluster-wide") for obj in (definition, *roles, *flow.policies("", ""))]
+        tasks = [
+            task
+            for task in yamlio.load_all(catalogue_text("tools"))
+            if task["metadata"]["name"] in _tasks_of(documents)
         ]
-        *roles, definition = image_policy.manifests()
+        planned = {task["taskRef"]["name"] for task in flow.stages.tasks}
+        for task in tasks:
+            concerns += host_concerns(task, host_access(task) if task["metadata"]["name"] in planned else ())
+        await self._approver.decide([*concerns, *concerns_of(flow, documents)], refuses_unattended=True)
         if await self._find(resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
             await install_definitions(self._client, [definition], _APPLY_MANAGER)
         chains, _, signing_secret = PipelinesConfig().signing_secret.partition("/")
-        for name, labels in (
-            (flow.namespace, {}),
-            (chains, {}),
-            (flow.staging, {"policy.sigstore.dev/include": "true"}),
-        ):
-            await self._ensure(resources.NAMESPACES, name, "", partial(dict, metadata={"labels": labels}))
+        await self._ensure_namespaces(flow, chains, needs_host=any(map(host_access, (*documents, *tasks))))
         keys = [await self._public_key(*place) for place in ((RELEASE_KEY, flow.namespace), (signing_secret, chains))]
         if flow.uses_cache:
             await self._ensure(
@@ -88,6 +99,30 @@ class Installation:
                 source = await self._ready(resource, applied["metadata"])
         return source
 
+    async def _ensure_namespaces(self, flow: Flow, chains: str, *, needs_host: bool) -> None:
+        """Create the missing namespaces with Pod Security ``baseline``, but for that of runs that need the host."""
+        labels = {
+            chains: _BASELINE,
+            flow.staging: _BASELINE | {"policy.sigstore.dev/include": "true"},
+            flow.namespace: {} if needs_host else _BASELINE,
+        }
+        levels = {}
+        for name, wanted in labels.items():
+            namespace = await self._ensure(resources.NAMESPACES, name, "", partial(dict, metadata={"labels": wanted}))
+            levels[name] = (namespace["metadata"].get("labels") or {}).get(ENFORCE_LABEL, "privileged")
+        if levels[flow.staging] == "privileged":
+            self._say(
+                f"warning: the namespace {flow.staging} enforces no Pod Security, so whoever can push has the node: "
+                f"run 'kubectl label --overwrite namespace {flow.staging} {ENFORCE_LABEL}=baseline'"
+            )
+        if needs_host and (level := levels[flow.namespace]) != "privileged":
+            self._say(
+                f"warning: the runs need the host, which the namespace {flow.namespace} refuses, as it enforces "
+                f"Pod Security {level}: choose another --namespace"
+            )
+        elif needs_host:
+            self._say(f"note: the namespace {flow.namespace} enforces no Pod Security, as the runs need the host")
+
     async def _delete_failed_poller(self, name: str, namespace: str) -> None:
         """Delete a poller that has never reached its repository, so that its successor tries at once."""
         found = await self._find(GITPOLLERS, name, namespace)
@@ -97,12 +132,7 @@ class Installation:
     async def _install_tasks(
         self, documents: list[JSONObject], namespace: str, image_of: Callable[[str], Awaitable[str]]
     ) -> None:
-        used = {
-            task.get("taskRef", {}).get("name", "")
-            for obj in documents
-            for section in ("tasks", "finally")
-            for task in obj.get("spec", {}).get(section, ())
-        }
+        used = _tasks_of(documents)
         for kind in sorted(set(map(image_kind, used))):
             for task in yamlio.load_all(catalogue_text(await image_of(kind))):
                 if (name := task["metadata"]["name"]) in used and image_kind(name) == kind:
@@ -164,3 +194,9 @@ class Installation:
             if not is_not_found(problem):
                 raise
         return None
+
+
+def _tasks_of(documents: list[JSONObject]) -> set[str]:
+    """Return the names of the Tasks that the pipelines among ``documents`` refer to."""
+    tasks = (task for obj in documents for key in ("tasks", "finally") for task in obj.get("spec", {}).get(key, ()))
+    return {task.get("taskRef", {}).get("name", "") for task in tasks}

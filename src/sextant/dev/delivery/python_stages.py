@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.addons.pipelines.model.variables import Value
+from sextant.dev.boundary import UNBOUNDED, OutsideProjectError
 from sextant.dev.delivery.dependencies import install_dependencies
 from sextant.dev.delivery.listening import expect_port
 from sextant.dev.delivery.repository import Repository
@@ -19,7 +20,7 @@ from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import NO_COMMAND, PORT, PythonProject
 from sextant.foundation.programs import Outcome, find_program, run_program
 from sextant.images.building.recipe import read_toml
-from sextant.images.building.steps import BuildError
+from sextant.images.building.steps import UNCONFINED, BuildError, Launcher
 
 _WORKSPACES = "source dependencies"
 _FATAL_RULES = "--select=E9,F63,F7,F82"
@@ -41,11 +42,15 @@ class _Tools:
     """The formatter and the linter: those that a rehearsal has installed into ``site``, else this machine's."""
 
     site: Path
+    launcher: Launcher
 
     async def run(self, name: str, *arguments: str) -> Outcome | None:
-        places = (self.site / "bin" / name, Path(sysconfig.get_path("scripts"), name))
-        program = next((str(place) for place in places if place.exists()), "") or find_program(name)
-        return await run_program(program, *arguments, env={"PYTHONPATH": str(self.site)}) if program else None
+        if (installed := self.site / "bin" / name).exists():  # the project's requirements chose it
+            command = self.launcher.command([str(installed), *arguments], self.site)
+            return await run_program(*command, env={"PYTHONPATH": str(self.site)})
+        own = Path(sysconfig.get_path("scripts"), name)
+        program = str(own) if os.access(own, os.X_OK) else find_program(name)
+        return await run_program(program, *arguments) if program else None
 
     async def pinned(self, name: str) -> str:
         """Return the requirement for this version of a tool, so that runs judge the sources as it does."""
@@ -66,7 +71,7 @@ def _modules(repository: Repository) -> list[str]:
 
 
 async def checks(repository: Repository, choices: Choices, *, has_own_build: bool) -> Stages:
-    stages, directory, place = Stages.begin(choices, PORT), repository.checkout, repository.directory
+    stages, directory, place = Stages.begin(choices, PORT), repository.checkout.resolve(), repository.directory
     settings = read_toml(directory / "pyproject.toml").get("tool", {})
     has_ruff = "ruff" in settings or any((directory / name).exists() for name in ("ruff.toml", ".ruff.toml"))
     formatter = ["black", "--check", "--diff"] if "black" in settings else ["ruff", "format", "--no-cache", "--diff"]
@@ -74,7 +79,7 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
     linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository)
     start = [] if has_own_build else _command(directory, choices)
     with tempfile.TemporaryDirectory(prefix="sextant-pipeline-") as site:
-        tools = _Tools(Path(site))
+        tools = _Tools(Path(site), choices.sandbox or UNCONFINED)
         obstacle = await _rehearse(directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build)
         if start and choices.rehearsal:
             _require_program(start, tools.site, directory)
@@ -104,13 +109,17 @@ async def _rehearse(directory: Path, choices: Choices, site: Path, tools: list[s
     async def install(project: Path) -> None:
         if choices.rehearsal:
             choices.rehearsal("trying the dependencies")
+            # As in a step: one index, and no compiler.
             env = {"PIP_INDEX_URL": choices.proxy, "PIP_NO_CACHE_DIR": "1", "CC": "false", "CXX": "false"}
             env |= {"PIP_CONFIG_FILE": os.devnull, "PIP_EXTRA_INDEX_URL": "", "PIP_FIND_LINKS": ""}
-            await install_dependencies(project, site, tools, None, env)  # as in a step: one index, and no compiler
+            await install_dependencies(project, site, tools, None, env, choices.sandbox)
 
+    boundary = choices.sandbox.boundary if choices.sandbox else UNBOUNDED
     try:
         PythonProject(directory).require_python()
-        PythonProject(directory).requirement_files()
+        PythonProject(directory, boundary=boundary).requirement_files()
+    except OutsideProjectError:
+        raise
     except DevError as problem:
         if not has_own_build:
             raise

@@ -9,6 +9,8 @@ from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.dev.errors import DevError
 from sextant.foundation.programs import find_program, run_program
 
+_NO_HOOK = ("-c", "core.fsmonitor=")
+"""A folder that came as an archive brings its own ``.git/config``, which could name a program to run."""
 _SSH = re.compile(r"ssh://(?:[^/@]+@)?([^/:]+)(?::[0-9]+)?/(.+)|(?:[^/@]+@)?([^/:]+):(?!//)/?(.+)")
 
 
@@ -27,12 +29,17 @@ class Repository:
     def name(self) -> str:
         return self.url.rstrip("/").removesuffix(".git").rpartition("/")[2]
 
+    @property
+    def root(self) -> Path:
+        """The top folder of the checkout."""
+        return self.checkout.resolve().joinpath(*[".."] * len(Path(self.directory).parts)).resolve()
+
 
 async def find_repository(directory: Path, url: str, branch: str) -> Repository:
     """Ask git about the checkout that contains ``directory``, for whatever of ``url`` and ``branch`` is empty."""
 
     async def git(*arguments: str, remedy: str) -> str:
-        done = await run_program(find_program("git") or "git", "-C", str(directory), *arguments)
+        done = await run_program(find_program("git") or "git", *_NO_HOOK, "-C", str(directory), *arguments)
         if done.code:
             raise DevError(f"{directory}: {done.err.decode(errors='replace').strip()}: {remedy}")
         return done.out.decode(errors="replace").rstrip("\n")
@@ -51,7 +58,7 @@ async def find_repository(directory: Path, url: str, branch: str) -> Repository:
 
 async def unignore(directory: Path, files: Iterable[str]) -> bool:
     """Add an exception for ``.tekton`` to the project's ``.gitignore`` if git ignores any of ``files``; tell if so."""
-    if not (await run_program(find_program("git"), "-C", str(directory), "check-ignore", "--", *files)).out:
+    if not (await run_program(find_program("git"), *_NO_HOOK, "-C", str(directory), "check-ignore", "--", *files)).out:
         return False
     with (directory / ".gitignore").open("a") as rules:
         rules.write("\n!/.tekton\n!/.tekton/**\n")

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.variables import Value
+from sextant.dev.sandbox import BuildSandbox
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
 
@@ -23,6 +24,8 @@ class Choices:
     port: int | None = None
     rehearsal: Progress | None = None
     """If set, the dependencies are fetched and the sources checked now, as a run would, with progress reported here."""
+    sandbox: BuildSandbox | None = None
+    """Where the rehearsal runs the code of the project's dependencies."""
 
 
 @dataclass(slots=True)

@@ -16,6 +16,7 @@ from sextant.images.building.host import host_layer, shared_libraries
 from sextant.images.building.layers import Tree, store_layer, tree_of
 from sextant.images.building.python import PACKAGES, project_tree
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe
+from sextant.images.building.steps import UNCONFINED, Launcher
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.local import LocalImage, load_image, open_layer, pull_image, store_file
@@ -39,13 +40,18 @@ logger = logging.getLogger("sextant.images")
 
 
 async def build_image(
-    recipe: Recipe, directory: Path, content: ContentStore, access: Access, base: LocalImage | None = None
+    recipe: Recipe,
+    directory: Path,
+    content: ContentStore,
+    access: Access,
+    base: LocalImage | None = None,
+    launcher: Launcher = UNCONFINED,
 ) -> LocalImage:
     """Build an image from a recipe for the host's platform. The recipe's paths are relative to ``directory``.
 
-    ``base`` is the recipe's base image, if the caller already has it in ``content``.
+    ``base`` is the recipe's base image, if the caller already has it in ``content``. ``launcher`` starts pip.
     """
-    draft = _Draft(content)
+    draft = _Draft(content, launcher)
     if recipe.base != SCRATCH and recipe.host:
         raise InvalidArgumentError(
             f"host brings this machine's C library, which would break {recipe.base}: give base or host"
@@ -74,10 +80,10 @@ def extend_image(base: LocalImage, layers: Mapping[str, Tree], settings: Recipe)
 
 
 class _Draft:
-    def __init__(self, content: ContentStore) -> None:
+    def __init__(self, content: ContentStore, launcher: Launcher = UNCONFINED) -> None:
         platform = host_platform()
         self.annotations: dict[str, str] = {}
-        self._content = content
+        self._content, self._launcher = content, launcher
         self._layers: list[Descriptor] = []
         self._env = {"PATH": _PATH}
         self._process: JSONObject = {}
@@ -131,8 +137,9 @@ class _Draft:
             raise InvalidArgumentError(f"{recipe.base} does not say which Python it has: set PYTHON_VERSION under env")
         interpreter = "/usr/local/bin/python3" if recipe.base == SCRATCH else self._find_python(recipe.base)
         with tempfile.TemporaryDirectory() as work:
-            tree = project_tree(recipe.project, directory, version, interpreter, Path(work))
-            self.add(tree | shared_libraries(tree) if recipe.base == SCRATCH else tree, "project")
+            tree = project_tree(recipe.project, directory, version, interpreter, Path(work), self._launcher)
+            libraries = shared_libraries(tree, self._launcher, Path(work)) if recipe.base == SCRATCH else {}
+            self.add(tree | libraries, "project")
 
     def _find_python(self, base: str) -> str:
         """Return the path of the Python interpreter on the base image's ``PATH``.

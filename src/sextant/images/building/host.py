@@ -14,6 +14,7 @@ from pathlib import Path
 from sextant.images.building.layers import Entry, Tree, tree_of, with_parents
 from sextant.images.building.python import bytecode_of, installed_tree
 from sextant.images.building.recipe import FromHost
+from sextant.images.building.steps import UNCONFINED, Launcher
 from sextant.images.errors import InvalidArgumentError
 
 _LIBRARIES = "/usr/lib"
@@ -81,11 +82,14 @@ def ca_bundle() -> Path | None:
     return next((Path(place) for place in places if place and Path(place).is_file()), None)
 
 
-def shared_libraries(tree: Tree) -> Tree:
+def shared_libraries(tree: Tree, launcher: Launcher = UNCONFINED, work: Path = Path()) -> Tree:
+    """Return this machine's libraries that the tree's binaries need. ``ldd`` can run the code of those in ``work``."""
     files = [(entry.content, entry.mode) for entry in tree.values() if isinstance(entry.content, Path)]
     binaries = {file.resolve() for file, mode in files if (mode & 0o100 or ".so" in file.name) and _is_elf(file)}
     # ldd fails for static programs, and still tells of the others
-    needed = set(_NEEDED.findall(_output("ldd", *map(str, binaries)))) if binaries else set()
+    needed = set(_NEEDED.findall(_output(*launcher.command(["ldd", *map(str, binaries)], work)))) if binaries else set()
+    for _, path in needed:
+        launcher.check_library(Path(path), work)
     return {
         os.path.join(_LIBRARIES, name or path): Entry(Path(path))  # noqa: PTH118 - the loader keeps its absolute path
         for name, path in sorted(needed)

@@ -17,6 +17,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
+from sextant.images.building.steps import UNCONFINED, Launcher
 from sextant.images.errors import InternalError, InvalidArgumentError, UnavailableError
 
 PACKAGES = "/opt/python"
@@ -28,21 +29,27 @@ _UNCHECKED_HASH = struct.pack("<I8x", 1)
 logger = logging.getLogger("sextant.images")
 
 
-def project_tree(project: str, directory: Path, version: str, interpreter: str, work: Path) -> Tree:
+def project_tree(
+    project: str, directory: Path, version: str, interpreter: str, work: Path, launcher: Launcher = UNCONFINED
+) -> Tree:
     """Install a Python project and its dependencies with pip, and return them as layer entries.
 
     ``project`` is a path relative to ``directory``, with optional extras. ``version`` and ``interpreter`` are the
-    version and path of the image's Python. ``work`` is a scratch directory.
+    version and path of the image's Python. ``work`` is a scratch directory, and ``launcher`` starts pip.
     """
     path, bracket, extras = project.partition("[")
     # By default setuptools builds in the project's build/, and ships from there what was deleted from the sources.
     (work / "setuptools.cfg").write_text(f"[build]\nbuild_base={work}/build\n[egg_info]\negg_base={work}\n")
-    source, outside = str((directory / path).absolute()), {"DIST_EXTRA_CONFIG": str(work / "setuptools.cfg")}
-    _pip("wheel", "--no-deps", "--wheel-dir", str(work / "wheel"), source, env=outside)
+    source, outside = (directory / path).resolve(), {"DIST_EXTRA_CONFIG": str(work / "setuptools.cfg")}
+    _pip(["wheel", "--no-deps", "--wheel-dir", str(work / "wheel"), str(source)], launcher, work, [source], outside)
+    launcher.check_output(work / "wheel", work)
     (wheel,) = (work / "wheel").iterdir()
     is_own = version.split(".")[:2] == [str(number) for number in sys.version_info[:2]]
     foreign = [] if is_own else ["--python-version", version, "--only-binary=:all:"]
-    _pip("install", "--no-compile", "--target", str(work / "site"), *foreign, f"{wheel}{bracket}{extras}")
+    install = ["install", "--no-compile", "--target", str(work / "site"), *foreign, f"{wheel}{bracket}{extras}"]
+    _pip(install, launcher, work, [source], {})
+    for output in ("site", "wheel"):
+        launcher.check_output(work / output, work)
     tree = site_tree(work / "site", interpreter)
     for name in _ignored_members(wheel, directory / path, DockerIgnore.load(directory)):
         logger.warning("%s of the project is left out of the image: .dockerignore excludes it", name)
@@ -81,9 +88,9 @@ def pip_command() -> list[str]:
     return [*pip, "--disable-pip-version-check"]
 
 
-def _pip(*arguments: str, env: dict[str, str] | None = None) -> None:
-    command, env = [*pip_command(), "--quiet", *arguments], os.environ | (env or {})
-    done = subprocess.run(command, capture_output=True, text=True, check=False, env=env)  # noqa: S603 - no shell
+def _pip(arguments: list[str], launcher: Launcher, work: Path, built: list[Path], env: dict[str, str]) -> None:
+    command = launcher.command([*pip_command(), "--quiet", *arguments], work, built=built)
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=os.environ | env)  # noqa: S603 - no shell
     if done.returncode:
         raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")
 

@@ -5,7 +5,7 @@ import contextlib
 import os
 import signal
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from sextant.foundation.lines import LineSplitter
@@ -20,6 +20,28 @@ _STOP_SECONDS = 5.0
 
 class BuildError(InternalError):
     """A build tool failed; the text ends with the last line that it printed."""
+
+
+class Launcher:
+    """Starts the tools that run the build code of packages. This one trusts that code; a subclass confines it."""
+
+    def command(self, argv: Sequence[str], *writable: Path, built: Iterable[Path] = ()) -> list[str]:
+        """Return the command that runs ``argv``.
+
+        The tool writes to the ``writable`` directories, of which the first is for temporary files, and builds packages
+        in the source folders ``built``.
+        """
+        del writable, built
+        return list(argv)
+
+    def check_output(self, directory: Path, work: Path) -> None:
+        """Raise if reading the tool's output ``directory`` would follow a link out of the writable ``work``."""
+
+    def check_library(self, library: Path, work: Path) -> None:
+        """Raise if ``ldd`` names a file that it could not have read, as the binary that it inspects can make it."""
+
+
+UNCONFINED = Launcher()
 
 
 async def run_step(

@@ -9,6 +9,7 @@ import click
 
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.output import show
+from sextant.cli.trust import take_trust, trust_options
 from sextant.cluster.layout import data_dir_option
 from sextant.foundation import exit_codes
 
@@ -74,18 +75,22 @@ def catalogue(image: str) -> None:
 @click.option("--port", type=click.IntRange(0, 65535), help="The application's port, also set as $PORT; 0 for none.")
 @click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
 @click.option("--install/--no-install", default=True, help="Set the cluster up too, or only write the files.")
+@trust_options
 @data_dir_option
 @connection_options
 def init(connection: Connection, install: bool, **options: Any) -> int:
     """Write and install the pipeline of a Python or Go project, so that each push ends in staging.
 
     A commit is formatted, vetted, tested and built. Its image gets an SBOM and a signature, is verified, and is
-    deployed. The files go to DIRECTORY/.tekton; those that exist are kept and installed as they are.
+    deployed. The files go to DIRECTORY/.tekton; those that exist are kept, and their objects are installed if init
+    itself writes that kind in that namespace.
     """
     import asyncio
 
     from sextant.cli.kubectl import session
     from sextant.dev.delivery.initialization import Options, initialize
+
+    options["trust"] = take_trust(options)
 
     async def with_cluster(opened: "Session") -> int:
         await initialize(Options(**options), opened.namespace, opened.client, show)

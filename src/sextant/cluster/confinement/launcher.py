@@ -1,0 +1,66 @@
+"""The process that enters a sandbox, as root or as any other user, and runs one build tool there.
+
+The tool is the first process of a PID namespace, so nothing that it starts outlives it.
+"""
+
+import json
+import os
+import re
+import signal
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import NoReturn
+
+import sextant
+from sextant.cluster.confinement import sandbox
+
+PASSED_VARIABLES = re.compile(
+    r"PATH|HOME|USER|LOGNAME|LANG|LC_\w+|TZ|TMPDIR|PIP_\w+|(?i:(https?|all|no)_proxy)|SSL_CERT_(FILE|DIR)"
+    r"|(REQUESTS|CURL)_CA_BUNDLE|GIT_SSL_CAINFO|CC|CXX|(C|CXX|CPP|LD)FLAGS|(LD_LIBRARY|PKG_CONFIG)_PATH"
+    r"|PYTHON(PATH|UNBUFFERED|USERBASE)|SOURCE_DATE_EPOCH|DIST_EXTRA_CONFIG|XDG_CONFIG_(HOME|DIRS)"
+)
+"""The environment variables that a tool gets: those of pip, compilers, proxies and certificate authorities."""
+_SANDBOX_FAILED = 125
+_BOOTSTRAP = f"import sys; sys.path.append(sys.argv.pop(1)); from {__name__} import main; main()"
+
+
+def launch_command(
+    argv: Sequence[str], grants: Iterable[sandbox.Grant] | None, env: Mapping[str, str], scratch: Path
+) -> list[str]:
+    """Return the command that runs ``argv`` with only ``grants`` visible, and ``env`` added to the passed variables.
+
+    With ``grants`` None, only the environment is restricted. ``scratch`` is any directory.
+    """
+    mounts = None if grants is None else [[str(grant.path), grant.is_writable, grant.source] for grant in grants]
+    settings = json.dumps({"mounts": mounts, "env": dict(env), "scratch": str(scratch)})
+    return [sys.executable, "-I", "-c", _BOOTSTRAP, str(Path(sextant.__path__[0]).parent), settings, *argv]
+
+
+def main() -> NoReturn:
+    """Run the command that ``launch_command`` has made, and exit with the tool's code."""
+    settings, argv = json.loads(sys.argv[1]), sys.argv[2:]
+    env = {name: value for name, value in os.environ.items() if PASSED_VARIABLES.fullmatch(name)} | settings["env"]
+    for number in (signal.SIGINT, signal.SIGPIPE):
+        signal.signal(number, signal.SIG_DFL)
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # a terminal would let it type commands
+    try:
+        if settings["mounts"] is not None:
+            grants = [sandbox.Grant(Path(path), *rest) for path, *rest in settings["mounts"]]
+            _enter(grants, Path(settings["scratch"]))
+        os.execvpe(argv[0], argv, env)  # noqa: S606 - no shell
+    except OSError as error:
+        sys.stderr.write(f"{error}\n")
+        sys.exit(_SANDBOX_FAILED)
+
+
+def _enter(grants: list[sandbox.Grant], scratch: Path) -> None:
+    """Return in a sandboxed child process. The parent waits for it, and exits."""
+    is_root, home = os.geteuid() == 0, Path.home()
+    sandbox.unshare_processes()
+    if pid := os.fork():
+        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        os._exit(code if code >= 0 else 128 - code)
+    sandbox.enter_namespace(grants, scratch, writable=(home, Path("/tmp"), Path("/dev/shm")))  # noqa: S108 - its own
+    sandbox.drop_privileges(["CAP_DAC_OVERRIDE"] if is_root else [])  # under sudo, the project is another user's
+    sandbox.end_with_parent()

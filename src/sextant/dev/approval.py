@@ -1,0 +1,91 @@
+"""Tells the user what a project asks for beyond its namespace, gets a yes where one is needed, and remembers it."""
+
+import hashlib
+import json
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from sextant.dev.errors import DevError
+from sextant.dev.review import Concern
+from sextant.dev.workloads import describe
+from sextant.foundation.files import write_atomic
+from sextant.images.building.steps import Progress
+
+Confirm = Callable[[str], Awaitable[bool]]
+"""Asks the user a question, and returns whether the answer is yes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Trust:
+    """How far the user trusts a project: the flags that ``dev`` and ``pipeline init`` share."""
+
+    allowed_paths: tuple[Path, ...] = ()
+    approves_all: bool = False
+    is_strict: bool = False
+    """Whether to refuse what would otherwise be asked about, or done with a warning."""
+    confirm: Confirm | None = None
+    """None if there is no terminal."""
+
+
+class Approver:
+    """Decides on the objects of the project in the folder ``project``.
+
+    A yes holds for one folder, one ``destination`` and one content of an object. It is kept in the ``data_directory``,
+    unless that is None or lies in the project, which could then bring its own.
+    """
+
+    def __init__(
+        self, trust: Trust, project: Path, destination: str, data_directory: Path | None, progress: Progress
+    ) -> None:
+        self._trust, self._progress = trust, progress
+        self._project, self._destination = project.resolve(), destination
+        is_safe = data_directory and not data_directory.resolve().is_relative_to(self._project)
+        self._directory = data_directory / "approvals/v1" if data_directory and is_safe else None
+        self._told: set[tuple[str, str]] = set()
+        self._approved: set[str] = set()
+
+    async def decide(self, concerns: Sequence[Concern], *, refuses_unattended: bool = False) -> None:
+        """Name each concern that is new, and return if the objects may be applied.
+
+        Without a terminal they may, with a warning, unless the user is strict or ``refuses_unattended`` is set.
+
+        Raises:
+            DevError: they may not.
+
+        """
+        pending = {}
+        for concern in concerns:
+            digest = self._digest(concern)
+            is_pending = concern.needs_approval and not self._is_approved(digest)
+            if is_pending:
+                pending[digest] = describe(concern.obj)
+            if is_pending or (digest, concern.reason) not in self._told:
+                self._progress(f"{'warning' if is_pending else 'note'}: {concern}")
+            self._told.add((digest, concern.reason))
+        if pending and not self._trust.approves_all:
+            await self._ask(pending, refuses_unattended=refuses_unattended)
+        self._approved |= pending.keys()
+
+    async def _ask(self, pending: dict[str, str], *, refuses_unattended: bool) -> None:
+        names, confirm = ", ".join(dict.fromkeys(pending.values())), self._trust.confirm
+        if self._trust.is_strict or (refuses_unattended and not confirm):
+            remedy = "answer at a terminal without --strict" if self._trust.is_strict else "answer at a terminal"
+            raise DevError(f"nothing is applied, for lack of an approval of {names}: {remedy}, or add --yes")
+        if not confirm:
+            self._progress(
+                f"warning: applying {names} without approval, as there is no terminal: --strict refuses that"
+            )
+        elif not await confirm(f"This can give the project control of the cluster or this machine. Apply {names}?"):
+            raise DevError(f"nothing is applied, for lack of an approval of {names}")
+        elif self._directory:
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for digest, name in pending.items():
+                write_atomic(self._directory / digest, json.dumps({"project": str(self._project), "object": name}))
+
+    def _is_approved(self, digest: str) -> bool:
+        return digest in self._approved or bool(self._directory and (self._directory / digest).exists())
+
+    def _digest(self, concern: Concern) -> str:
+        content = json.dumps([str(self._project), self._destination, concern.obj], sort_keys=True)
+        return hashlib.sha256(content.encode()).hexdigest()

@@ -1,0 +1,101 @@
+"""What ``sextant pipeline init`` accepts of a repository, to which others can push."""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS
+from sextant.client.resources import CLUSTERROLEBINDINGS, ROLEBINDINGS, ROLES
+from sextant.cluster.manifests import parse_manifests
+from sextant.dev.boundary import Boundary
+from sextant.dev.building import BUILD_INPUTS
+from sextant.dev.delivery.manifests import APPLICATION, PIPELINE, TRIGGERS, Flow
+from sextant.dev.delivery.repository import Repository
+from sextant.dev.delivery.stages import RECIPE
+from sextant.dev.errors import DevError
+from sextant.dev.python_metadata import text_of
+from sextant.dev.review import Concern, host_access, host_concerns, rights_of
+from sextant.dev.workloads import describe
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.steps import Progress
+
+_READ_SUFFIXES = (".py", ".go", ".txt", ".in", ".toml", ".cfg", ".ini", ".mod", ".sum", ".work")
+_GO_FOLDER = re.compile(r"""(?:=>|^\s*(?:use\s)?)\s*(?:["`]([./][^"`]*)|(\.\S*|/[^/\s]\S*))""", re.MULTILINE)
+
+
+def check_checkout(repository: Repository, boundary: Boundary) -> None:
+    """Check the files that ``init`` reads or writes, and the folders that a Go module takes packages from."""
+    directory = repository.checkout
+    for name in (*BUILD_INPUTS, PIPELINE, TRIGGERS, APPLICATION, RECIPE, ".gitignore", "go.mod", "go.work", "vendor"):
+        boundary.check(directory / name, "the file")
+    boundary.check_links(directory / name for name in repository.files if name.endswith(_READ_SUFFIXES))
+    for file in (directory / "go.mod", directory / "go.work"):
+        for folder in map("".join, _GO_FOLDER.findall(text_of(file))):
+            boundary.check(Path(os.path.normpath(directory.resolve() / folder)), f"{file.name} names")
+
+
+def own_documents(flow: Flow, directory: Path, say: Progress) -> list[JSONObject]:
+    """Return the objects of the pipeline's files that have a kind and a namespace that ``init`` itself writes.
+
+    Its cluster-wide binding must be unchanged. Each other object is left out with a warning.
+    """
+    written = list(_written(flow))
+    slots = {_slot(obj) for obj in written}
+    slots |= {(source.group, source.kind, flow.namespace) for source in (GITPOLLERS, EVENTLISTENERS)}
+    documents = []
+    for file in (directory / PIPELINE, directory / TRIGGERS):
+        for obj in (manifest.obj for manifest in parse_manifests(str(file), file.read_bytes())):
+            is_cluster_wide = obj["kind"] == CLUSTERROLEBINDINGS.kind
+            if not is_cluster_wide:
+                obj["metadata"]["namespace"] = obj["metadata"].get("namespace") or flow.namespace
+            if _slot(obj) in slots and (not is_cluster_wide or _is_written_binding(obj, written)):
+                documents.append(obj)
+            else:
+                say(
+                    f"warning: {describe(obj)} in {file} is not applied, as init writes no such object with this "
+                    "--name, --namespace and --staging: read it, and if you trust it, use 'sextant apply'"
+                )
+    return documents
+
+
+def concerns_of(flow: Flow, documents: list[JSONObject]) -> list[Concern]:
+    """Return what to tell of the repository's objects. Rights beyond those that ``init`` writes need approval."""
+    written, concerns = list(_written(flow)), []
+    for obj in documents:
+        peers = [other for other in written if _slot(other) == _slot(obj)]
+        if obj["kind"] == ROLES.kind and (added := _added_rights(obj, peers)):
+            concerns.append(Concern(obj, f"has rights that init does not give: {added}", needs_approval=True))
+        elif obj["kind"] == ROLEBINDINGS.kind and not _is_written_binding(obj, peers):
+            reason = f"grants {obj.get('roleRef')} to {obj.get('subjects')}, which init does not"
+            concerns.append(Concern(obj, reason, needs_approval=True))
+        elif obj["kind"] == CLUSTERROLEBINDINGS.kind:
+            concerns.append(Concern(obj, f"is cluster-wide, and grants {obj['roleRef']['name']}"))
+        concerns += host_concerns(obj, [access for peer in peers for access in host_access(peer)])
+    return concerns
+
+
+def _written(flow: Flow) -> Iterator[JSONObject]:
+    texts = flow.files()
+    for name in (PIPELINE, TRIGGERS):
+        yield from (manifest.obj for manifest in parse_manifests(name, texts[name].encode()))
+
+
+def _slot(obj: JSONObject) -> tuple[str, str, str]:
+    return obj["apiVersion"].rpartition("/")[0], obj["kind"], obj["metadata"].get("namespace", "")
+
+
+def _is_written_binding(binding: JSONObject, written: list[JSONObject]) -> bool:
+    def essence(obj: JSONObject) -> tuple[object, ...]:
+        return obj["kind"], obj["metadata"]["name"], obj.get("roleRef"), obj.get("subjects")
+
+    return essence(binding) in map(essence, written)
+
+
+def _added_rights(role: JSONObject, written: list[JSONObject]) -> str:
+    namesakes = [other for other in written if other["metadata"]["name"] == role["metadata"]["name"]]
+    try:
+        added = rights_of(role).difference(*map(rights_of, namesakes))
+    except (AttributeError, TypeError) as error:
+        raise DevError(f"{describe(role)} is malformed: {error!r}") from error
+    return ", ".join(sorted(f"{verb} {resource}" for _, resource, verb in added))

@@ -1,0 +1,154 @@
+"""``sextant dev`` names the objects that reach beyond the project's namespace, and asks about the dangerous ones."""
+
+import json
+import os
+import subprocess
+import sys
+import uuid
+
+import pytest
+
+from sextant.client.kubeconfig import load
+from sextant.dev.scaffold import create_operator_project
+
+pytestmark = pytest.mark.xdist_group("cli-cluster")
+
+RBAC = "rbac.authorization.k8s.io"
+
+
+def obj(api_version, kind, name, namespace=None, **fields):
+    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}
+
+
+def binding(name, role="cluster-admin"):
+    subjects = [{"kind": "ServiceAccount", "name": name, "namespace": name}]
+    reference = {"apiGroup": RBAC, "kind": "ClusterRole", "name": role}
+    return obj(f"{RBAC}/v1", "ClusterRoleBinding", name, roleRef=reference, subjects=subjects)
+
+
+def cron_job(container=None, **spec):
+    pod = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i", **(container or {})}], **spec}
+    job = {"schedule": "0 0 1 1 *", "suspend": True, "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    return obj("batch/v1", "CronJob", "a", spec=job)
+
+
+class Project:
+    """A folder of manifests with a namespace of its own, in a cluster that needs no images."""
+
+    def __init__(self, cluster, kube, tmp_path):
+        self.name, self.folder, self.kube = f"p{uuid.uuid4().hex[:8]}", tmp_path / "shop", kube
+        self.folder.mkdir()
+        context = load([cluster.kubeconfig]).current_context
+        self.words = [
+            "dev",
+            str(self.folder),
+            "--name",
+            self.name,
+            "-n",
+            self.name,
+            "--data-dir",
+            str(tmp_path / "data"),
+        ]
+        self.words += ["--allow-context", context, "--registry", "localhost:1"]
+
+    def write(self, *objects):
+        (self.folder / "objects.json").write_text(
+            json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}, indent=1)
+        )
+
+    def dev(self, *flags):
+        return self.kube(*self.words, *flags)
+
+    def is_bound(self):
+        return self.kube("get", "clusterrolebinding", self.name).code == 0
+
+    def at_terminal(self, answer):
+        """Return the exit code, and whether a question was asked."""
+        ours, theirs = os.openpty()
+        command = [sys.executable, "-m", "sextant", *self.words, "--once"]
+        with (
+            subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs) as process,
+            os.fdopen(ours, "r+b", 0) as terminal,
+        ):
+            os.close(theirs)
+            output = b""
+            while not any(end in output for end in (b"[y/N]", b"is ready")):
+                output += terminal.read(4096)
+            terminal.write(answer)
+            return process.wait(), b"[y/N]" in output
+
+
+@pytest.fixture
+def project(cluster, kube, tmp_path):
+    return Project(cluster, kube, tmp_path)
+
+
+def test_without_a_terminal_a_binding_is_named_and_applied_unless_strict(project):
+    project.write(binding(project.name))
+    named = f"warning: clusterrolebinding/{project.name} is cluster-wide, and grants cluster-admin to ServiceAccount"
+    refused = project.dev("--once", "--strict")
+    assert (refused.code, named in refused.err, project.is_bound()) == (1, True, False)
+    done = project.dev("--once")
+    assert (done.code, named in done.err, "--strict refuses" in done.err, project.is_bound()) == (0, True, True, True)
+    assert project.dev("--once", "--strict").code == 1
+    assert project.dev("--once", "--strict", "--yes").code == 0
+    assert f"kept clusterrolebinding/{project.name}, as it is cluster-wide" in project.dev("--delete").err
+
+
+def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
+    project.write(binding(project.name))
+    assert (project.at_terminal(b"\n"), project.is_bound()) == ((1, True), False)
+    assert (project.at_terminal(b"y\n"), project.is_bound()) == ((0, True), True)
+    assert [path.name for path in project.folder.iterdir()] == ["objects.json"]
+    assert project.dev("--once", "--strict").code == 0
+    project.write(binding(project.name) | {"subjects": [{"kind": "Group", "name": "others"}]})
+    assert project.dev("--once", "--strict").code == 1
+
+
+@pytest.mark.parametrize(
+    ("manifest", "reason"),
+    [
+        (cron_job({"securityContext": {"privileged": True}}), "asks for the host: privileged"),
+        (cron_job(volumes=[{"name": "v", "hostPath": {"path": "/marker"}}]), 'hostPath volumes (volume "v")'),
+        (cron_job(hostPID=True), "host namespaces (hostPID=true)"),
+        (obj("v1", "PersistentVolume", "a", spec={"local": {"path": "/marker"}}), "hostPath volumes"),
+        (obj("tekton.dev/v1", "Task", "a", spec={"steps": [{"securityContext": {"privileged": True}}]}), "privileged"),
+        (obj("v1", "ConfigMap", "marker", "kube-system"), "is in the namespace kube-system"),
+        (obj(f"{RBAC}/v1", "ClusterRole", "view", rules=[]), "exists outside this project"),
+        (obj("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", "a"), "can change others' requests"),
+    ],
+)
+def test_what_needs_approval(project, manifest, reason):
+    project.write(manifest)
+    refused = project.dev("--once", "--strict")
+    assert (refused.code, reason in refused.err, "nothing is applied" in refused.err) == (1, True, True), refused.err
+
+
+def test_other_namespaces_and_cluster_wide_objects_are_only_named(project):
+    priority = obj("scheduling.k8s.io/v1", "PriorityClass", project.name, value=1)
+    project.write(priority, obj("v1", "ConfigMap", "a", f"{project.name}-b"), obj("v1", "ConfigMap", "own"), cron_job())
+    done = project.dev("--once", "--strict")
+    notes = [line for line in done.err.splitlines() if line.startswith(("note:", "warning:"))]
+    assert (done.code, notes) == (
+        0,
+        [
+            f"note: priorityclass/{project.name} is cluster-wide",
+            f"note: configmap/a is in the namespace {project.name}-b, not in the project's own, {project.name}",
+        ],
+    )
+
+
+def test_the_operator_template_needs_no_approval_until_it_asks_for_more(project, tmp_path):
+    create_operator_project(tmp_path / project.name)
+    text = (tmp_path / project.name / "k8s/operator.yaml").read_text().rpartition("---")[0]  # without its Deployment
+    (project.folder / "operator.yaml").write_text(text.replace("namespace: default", f"namespace: {project.name}"))
+    for _ in range(2):
+        done = project.dev("--once", "--strict")
+        assert (done.code, f"note: clusterrole/{project.name} is cluster-wide" in done.err) == (0, True), done.err
+    namesake = obj(f"{project.name}.example.com/v1", "ClusterRole", "cluster-admin")
+    project.write(namesake, binding(project.name) | {"metadata": {"name": "more"}})
+    assert "approval of clusterrolebinding/more:" in project.dev("--once", "--strict").err
+    (project.folder / "objects.json").unlink()
+    (project.folder / "operator.yaml").write_text(text.replace("- configmaps", "- secrets"))
+    assert f"approval of clusterrole/{project.name}, " in project.dev("--once", "--strict").err

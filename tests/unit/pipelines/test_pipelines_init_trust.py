@@ -1,0 +1,111 @@
+"""A commit gains nothing through ``sextant pipeline init`` beyond pods of the level ``baseline`` in staging."""
+
+import json
+
+import pytest
+
+from sextant.apimachinery.status import StatusError
+from sextant.client.lookup import find
+from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, NAMESPACES, PODS, ROLEBINDINGS, ROLES
+from sextant.dev.approval import Trust
+from sextant.dev.delivery.initialization import Options, initialize
+from sextant.dev.errors import DevError
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.git_servers import git
+from tests.support.pipelines import controller
+
+ENFORCE, RBAC = "pod-security.kubernetes.io/enforce", "rbac.authorization.k8s.io"
+
+
+class Repository:
+    def __init__(self, cluster, directory):
+        self.cluster, self.client, self.directory, self.said = cluster, cluster.client(), directory, []
+        git(directory, "init", "--initial-branch=main")
+        for name in ("requirements.txt", "app.py"):
+            (directory / name).touch()
+
+    async def init(self, namespace="default", registry="localhost:1", **options):
+        places = {"registry": registry, "dependency_proxy": "http://localhost:1", "tools_image": "localhost:1/t"}
+        given = Options(directory=self.directory, url="https://git.example/a", trigger="gitlab", **places, **options)
+        if not (self.directory / ".tekton").exists():  # with its files written, the dependencies are not tried
+            await initialize(given, namespace, None, self.said.append)
+        await initialize(given, namespace, self.client, self.said.append)
+
+    def edit(self, old, new):
+        file = self.directory / ".tekton/triggers.yaml"
+        assert old in file.read_text()
+        file.write_text(file.read_text().replace(old, new) if old else f"{file.read_text()}---\n{new}\n")
+
+    def warnings(self):
+        return "\n".join(line for line in self.said if line.startswith("warning"))
+
+    async def level(self, namespace):
+        return (await self.client.get(NAMESPACES, namespace))["metadata"]["labels"].get(ENFORCE)
+
+
+@pytest.fixture
+async def repository(tmp_path):
+    async with Cluster(ClusterOptions((), scheduler=False)) as cluster, controller(cluster, webhook_port=0):
+        yield Repository(cluster, tmp_path)
+
+
+def binding(kind, name, **metadata):
+    reference = {"apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin"}
+    fields = {"roleRef": reference, "subjects": [{"kind": "User", "name": "pusher"}]}
+    return json.dumps({"apiVersion": f"{RBAC}/v1", "kind": kind, "metadata": {"name": name, **metadata}, **fields})
+
+
+async def test_staging_refuses_the_host_and_the_deploy_step_cannot_change_that(repository):
+    await repository.init()
+    assert repository.warnings() == ""
+    container = {"name": "c", "image": "i", "securityContext": {"privileged": True}}
+    pod = {"metadata": {"name": "p"}, "spec": {"containers": [container]}}
+    await repository.client.call(
+        "POST", "/api/v1/namespaces/staging/serviceaccounts", (), {"metadata": {"name": "default"}}
+    )
+    with pytest.raises(StatusError, match='violates PodSecurity "baseline'):
+        await repository.client.create(PODS, pod, "staging")
+    deployer = repository.cluster.client("system:serviceaccount:default:a-deployer", ("system:authenticated",))
+    await deployer.create(CONFIGMAPS, {"metadata": {"name": "allowed"}}, "staging")
+    with pytest.raises(StatusError, match="forbidden"):
+        await deployer.patch(NAMESPACES, "staging", {"metadata": {"labels": {ENFORCE: "privileged"}}})
+    with pytest.raises(StatusError, match="forbidden"):
+        await deployer.create(ROLEBINDINGS, json.loads(binding("RoleBinding", "b")), "staging")
+
+
+@pytest.mark.parametrize(("registry", "level"), [("registry.example", "baseline"), ("localhost:1", None)])
+async def test_the_runs_namespace_enforces_baseline_unless_they_need_the_host(repository, registry, level):
+    await repository.client.create(NAMESPACES, {"metadata": {"name": "staging"}})
+    await repository.init("ci", registry)
+    assert [await repository.level(name) for name in ("ci", "tekton-chains", "staging")] == [level, "baseline", None]
+    assert "the namespace staging enforces no Pod Security" in repository.warnings()
+
+
+async def test_objects_that_init_does_not_write_are_named_and_left_out(repository):
+    await repository.init()
+    repository.edit("", binding("ClusterRoleBinding", "marker"))
+    repository.edit("", binding("RoleBinding", "marker", namespace="kube-system"))
+    repository.edit("", "{apiVersion: v1, kind: ConfigMap, metadata: {name: marker, namespace: default}}")
+    await repository.init()
+    for resource, namespace in ((CLUSTERROLEBINDINGS, ""), (ROLEBINDINGS, "kube-system"), (CONFIGMAPS, "default")):
+        assert await find(repository.client, resource, "marker", namespace) is None
+        assert f"warning: {resource.kind.lower()}/marker in " in repository.warnings()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reason"),
+    [
+        ("- configmaps", "- namespaces", "has rights that init does not give: create namespaces"),
+        ("", binding("RoleBinding", "marker", namespace="staging"), "cluster-admin"),
+        ("hostNetwork: true", "hostPID: true", "asks for the host: host namespaces (hostPID=true)"),
+    ],
+)
+async def test_more_rights_than_init_gives_need_approval(repository, old, new, reason):
+    await repository.init()
+    before = await repository.client.get(ROLES, "default.a-deployer", "staging")
+    repository.edit(old, new)
+    with pytest.raises(DevError, match=r"nothing is applied.*--yes"):
+        await repository.init()
+    assert reason in repository.warnings()
+    assert await repository.client.get(ROLES, "default.a-deployer", "staging") == before
+    await repository.init(trust=Trust(approves_all=True))
