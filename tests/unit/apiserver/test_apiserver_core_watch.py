@@ -268,6 +268,7 @@ async def test_history_is_compacted_but_not_at_once(tmp_path):
         assert expired.message == "The resourceVersion for the provided list is too old."
 
 
+@pytest.mark.uncompiled
 async def test_an_observer_misses_nothing_over_a_compaction(api):
     """A cache that has lost its place tells its observers the differences."""
     seen = {}

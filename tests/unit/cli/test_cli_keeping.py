@@ -181,8 +181,8 @@ def half(cli, layout, tmp_path, monkeypatch):
 @pytest.mark.parametrize("command", ["up --supervise", "run apiserver", "backup c.tar"])
 def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkeypatch, command):
     monkeypatch.chdir(tmp_path)
-    for start in ("supervision.starting.supervise", "serve.serve"):
-        monkeypatch.setattr(f"sextant.cli.{start}", lambda *_arguments, **_options: 0)
+    for start in ("supervision.startup.supervise", "serve.serve"):
+        monkeypatch.setattr(f"sextant.cluster.{start}", lambda *_arguments, **_options: 0)
     result = cli(*command.split(), "--data-dir", half.root)
     assert (result.code, f"a restore into {half.root} has not finished" in result.err) == (1, True)
 
