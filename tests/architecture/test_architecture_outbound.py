@@ -12,6 +12,7 @@ DIAL = r"\b(create_connection|open_connection|sock_connect|urlopen|build_opener|
 DIAL_ONE_ADDRESS = {
     "node/dns/forward.py": "a name server's IP address",
     "node/net/forwarder.py": "a Service's IP address, from a socket that it prepares",
+    "node/net/selftest.py": "a Service's IP address, from a probe's network namespace",
     "runtime/streaming/server.py": "loopback in a pod's network namespace",
 }
 

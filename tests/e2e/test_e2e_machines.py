@@ -29,6 +29,7 @@ from tests.support.clusters import (
 from tests.support.effort import LONG, long_test
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
+RANGES = ("--cluster-cidr", "10.32.0.0/14", "--service-cidr", "10.43.0.0/20")
 
 
 def succeed(machine: Cluster, command: str, *arguments: str) -> str:
@@ -66,7 +67,7 @@ def machines(tmp_path: Path) -> Iterator[list[Cluster]]:
 
 def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], tmp_path: Path) -> None:
     first, second, third = machines
-    first.start("--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1")
+    first.start("--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1", *RANGES)
     words = succeed(first, "token create", "--print-join-command").split()[2:]
     assert "are pinned" in second.sextant("join", *words[:-1], "sha256:" + "0" * 64, timeout=100).err
     succeed(second, "join", *words, "--node-name", "n2")
@@ -82,6 +83,7 @@ def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], 
     kubectl.ok("create service clusterip web --tcp 80")
     kubectl.ok("wait --for=condition=Ready pod --all --timeout=100s", timeout=120)
     addresses = kubectl.path("pods", "{.items[*].status.podIP}").split()
+    assert addresses == ["10.32.0.2", "10.34.0.2", "10.34.1.2"]
     asked = "; ".join(f"timeout 10 wget -qO- {address}" for address in addresses)
     until(lambda: kubectl("exec p2 -- sh -c", asked).out.split() == ["p1", "p2", "p3"], what="three listening servers")
     assert addresses[1] in kubectl.ok("logs p3"), "the source address is kept"

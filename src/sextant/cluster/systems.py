@@ -401,6 +401,12 @@ def chosen(settings: ClusterSettings) -> list[System]:
     return [ETCD_MEMBER, *enabled] if settings.ha else enabled
 
 
+def essential(settings: ClusterSettings) -> set[str]:
+    """Return the enabled systems without which the cluster is not ready: Kubernetes' own, or all if none is enabled."""
+    names = {system.name for system in chosen(settings)}
+    return names & {ETCD, CONTROL_PLANE, API_BALANCER, NODE} or names
+
+
 def bound_ports(settings: ClusterSettings, layout: Layout) -> frozenset[int]:
     """Return the ports that the systems bind when they start: the defaults, and those to which they were moved."""
     ports = {settings.port, settings.kubelet_port, *([settings.balancer_port] if settings.has_balancer else [])}

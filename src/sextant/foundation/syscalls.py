@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Final
 
+CLONE_NEWNET: Final = 0x40000000
 RWF_DSYNC: Final = 0x2
 """The flag of pwritev2(2) and io_submit(2) that makes one write durable."""
 _PIDFD_SEND_SIGNAL: Final = 424
@@ -45,6 +46,13 @@ def pwritev_durably(descriptor: int, buffers: Sequence[bytes | bytearray | memor
     written = os.pwritev(descriptor, buffers, offset)
     os.fdatasync(descriptor)
     return written
+
+
+def unshare(flags: int) -> None:
+    """Move the calling thread into new namespaces."""
+    if _libc().unshare(flags):
+        code = ctypes.get_errno()
+        raise OSError(code, f"unshare: {os.strerror(code)}")
 
 
 @cache

@@ -112,10 +112,7 @@ class NodeAgent:
         slices = self._informers.informer(ENDPOINTSLICES)
         self._services = self._pod_services(host, services_informer, str(runtime.get("runtimeName") or "unknown"))
         pods = self._pod_informer()
-        own_node = self._informers.informer(NODES, selection=Selection(fields=f"metadata.name={self._config.name}"))
-        self._network = NodeNetwork(
-            self._config.network, services_informer, slices, self._config.name, own_node, self._port_guard
-        )
+        self._network = self._node_network(services_informer, slices)
         storage = LocalStorageWatch(self._cri, self._services.volumes, self._config.log_root, self._pods, self._evict)
         sweeper = Sweeper(self._services, self._pods, self._known_uids, self._cri, host.clock, storage)
         self._evictions = EvictionManager(
@@ -130,6 +127,7 @@ class NodeAgent:
             resources=self._capacity,
             pressures=lambda: self._evictions.conditions,
             stuck_pods=self._stuck_pods,
+            network_untested=lambda: self._network.untested if self._network else "",
         )
         self._capacity.validate()
         await self._evictions.observe()
@@ -148,6 +146,7 @@ class NodeAgent:
         handler = pods.add_handler(EventHandler(self._pod_added, self._pod_changed, self._pod_deleted))
         await handler.wait_synced()
         await self._network.start(host)
+        await self._heartbeat.refresh()  # whoever waits for this start must not read the last agent's self-test
         await self._serve(host)
         if self._config.publishes_local_ports:
             await self._local_ports.start(host)
@@ -170,6 +169,19 @@ class NodeAgent:
         if self._host is not None:
             await self._services.images.stop()
         await self._channel.close()
+
+    def _node_network(self, services: SharedInformer, slices: SharedInformer) -> NodeNetwork:
+        own_node = self._informers.informer(NODES, selection=Selection(fields=f"metadata.name={self._config.name}"))
+        return NodeNetwork(
+            self._config.network,
+            services,
+            slices,
+            self._config.name,
+            own_node,
+            self._port_guard,
+            pod_addresses=self._pod_addresses,
+            on_tested=self._status_changed,
+        )
 
     async def _start_extensions(self, host: Host) -> None:
         """Start what pods need before they run: node plug-ins, the port and network policies, and the tunnel."""
@@ -256,6 +268,13 @@ class NodeAgent:
     def _pods(self) -> list[JSONObject]:
         """Return this node's pods, each with the latest status from the status manager."""
         return [self._services.statuses.current(pod) for pod in self._pod_informer().lister.list()]
+
+    def _pod_addresses(self) -> list[str]:
+        return [
+            status.get("podIP", "")
+            for pod in self._pods()
+            if (status := pod.get("status") or {}).get("phase") in ("Pending", "Running")
+        ]
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
         """Run kubelet admission for a pod. A rejection is rechecked against a freshly read Node."""

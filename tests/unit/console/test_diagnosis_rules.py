@@ -160,7 +160,17 @@ TERMINATING = {"deletionTimestamp": LATER, "deletionGracePeriodSeconds": 3600}
 OPTIONAL = [{"name": "MODE", "valueFrom": {"configMapKeyRef": {"name": "files", "key": "mode", "optional": True}}}]
 KUBE_DNS = named(service("dns"), "kube-dns", namespace="kube-system")
 
+
+def node_without_services(message):
+    failed = {"type": "ServiceNetworkReady", "status": "False", "message": message}
+    return obj("Node", "node", metadata={"namespace": ""}, spec={}, status={"conditions": [failed]})
+
+
 BROKEN = {
+    "service-network | IP forwarding is off | as root: sysctl -w | service/api": [
+        api(),
+        node_without_services("a call fails: IP forwarding is off; remedy: sysctl -w net.ipv4.ip_forward=1"),
+    ],
     "client-port | no port 8080": [api(), app(script="while :; do wget -qO- -T 2 api:8080/x; done", log=[REFUSED])],
     "client-port | no port 81": [api(), crash(ERRNO, script="socket.create_connection(('api', 81), 2)")],
     "client-port | no port 9000": [api(), crash(ERRNO, command=["server", "--upstream=api:9000"])],
@@ -297,6 +307,7 @@ BROKEN = {
 }
 
 HEALTHY = {
+    "a simulated node": [api(), node_without_services("switched off by the node's configuration")],
     "a sidecar on localhost": [api(), app(env=env(**URL, AGENT_URL="http://localhost:4317"), log=["timeout is 5 s"])],
     "an exempt host": [api(), app(env=env(**URL, **PROXY, NO_PROXY="localhost, api"), log=["502"])],
     "a proxy and no failure": [api(), app(env=env(**URL, **PROXY))],

@@ -5,10 +5,14 @@ import os
 import platform
 import sys
 from dataclasses import dataclass
+from pathlib import Path
 
 import click
 
 from sextant.cli.tables import format_table
+from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.settings import load_settings, supervisor_pid
+from sextant.cluster.supervision.host_checks import host_conflicts
 from sextant.foundation import exit_codes, extras
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
 from sextant.foundation.native import code_form, missing_instructions
@@ -27,21 +31,29 @@ class Finding:
     value: str
     remedy: str = ""
     is_optional: bool = False
+    failure: str = "missing"
+    """The word for a failed check."""
 
 
 @click.command()
-def doctor() -> int:
-    """Check this machine's prerequisites and suggest fixes.
+@data_dir_option
+def doctor(data_dir: Path | None = None) -> int:
+    """Check this machine's prerequisites and its cluster's network, and suggest fixes.
 
-    The exit code is 0 when containers can run here, else 3.
+    The exit code is 0 when containers can run here and reach Services, else 3.
 
     \b
     Example:
       sextant doctor
     """
-    findings = look()
+    findings = [*look(), *(_cluster(Layout(data_dir)) if data_dir else ())]
     rows = [
-        [finding.name, "ok" if finding.is_well else "missing", finding.value, "" if finding.is_well else finding.remedy]
+        [
+            finding.name,
+            "ok" if finding.is_well else finding.failure,
+            finding.value,
+            "" if finding.is_well else finding.remedy,
+        ]
         for finding in findings
     ]
     click.echo(format_table(["CHECK", "RESULT", "VALUE", "REMEDY"], rows))
@@ -68,6 +80,32 @@ def _processor() -> Finding:
     lacking = ", ".join(missing_instructions())
     note = f" without {lacking}: stored metrics are larger and slower to read" if lacking else ""
     return Finding("processor", True, platform.machine() + note)
+
+
+def _cluster(layout: Layout) -> list[Finding]:
+    """Check the cluster of a data directory against the host's network, and read its node's self-test."""
+    if (settings := load_settings(layout)) is None:
+        return []
+    findings = [
+        Finding(conflict.subject, False, conflict.cause, conflict.remedy, is_optional=True, failure="warning")
+        for conflict in host_conflicts(layout, settings)
+    ]
+    if settings.node and supervisor_pid(layout) is not None:
+        findings.append(_services(layout, settings.effective_node_name))
+    return findings
+
+
+def _services(layout: Layout, node: str) -> Finding:
+    from sextant.cluster.supervision.readiness import NotReadyError, ServiceNetworkError, check_service_network
+
+    try:
+        untested = asyncio.run(check_service_network(layout, node))
+    except ServiceNetworkError as error:
+        cause, _, remedy = str(error).partition("; remedy: ")
+        return Finding("services", False, cause, remedy, failure="failed")
+    except NotReadyError as error:
+        untested = str(error)
+    return Finding("services", not untested, untested or "tested from the pod network", "", True, "unknown")
 
 
 def _module(check: str, module: str, loss: str = "") -> Finding:

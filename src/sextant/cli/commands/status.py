@@ -14,6 +14,7 @@ from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_
 from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
+from sextant.cluster.supervision.process_status import Phase, load_states, missing_systems
 from sextant.cluster.supervision.reserve import FULL_BYTES, is_full
 from sextant.foundation import exit_codes
 from sextant.foundation.processes import is_stopped
@@ -62,8 +63,12 @@ def status(data_dir: Path, output: str | None) -> int:
         click.echo(f"not ready: the supervisor has ended, and nobody looks after {names}: '{up}' does again")
         return exit_codes.FAILURE
     reason = _why_no_quorum(layout) if settings.ha else ""
-    reason = reason or why_not_ready(layout)
+    reason, untested = (reason, "") if reason else _readiness(layout)
     show(f"not ready: {reason}" if reason else f"ready: {settings.server_url}")
+    for line in filter(None, (*missing_systems(layout.parts_file).values(), untested)):
+        click.echo(line)
+    for name in settings.displaced:
+        click.echo(f"{name} is missing: another program had its port when the cluster started")
     _warn_of_backups(layout)
     warn_of_host_conflicts(layout, settings)
     if settings.node and os.geteuid() != 0:
@@ -106,49 +111,65 @@ def _why_no_quorum(layout: Layout) -> str:
 
 
 def why_not_ready(layout: Layout) -> str:
-    """Return why the running cluster is not ready, or "" if it is.
+    """Return why the running cluster is not ready, or "" if it is."""
+    return _readiness(layout)[0]
+
+
+def _readiness(layout: Layout) -> tuple[str, str]:
+    """Return why the running cluster is not ready, and why its Services were not tested; "" for no reason.
 
     Processes are checked first, since a Node's status stays Ready for a while after its agent dies.
     """
     import asyncio
 
     from sextant.cluster.serve import run_loop
-    from sextant.cluster.supervision.process_status import Phase, load_states
-    from sextant.cluster.supervision.readiness import NotReadyError, check_cluster, check_pods_can_start
-    from sextant.cluster.wiring.validity import validity_problem
+    from sextant.cluster.supervision import readiness
     from sextant.foundation.clock import SystemClock
 
     settings = load_settings(layout)
     assert settings is not None, "asked only of a cluster that was started"
-    if is_full(layout.root):
-        return f"the disk of {layout.root} is full: changes are refused until something there is deleted"
-    if problem := validity_problem(layout, SystemClock().now()):
-        return problem
-    for state in load_states(layout.parts_file):
-        if state.phase is not Phase.READY:
-            return f"{state.name} is {state.phase.value}{': ' if state.reason else ''}{state.reason}"
-        if is_stopped(state.pid):
-            return f"{state.name} (process {state.pid}) has been stopped by a signal; the supervisor will restart it"
+    if problem := _local_problem(layout):
+        return problem, ""
+    untested = ""
 
     async def check() -> int:
-        await check_cluster(layout, settings, SystemClock().now() - STALE_SECONDS)
+        nonlocal untested
+        await readiness.check_cluster(layout, settings, SystemClock().now() - STALE_SECONDS)
         if settings.node:
-            await check_pods_can_start(layout, settings.effective_node_name)
+            await readiness.check_pods_can_start(layout, settings.effective_node_name)
+            untested = await readiness.check_service_network(layout, settings.effective_node_name)
         return exit_codes.OK
 
     try:
         run_loop(asyncio.wait_for(check(), ANSWER_SECONDS))
     except TimeoutError:
-        return f"the API server does not answer within {ANSWER_SECONDS:.0f} s"
-    except NotReadyError as error:
-        return str(error)
+        return f"the API server does not answer within {ANSWER_SECONDS:.0f} s", ""
+    except readiness.NotReadyError as error:
+        return str(error), ""
+    return "", untested
+
+
+def _local_problem(layout: Layout) -> str:
+    """Return what is wrong with the disk, the clock or a process that the cluster needs, or ""."""
+    from sextant.cluster.wiring.validity import validity_problem
+    from sextant.foundation.clock import SystemClock
+
+    if is_full(layout.root):
+        return f"the disk of {layout.root} is full: changes are refused until something there is deleted"
+    if problem := validity_problem(layout, SystemClock().now()):
+        return problem
+    for state in load_states(layout.parts_file):
+        if state.is_missing:
+            continue
+        if state.phase is not Phase.READY:
+            return f"{state.name} is {state.phase.value}{': ' if state.reason else ''}{state.reason}"
+        if is_stopped(state.pid):
+            return f"{state.name} (process {state.pid}) has been stopped by a signal; the supervisor will restart it"
     return ""
 
 
 def parts_table(layout: Layout, supervisor: int | None) -> str:
     """Return a table of the cluster's processes and their states."""
-    from sextant.cluster.supervision.process_status import load_states
-
     rows = [["supervisor", str(supervisor or "-"), "running" if supervisor else "ended", "0", ""]]
     rows += [
         [state.name, str(state.pid or "-"), state.phase.value, str(state.restarts), state.reason[:100]]

@@ -9,6 +9,7 @@ import msgspec
 from sextant.foundation.files import write_atomic
 
 TAIL_BYTES = 16 * 1024
+HOPELESS_FAILURES = 3
 
 
 class Phase(StrEnum):
@@ -30,6 +31,8 @@ class ProcessState(msgspec.Struct, frozen=True):
     failures: int = 0
     reason: str = ""
     log_file: str = ""
+    is_missing: bool = False
+    """Whether the process keeps ending and the cluster does without it. It is still restarted."""
 
 
 def save_states(path: Path, states: Iterable[ProcessState]) -> None:
@@ -41,6 +44,15 @@ def load_states(path: Path) -> list[ProcessState]:
     if not path.exists():
         return []
     return msgspec.json.decode(path.read_bytes(), type=list[ProcessState])
+
+
+def missing_systems(path: Path) -> dict[str, str]:
+    """Return a line about each system that the cluster does without, by name. ``path`` is the state file."""
+    return {
+        state.name: f"{state.name} is missing: it {state.reason} (see {state.log_file})"
+        for state in load_states(path)
+        if state.is_missing
+    }
 
 
 def last_lines(log_file: Path, count: int, offset: int = 0) -> list[str]:

@@ -17,6 +17,7 @@ from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
@@ -38,6 +39,10 @@ class NeverReadyError(NotReadyError):
     """The cluster will not become ready, so waiting should stop."""
 
 
+class ServiceNetworkError(NotReadyError):
+    """The node runs, but its pods cannot reach Services. The message names the cause and the remedy."""
+
+
 async def check_api(layout: Layout) -> None:
     """Check the API server's ``/readyz`` once.
 
@@ -56,7 +61,7 @@ async def check_api(layout: Layout) -> None:
         is_broken = isinstance(error.__cause__, ssl.SSLError | ConnectionResetError)
         kind = BrokenServerError if is_broken else NotReadyError
         hint = f"; {layout.logs / 'api-balancer.log'} names the servers tried" if settings and settings.joined else ""
-        raise kind(f"the API server does not answer: {error}{hint}") from error
+        raise kind(f"the API server does not answer: {str(error) or 'timed out'}{hint}") from error
     finally:
         await client.close()
 
@@ -86,16 +91,35 @@ async def check_node(layout: Layout, name: str, since: float = 0.0) -> None:
 
 async def check_pods_can_start(layout: Layout, name: str) -> None:
     """Check that the node has no pressure condition and that no pod is stuck. ``sextant up`` does not wait for this."""
+    for condition in await _conditions(layout, name):
+        if condition["type"] in UNWELL and condition["status"] == "True":
+            raise NotReadyError(f"node {name} has {condition['type']}: {condition.get('message', '')}")
+
+
+async def check_service_network(layout: Layout, name: str) -> str:
+    """Check the result of the node's self-test. Return "" if it passed, and why it did not run otherwise.
+
+    Raises:
+        ServiceNetworkError: pods cannot reach Services.
+
+    """
+    for condition in await _conditions(layout, name):
+        if condition["type"] != "ServiceNetworkReady":
+            continue
+        if condition["status"] == "False":
+            raise ServiceNetworkError(f"Services do not work on node {name}: {condition.get('message', '')}")
+        return str(condition["message"]) if condition.get("reason") == "ServiceNetworkUntested" else ""
+    raise NotReadyError(f"node {name} has not tested its Services yet")
+
+
+async def _conditions(layout: Layout, name: str) -> list[JSONObject]:
     client = _client(layout)
     try:
-        node = await client.get(NODES, name)
+        return list(((await client.get(NODES, name)).get("status") or {}).get("conditions") or ())
     except (StatusError, TransportError, TimeoutError, OSError) as error:
         raise NotReadyError(f"node {name} cannot be read: {error}") from error
     finally:
         await client.close()
-    for condition in (node.get("status") or {}).get("conditions") or ():
-        if condition["type"] in UNWELL and condition["status"] == "True":
-            raise NotReadyError(f"node {name} has {condition['type']}: {condition.get('message', '')}")
 
 
 async def check_cluster(layout: Layout, settings: ClusterSettings, since: float = 0.0) -> None:

@@ -8,9 +8,10 @@ import os
 import shlex
 import subprocess
 import sys
-from functools import partial
+from functools import cache, partial
 
 import click
+from msgspec.structs import replace
 
 from sextant.cluster import outbound
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
@@ -24,11 +25,21 @@ from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_setti
 from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
-from sextant.cluster.supervision.process_status import load_states
-from sextant.cluster.supervision.readiness import check_api, check_node, wait_until
+from sextant.cluster.supervision.process_status import load_states, missing_systems
+from sextant.cluster.supervision.readiness import check_api, check_node, check_service_network, wait_until
 from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec, Supervisor
 from sextant.cluster.supervision.waiting import QuorumPendingError, wait_for_cluster
-from sextant.cluster.systems import API_BALANCER, CONFINE_VARIABLE, CONTROL_PLANE, ETCD, NODE, System, chosen, web_pages
+from sextant.cluster.systems import (
+    API_BALANCER,
+    CONFINE_VARIABLE,
+    CONTROL_PLANE,
+    ETCD,
+    NODE,
+    System,
+    chosen,
+    essential,
+    web_pages,
+)
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.processes import set_oom_score_adj
@@ -117,10 +128,11 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     if notifier.watchdog_seconds:
         faulthandler.enable()  # systemd's watchdog sends SIGABRT: the journal then has the stacks
 
+    has_started = asyncio.Event()
+
     def on_ready() -> None:
-        notifier.send("READY=1")
-        with contextlib.suppress(OSError):  # standard error may be a file on a full disk
-            say_ready(layout, settings)
+        notifier.send("READY=1")  # even if Services fail: systemd would otherwise end a cluster that can be mended
+        has_started.set()
 
     async def run() -> int:
         parts = parts_of(layout, settings)
@@ -129,6 +141,7 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
         log_files = [layout.supervisor_log, *(part.log_file for part in parts)]
         async with asyncio.TaskGroup() as group:
             chores = [
+                group.create_task(_announce(layout, settings, has_started)),
                 group.create_task(_follow_files(layout, settings, parts)),
                 group.create_task(notifier.ping_watchdog(clock)),
                 group.create_task(maintenance.keep_reserve(layout, clock)),
@@ -144,6 +157,24 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
         return exit_codes.OK
 
     return run_loop(run())
+
+
+async def _announce(layout: Layout, settings: ClusterSettings, has_started: asyncio.Event) -> None:
+    """Say that the cluster is ready once its processes are and its Services work, and until then why it is not."""
+
+    @cache
+    def tell_once(reason: str) -> None:
+        with contextlib.suppress(OSError):  # standard error may be a file on a full disk
+            click.echo(f"the cluster is not ready: {reason}", err=True)
+
+    async def check() -> None:
+        await check_service_network(layout, settings.effective_node_name)
+
+    await has_started.wait()
+    if any(system.name == NODE for system in chosen(settings)):
+        await wait_until(check, on_wait=tell_once)
+    with contextlib.suppress(OSError):
+        say_ready(layout, settings)
 
 
 def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
@@ -172,6 +203,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
             is_prerequisite=system.name in prerequisites,
             start_seconds=math.inf if system.name == ETCD else START_SECONDS,  # it waits for the other members
             also_notifies=system.name == NODE,  # its Node is still Ready from before, while it does not serve yet
+            is_essential=system.name in essential(settings),
         )
         for system in chosen(settings)
     ]
@@ -228,6 +260,10 @@ def say_ready(layout: Layout, settings: ClusterSettings) -> None:
     _warn_of_unconfined(layout, settings)
     if warning := telemetry_warning(layout, settings):
         click.echo(f"warning: {warning}", err=True)
+    missing = missing_systems(layout.parts_file)
+    for line in missing.values():
+        click.echo(f"warning: {line}", err=True)
+    settings = replace(settings, displaced=(*settings.displaced, *missing))
     if CONTROL_PLANE not in [system.name for system in chosen(settings)]:
         click.echo(f"ready: {', '.join(system.name for system in chosen(settings))}", err=True)
         return

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.notification import ReadySocket
-from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, save_states
+from sextant.cluster.supervision.process_status import HOPELESS_FAILURES, Phase, ProcessState, last_lines, save_states
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.processes import is_stopped, set_oom_score_adj
@@ -63,6 +63,8 @@ class ProcessSpec:
     _hang: str = ""
     also_notifies: bool = False
     """Whether the process is ready only after both ``ready`` and its sd_notify message."""
+    is_essential: bool = True
+    """Whether the cluster is not ready without it. Nothing waits for another process once that keeps ending."""
 
     async def spawn(self) -> asyncio.subprocess.Process:
         environment = self.default_environment | dict(os.environ) | self.environment
@@ -205,7 +207,7 @@ class Supervisor:
         on_ready()
 
     async def _keep_running(self, group: asyncio.TaskGroup, part: ProcessSpec) -> None:
-        backoff = Backoff(initial=0.5, maximum=30.0)
+        backoff, short_runs = Backoff(initial=0.5, maximum=30.0), 0
         while True:
             started = self._clock.monotonic()
             try:
@@ -223,23 +225,28 @@ class Supervisor:
             finally:
                 watchdog.cancel()
                 readiness.cancel()  # a part that has ended must not be noted as ready
+            short_runs += 1
             if self._clock.monotonic() - started > HEALTHY_SECONDS:
+                short_runs = 0
                 backoff.reset()
             pause = backoff.next()
-            self._note_end(part, code)
+            self._note_end(part, code, short_runs)
             reason = self._states[part.name].reason
             logger.warning("%s %s; it is started again in %.1f s", part.name, reason, pause)
             await self._clock.sleep(pause)
 
     async def _note_readiness(self, part: ProcessSpec) -> None:
         await part.wait_ready(self._clock.now())
-        self._note(part, phase=Phase.READY, failures=0, reason="")
+        self._note(part, phase=Phase.READY, failures=0, reason="", is_missing=False)
         self._served[part.name].set()
 
-    def _note_end(self, part: ProcessSpec, code: int) -> None:
+    def _note_end(self, part: ProcessSpec, code: int, short_runs: int) -> None:
         state = self._states[part.name]
         counts = {"restarts": state.restarts + 1, "failures": state.failures + 1}
-        self._note(part, phase=Phase.BACK_OFF, pid=0, reason=part.why_ended(code), **counts)
+        is_missing = not part.is_essential and max(counts["failures"], short_runs) >= HOPELESS_FAILURES
+        self._note(part, phase=Phase.BACK_OFF, pid=0, reason=part.why_ended(code), is_missing=is_missing, **counts)
+        if is_missing:
+            self._served[part.name].set()
 
     def _note(self, part: ProcessSpec, **changes: object) -> None:
         self._states[part.name] = replace(self._states[part.name], **changes)

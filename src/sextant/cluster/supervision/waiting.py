@@ -9,30 +9,45 @@ import click
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision.process_status import Phase, ProcessState, last_lines, load_states
+from sextant.cluster.supervision.process_status import (
+    HOPELESS_FAILURES,
+    Phase,
+    ProcessState,
+    last_lines,
+    load_states,
+    missing_systems,
+)
 from sextant.cluster.supervision.readiness import (
     BrokenServerError,
     NeverReadyError,
     NotReadyError,
+    ServiceNetworkError,
     check_cluster,
+    check_service_network,
     wait_until,
 )
-from sextant.cluster.systems import ETCD, chosen
+from sextant.cluster.systems import ETCD, NODE, chosen, essential
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.processes import cpu_seconds
 
 READY_SECONDS = 90.0
-"""The start-up timeout, which resets whenever another system becomes ready."""
+"""The start-up timeout, which resets whenever another system becomes ready, and while one works at starting."""
+BUSY_CPU_SECONDS = 5.0
+"""The processor time within one such timeout that tells a slow start from a stalled one."""
 BROKEN_SECONDS = 5.0
 """How long start-up tolerates an API server that drops connections, or a node that cannot run containers."""
 QUORUM_SECONDS = 10.0
 """How long start-up waits for the other control planes, if most of them are down."""
-HOPELESS_FAILURES = 3
 SHOWN_LINES = 10
 
 
 class QuorumPendingError(NeverReadyError):
     """The start cannot complete until other control planes run. The supervisor goes on waiting for them."""
+
+
+class _NoServicesError(NeverReadyError):
+    """Every process runs, but the node's self-test has failed. No log says more than the message."""
 
 
 class Progress:
@@ -72,6 +87,7 @@ class _Watch:
         self._restarts: dict[str, int] = {}
         self._were_ready: set[str] = set()
         self._advanced_at = self._clock.monotonic()
+        self._cpu_seconds: dict[int, float] = {}
 
     def note_wait(self, reason: str) -> None:
         """Show the reason for waiting, and fail if startup has stalled."""
@@ -79,8 +95,16 @@ class _Watch:
             self._were_ready |= newly_ready
             self._advanced_at = self._clock.monotonic()
         if self._clock.monotonic() - self._advanced_at > READY_SECONDS:
-            raise NeverReadyError(f"after {READY_SECONDS:.0f} s: {reason}")
+            if not self._is_busy():
+                raise NeverReadyError(f"after {READY_SECONDS:.0f} s: {reason}")
+            self._advanced_at = self._clock.monotonic()
         self._progress.show(f"starting: {reason}")
+
+    def _is_busy(self) -> bool:
+        """Whether a starting process has worked since the last call. The supervisor ends one that never finishes."""
+        starting = (state.pid for state in load_states(self._layout.parts_file) if state.phase is Phase.STARTING)
+        before, self._cpu_seconds = self._cpu_seconds, {pid: cpu_seconds(pid) for pid in starting}
+        return any(used - before.get(pid, 0) >= BUSY_CPU_SECONDS for pid, used in self._cpu_seconds.items())
 
     async def check(self, since: float) -> None:
         """Check once that the cluster started at the Unix time ``since`` is ready, and that its supervisor still runs.
@@ -103,11 +127,23 @@ class _Watch:
             if now - self._broken_since.setdefault(restarts, now) > BROKEN_SECONDS:
                 raise NeverReadyError(str(error)) from error
             raise
-        ready = self._ready()
+        except NotReadyError:
+            self._broken_since.clear()  # a slow server drops a connection now and then
+            raise
+        self._broken_since.clear()
+        settled = self._ready() | missing_systems(self._layout.parts_file).keys()
         for system in chosen(self._settings):
-            if system.name not in ready:
+            if system.name not in settled:
                 raise NotReadyError(f"{system.name} is starting")
+        if NODE in settled:
+            await self._check_services()
         self._require_supervisor()  # it may have ended since: what answers would not be kept running
+
+    async def _check_services(self) -> None:
+        try:
+            await check_service_network(self._layout, self._settings.effective_node_name)
+        except ServiceNetworkError as error:
+            raise _NoServicesError(str(error)) from error
 
     async def _wait_for_etcd(self) -> None:
         if self._clock.monotonic() - self._advanced_at > QUORUM_SECONDS:
@@ -127,13 +163,14 @@ class _Watch:
             raise NeverReadyError(f"the supervisor ended with code {code}")
 
     def _look_at_failures(self) -> None:
-        """Report a process's first failure immediately, and give up after repeated failures."""
+        """Report a process's first failure immediately, and give up after an essential one's repeated failures."""
         for state in load_states(self._layout.parts_file):
             earlier = self._restarts[state.name] = min(state.restarts, self._restarts.get(state.name, state.restarts))
             if state.phase is not Phase.BACK_OFF:
                 continue
             # a part may answer before each of its ends, which clears its own count
-            if (failures := max(state.failures, state.restarts - earlier)) >= HOPELESS_FAILURES:
+            failures = max(state.failures, state.restarts - earlier)
+            if failures >= HOPELESS_FAILURES and state.name in essential(self._settings):
                 raise NeverReadyError(f"{state.name} ended {failures} times")
             if state.name not in self._told:
                 self._told.add(state.name)
@@ -167,7 +204,10 @@ def wait_for_cluster(
     except NotReadyError as error:
         progress.clear()
         click.echo(f"error: the cluster is not ready: {error}", err=True)
-        _show_failing_log(layout)
+        if isinstance(error, _NoServicesError):
+            click.echo("it keeps running, and becomes ready by itself once that is mended", err=True)
+        else:
+            _show_failing_log(layout)
         return exit_codes.FAILURE
     finally:
         progress.clear()
@@ -183,4 +223,4 @@ def _show_failing_log(layout: Layout) -> None:
 
 
 def _is_failing(state: ProcessState) -> bool:
-    return state.phase is not Phase.READY
+    return state.phase is not Phase.READY and not state.is_missing

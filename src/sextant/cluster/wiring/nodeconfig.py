@@ -15,6 +15,7 @@ from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.node.net.routes import mtu_at, uplink_mtu
+from sextant.node.net.selftest import PROBES
 from sextant.node.net.tunnel import HEADER_BYTES
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
@@ -32,6 +33,7 @@ def runtime_config(layout: Layout) -> RuntimeConfig:
             pod_cidr=settings.pod_cidr,
             mtu=pod_mtu(settings),
             has_tunnel=bool(settings.advertise_address),
+            spare_addresses=PROBES,
         ),
     )
     if not (file := layout.root / "runtime.toml").exists():
@@ -85,6 +87,7 @@ def node_config(layout: Layout, settings: ClusterSettings) -> NodeConfig:
             service_cidr=settings.service_cidr,
             dns_address=settings.dns_address,
             api_port=0 if settings.joined else settings.port,
+            pod_cidr=settings.pod_cidr,
         ),
         log_root=layout.logs / "pods",
         cgroup_root=DEFAULT_ROOT,

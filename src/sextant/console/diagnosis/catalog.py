@@ -40,6 +40,7 @@ from sextant.console.diagnosis.rules import (
     route_conflict,
     scheduling,
     service_endpoints,
+    service_network,
     service_port,
     service_selector,
     stale_configuration,
@@ -51,6 +52,7 @@ from sextant.console.diagnosis.rules import (
 
 BUILTIN_RULES = (
     Rule("node-health", node_health.check),
+    Rule("service-network", service_network.check),
     Rule("api-extension", api_extension.check),
     Rule("outdated-pod", outdated_pod.check),
     Rule("pod-creation", pod_creation.check),

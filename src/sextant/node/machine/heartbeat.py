@@ -40,7 +40,9 @@ class NodeHeartbeat:
         resources: NodeCapacity | None = None,
         pressures: Callable[[], frozenset[str]] = frozenset,
         stuck_pods: Callable[[], str] = str,
+        network_untested: Callable[[], str] = str,
     ) -> None:
+        self._network_untested = network_untested
         self._resources = resources
         self._pressures = pressures
         self._stuck_pods = stuck_pods
@@ -124,7 +126,12 @@ class NodeHeartbeat:
                 images = await self._cri.images()
             except CRIError as error:
                 logger.info("images were not listed: %s", error)
-        health = replace(health, pressures=self._pressures(), stuck_pods=self._stuck_pods())
+        health = replace(
+            health,
+            pressures=self._pressures(),
+            stuck_pods=self._stuck_pods(),
+            network_untested=self._network_untested(),
+        )
         facts = self._registration.facts
         status = await asyncio.to_thread(node_status, facts, self._version, images, health, self._resources)
         for name, counts in self._devices().items():

@@ -25,6 +25,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.machine.capacity import NodeCapacity
+from sextant.node.net.monitor import PASSED
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
 from sextant.node.volumes.claims import persistent_directory
@@ -85,6 +86,8 @@ class Health:
     pressures: frozenset[str] = frozenset()
     stuck_pods: str = ""
     """The node fault that prevents pods from starting or stopping, if any."""
+    network_untested: str = ""
+    """Why the self-test of Services does not run, or "" if it does."""
 
 
 def signature(status: JSONObject) -> str:
@@ -212,12 +215,6 @@ def _pressures(pressures: Collection[str]) -> list[JSONObject]:
 def _own_conditions(health: Health) -> list[JSONObject]:
     """Return Sextant's own node conditions. True is healthy, except for the one that lists disabled features."""
     clamped = "; ".join(health.clamped)
-    network = {
-        "type": "ServiceNetworkReady",
-        "status": "False" if health.network_problem else "True",
-        "reason": "ServiceNetworkUnavailable" if health.network_problem else "ServiceNetworkReady",
-        "message": health.network_problem or "service addresses and cluster DNS are served by nftables rules",
-    }
     features = {
         "type": "FeaturesClamped",
         "status": "True" if clamped else "False",
@@ -230,7 +227,19 @@ def _own_conditions(health: Health) -> list[JSONObject]:
         "reason": "PodSyncFailing" if health.stuck_pods else "PodsAreSynced",
         "message": health.stuck_pods or "pods can be started and stopped",
     }
-    return [features, stuck] if health.network_problem is None else [network, features, stuck]
+    return [features, stuck] if health.network_problem is None else [_service_network(health), features, stuck]
+
+
+def _service_network(health: Health) -> JSONObject:
+    status, reason, message = "True", "ServiceNetworkReady", PASSED
+    if health.network_problem:
+        status, reason, message = "False", "ServiceNetworkUnavailable", health.network_problem
+    elif health.network_untested:
+        reason, message = (
+            "ServiceNetworkUntested",
+            f"the rules for Services are set, but not tested: {health.network_untested}",
+        )
+    return {"type": "ServiceNetworkReady", "status": status, "reason": reason, "message": message}
 
 
 def _ready(problem: str) -> JSONObject:

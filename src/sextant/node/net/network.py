@@ -3,7 +3,9 @@
 import asyncio
 import logging
 import socket
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
+from functools import partial
 from ipaddress import IPv4Network
 from typing import Any
 
@@ -26,6 +28,7 @@ from sextant.node.dns.server import DNS_PORT, DNSServer
 from sextant.node.dns.zone import Zone, build_zone
 from sextant.node.net import policyrules, tunnel
 from sextant.node.net.forwarder import PortForwarder
+from sextant.node.net.monitor import ServiceMonitor
 from sextant.node.net.portguard import PortGuard
 from sextant.node.net.routes import OWN_METRIC, SERVICE_PROTOCOL, overlapping, read_routes
 from sextant.node.services.conntrack import ServedFlows
@@ -39,6 +42,8 @@ SETTLE_SECONDS = 0.05
 SETTLE_FACTOR = 4
 MAX_SETTLE_SECONDS = 1.0
 RETRY_SECONDS = 10.0
+TEST_SECONDS, RETEST_SECONDS = 30.0, 5.0
+"""The pause between self-tests, and that after a failed one."""
 
 logger = logging.getLogger("sextant.node.network")
 
@@ -57,6 +62,8 @@ class NodeNetworkConfig:
     dns_address: str = "10.96.0.10"
     domain: str = "cluster.local"
     api_port: int = 6443
+    pod_cidr: str = ""
+    """The range of the pods on the bridge, from which Services are tested; "" for no self-test."""
 
 
 class NodeNetwork:
@@ -70,6 +77,9 @@ class NodeNetwork:
         node_name: str,
         own_node: SharedInformer | None = None,
         port_guard: PortGuard | None = None,
+        *,
+        pod_addresses: Callable[[], Collection[str]] = tuple,
+        on_tested: Callable[[], None] = lambda: None,
     ) -> None:
         self._port_guard = port_guard
         self._config = config
@@ -91,6 +101,14 @@ class NodeNetwork:
         own = (config.dns_address, config.gateway)
         self._dns = DNSServer(config.gateway, DNS_PORT, lambda: self._zone, lambda: upstream_resolvers(own))
         self._api = PortForwarder(config.gateway, config.api_port, "127.0.0.1", config.api_port)
+        self._is_dns_here = False
+        self._writing = asyncio.Lock()
+        self._on_tested = on_tested
+        self._monitor = (
+            ServiceMonitor(config.bridge, config.pod_cidr, config.service_cidr, pod_addresses)
+            if config.pod_cidr
+            else None
+        )
         for informer in (services, slices):
             informer.add_handler(EventHandler(self._added, self._updated, self._deleted))
         if port_guard is not None:
@@ -101,10 +119,15 @@ class NodeNetwork:
     @property
     def problem(self) -> str | None:
         """Why Services do not work on this node: "" if they do, None before the first sync."""
-        return self._problem
+        return self._monitor.problem if self._monitor and self._problem == "" else self._problem
+
+    @property
+    def untested(self) -> str:
+        """Why the self-test does not run, or "" if it does."""
+        return self._monitor.untested if self._monitor else "the node's configuration names no pod range"
 
     async def start(self, host: Host) -> None:
-        """Start DNS and wait for the first rule sync to succeed or fail.
+        """Start DNS and wait for the first rule sync and self-test to succeed or fail.
 
         After a failure the node still runs pods, reports the problem and retries.
         """
@@ -114,16 +137,52 @@ class NodeNetwork:
         self._zone = self._new_zone()
         await self._try()
         host.spawn(guard("services", self._follow, host.clock, Backoff(0.5, 10.0), logger), name="services")
+        if self._monitor is not None:
+            await self._test(self._monitor)
+            keep_testing = partial(self._keep_testing, self._monitor)
+            host.spawn(guard("self-test", keep_testing, host.clock, Backoff(0.5, 10.0), logger), name="self-test")
 
     async def stop(self) -> None:
         """Stop, leaving the rules in place so that pod traffic continues during an agent restart."""
         await self._dns.stop()
         await self._api.stop()
+        if self._monitor is not None:
+            self._monitor.test.close()
+
+    async def _keep_testing(self, monitor: ServiceMonitor) -> None:
+        assert self._host is not None
+        while True:
+            await self._host.clock.sleep(RETEST_SECONDS if self.problem else TEST_SECONDS)
+            before = self.problem, self.untested
+            try:
+                async with self._writing:
+                    await self._restore_host()
+            except (ProgramError, OSError) as error:  # the test tells whether it matters
+                logger.info("the host's sysctls and routes were not restored: %s", one_sentence(error))
+            await self._test(monitor)
+            if (self.problem, self.untested) != before:
+                self._on_tested()
+
+    async def _test(self, monitor: ServiceMonitor) -> None:
+        if self._problem:
+            return
+        config = self._config
+        # pods that have replaced this node's DNS server are their owner's to check
+        server = config.dns_address if self._is_dns_here else config.gateway
+        await monitor.check(server, f"kubernetes.default.svc.{config.domain}")
+
+    async def _restore_host(self) -> None:
+        """Set the sysctls and routes again: ``sysctl --system``, a VPN or a network manager may have changed them."""
+        for name in (sysctls.IP_FORWARD, BRIDGE_SYSCTL):
+            sysctls.switch_on(name)
+        await self._survey_routes()
+        await self._route_services()
 
     async def _try(self) -> bool:
         try:
-            await self._listen()
-            await self._apply()
+            async with self._writing:
+                await self._listen()
+                await self._apply()
         except (ProgramError, OSError) as error:
             problem = one_sentence(error)
             if problem != self._problem:
@@ -140,12 +199,10 @@ class NodeNetwork:
         assert self._host is not None
         config = self._config
         await load_modules(*NODE_MODULES)
-        for name in (sysctls.IP_FORWARD, BRIDGE_SYSCTL):
-            sysctls.switch_on(name)
         if config.bridge not in _links():  # CNI plug-ins or another runtime connect the pods
             await output_of("ip", "link", "add", config.bridge, "up", "type", "bridge")
             await output_of("ip", "address", "add", config.gateway, "dev", config.bridge)
-        await self._survey_routes()
+        await self._restore_host()
         for listener in (self._dns, self._api) if config.api_port else (self._dns,):
             await listener.stop()
             await listener.start(self._host)
@@ -180,6 +237,9 @@ class NodeNetwork:
         if self._port_guard is not None:
             ports = self._port_guard.screen(self._services.lister.list(), ports)
             boundary = self._port_guard.boundary(self._config.bridge, self._config.gateway)
+        self._is_dns_here = any(map(self._is_own_dns, ports))
+        if self._monitor is not None:
+            ports.append(self._monitor.test.service_port)
         wanted = table_of(ports, service_cidr=self._config.service_cidr, node_name=self._node_name)
         wanted = replace(wanted, chains={**wanted.chains, **boundary})
         took = self._host.clock.monotonic() - began
@@ -228,9 +288,12 @@ class NodeNetwork:
             self._topology_zone = zone
             self._changed.set()
 
+    def _is_own_dns(self, port: ServicePort) -> bool:
+        return self._config.dns_address in port.addresses and len(port.endpoints) == 1 and not port.endpoints[0].node
+
     def _answered_here(self, port: ServicePort) -> ServicePort:
         """Point the DNS Service at this node's own server, unless pods back that Service."""
-        if self._config.dns_address not in port.addresses or len(port.endpoints) != 1 or port.endpoints[0].node:
+        if not self._is_own_dns(port):
             return port
         return replace(port, endpoints=(replace(port.endpoints[0], address=self._config.gateway),))
 

@@ -1,4 +1,4 @@
-"""The host's IPv4 routes and links, as iproute2 reports them. Nothing here changes them or sends a packet."""
+"""The host's IPv4 routes and links, as iproute2 reports them."""
 
 import subprocess
 from collections.abc import Iterable
@@ -73,15 +73,30 @@ def mtu_at(address: str) -> int | None:
     return min((link["mtu"] for link in _ip("address", "show", "to", address) if "mtu" in link), default=None)
 
 
-def _ip(*arguments: str) -> list[JSONObject]:
-    if not (program := find_program("ip")):
-        return []
+def run_ip(*arguments: str, stdin: bytes = b"") -> bytes:
+    """Run ``ip`` in the network namespace of the calling thread, and return its output.
+
+    Raises:
+        ProgramError: it is missing, failed or timed out.
+
+    """
     try:
         done = subprocess.run(  # noqa: S603 - fixed words and addresses
-            [program, "-json", *arguments], capture_output=True, check=False, timeout=TIMEOUT_SECONDS
+            [find_program("ip") or "ip", *arguments],
+            input=stdin,
+            capture_output=True,
+            check=False,
+            timeout=TIMEOUT_SECONDS,
         )
-        if done.returncode:
-            raise ProgramError(f"ip {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
-        return list(orjson.loads(done.stdout or b"[]"))
-    except (subprocess.TimeoutExpired, orjson.JSONDecodeError) as error:
+    except (subprocess.TimeoutExpired, OSError) as error:
         raise ProgramError(f"ip {' '.join(arguments)}: {error}") from error
+    if done.returncode:
+        raise ProgramError(f"ip {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
+    return done.stdout
+
+
+def _ip(*arguments: str) -> list[JSONObject]:
+    try:
+        return list(orjson.loads(run_ip("-json", *arguments) or b"[]")) if find_program("ip") else []
+    except orjson.JSONDecodeError as error:
+        raise ProgramError(f"ip {' '.join(arguments)} does not print JSON: {error}") from error

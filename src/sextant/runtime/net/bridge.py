@@ -39,6 +39,8 @@ class BridgeConfig:
     tunnel: str = "sextant-vx"
     has_tunnel: bool = False
     """Whether there are other nodes, so that the host's firewall must let ``tunnel`` through too."""
+    spare_addresses: int = 0
+    """How many addresses at the end of ``pod_cidr`` are not given to pods."""
 
 
 class BridgeNetwork:
@@ -61,7 +63,9 @@ class BridgeNetwork:
 
     def _pool(self, cidr: str) -> AddressPool:
         network = IPv4Network(cidr)
-        return AddressPool(self._directory / f"{network.network_address}-{network.prefixlen}", network)
+        return AddressPool(
+            self._directory / f"{network.network_address}-{network.prefixlen}", network, self.config.spare_addresses
+        )
 
     async def start(self) -> None:
         """Create the bridge and its rules. A failure is recorded in ``problem``."""

@@ -16,6 +16,7 @@ from sextant.foundation.programs import Outcome, find_program, run_program
 DOCKER_CHAIN = "DOCKER-USER"
 LEGACY_TABLES = Path("/proc/net/ip_tables_names")
 _FIREWALLD_TABLE = "inet firewalld"
+_CHANGE_SECONDS = 400.0  # firewall-cmd takes minutes on a slow machine that has just booted
 _SIDES = {"FORWARD": ("i", "o"), "INPUT": ("i",)}
 """By chain, whether packets that come in by the interface are accepted, and those that go out by it."""
 _REFUSES_THE_REST = re.compile(
@@ -114,6 +115,6 @@ async def _let_through_legacy(bridge: str, run: Run) -> bool:
 
 
 async def _change(run: Run, *command: str) -> None:
-    outcome = await run(*command)
+    outcome = await run(*command, timeout_seconds=_CHANGE_SECONDS)
     if outcome.code:
         raise OSError(f"{' '.join(command)}: {(outcome.err or outcome.out).decode(errors='replace').strip()}")

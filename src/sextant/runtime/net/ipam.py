@@ -10,10 +10,11 @@ from sextant.runtime.errors import UnavailableError
 class AddressPool:
     """Allocates addresses of ``network`` round-robin.
 
-    The gateway (first) and broadcast (last) addresses are reserved.
+    The gateway (first) and broadcast (last) addresses are reserved, and so are ``spare`` ones before the last.
     """
 
-    def __init__(self, directory: Path, network: IPv4Network) -> None:
+    def __init__(self, directory: Path, network: IPv4Network, spare: int = 0) -> None:
+        self._spare = spare
         self._directory = directory
         self.network = network
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -39,7 +40,7 @@ class AddressPool:
         for step in range(1, size):
             offset = (start + step) % size
             address = self.network[offset]
-            if 2 <= offset < size - 1 and address not in self._owners and self._take(address, owner):
+            if 2 <= offset < size - 1 - self._spare and address not in self._owners and self._take(address, owner):
                 self._last = address
                 return address
         raise UnavailableError(f"no free address in {self.network}: {len(self._owners)} are in use")

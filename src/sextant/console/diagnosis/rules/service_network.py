@@ -1,0 +1,28 @@
+"""A node's self-test has failed: its pods cannot reach Services or cluster DNS."""
+
+from collections.abc import Iterator
+
+from sextant.apimachinery import meta
+from sextant.console.diagnosis.findings import Finding, ObjectRef
+from sextant.console.diagnosis.pods import current_pods
+from sextant.console.diagnosis.rollout import condition
+from sextant.console.diagnosis.snapshot import Snapshot
+from sextant.console.diagnosis.wording import from_condition
+
+_SIMULATED = "switched off by the node's configuration"  # as on the nodes of test clusters
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for node in snapshot.all("Node"):
+        if not (failed := condition(node, "ServiceNetworkReady", "False")):
+            continue
+        if failed.get("message") == _SIMULATED:
+            continue
+        cause, _, remedy = str(failed.get("message", "")).partition("; remedy: ")
+        step = (
+            f"On that machine, as root: {remedy}" if remedy else "See logs/node.log in that machine's data directory."
+        )
+        pods = (pod for pod in snapshot.derived(current_pods) if pod["spec"].get("nodeName") == meta.name(node))
+        affected = tuple(map(ObjectRef.of, (*pods, *snapshot.all("Service"))))
+        evidence = (from_condition(node, failed),)
+        yield Finding(ObjectRef.of(node), f"Services do not work on the node: {cause}", step, evidence, affected)

@@ -1,0 +1,93 @@
+"""Why the self-test failed: looks at the host's routes, sysctls, modules and firewall, and names a remedy."""
+
+import asyncio
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from sextant.foundation import sysctls
+from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, BRIDGE_SYSCTL, is_loaded
+from sextant.foundation.programs import ProgramError, output_of
+from sextant.node.net.routes import overlapping, read_routes
+
+_LEGACY_TABLES = Path("/proc/thread-self/net/ip_tables_names")
+_CHAIN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+_REFUSAL = r'(drop|reject|xt target "?REJECT)\b'
+_REFUSES_THE_REST = re.compile(rf"policy drop|^\s*(counter packets \d+ bytes \d+ )?{_REFUSAL}", re.MULTILINE)
+
+
+class Cause(NamedTuple):
+    """What is wrong with the host, and what its administrator can do."""
+
+    text: str
+    remedy: str
+    is_evident: bool = False
+    """Whether it explains a failure for certain."""
+
+
+async def find_cause(hook: str, bridge: str, pod_cidr: str) -> Cause:
+    """Return the likeliest reason why packets of the pods on ``bridge`` that pass the netfilter ``hook`` are lost."""
+    if hook == "forward" and not sysctls.is_on(sysctls.IP_FORWARD):
+        return Cause("IP forwarding is off", "sysctl -w net.ipv4.ip_forward=1", is_evident=True)
+    try:
+        if route := overlapping(await asyncio.to_thread(read_routes), pod_cidr, bridge):
+            remedy = "move that network, or start a new cluster with another --cluster-cidr"
+            return Cause(f"the pod range {pod_cidr} overlaps the route to {route}", remedy, is_evident=True)
+        closed, selective = await _refusing_chains(hook, bridge)
+    except ProgramError as error:
+        return Cause(f"the host cannot be examined: {error}", "check that nft and ip work")
+    if closed:
+        return _firewall_cause(closed, "refuses", bridge)._replace(is_evident=True)
+    if hook == "forward" and not is_loaded(BRIDGE_NETFILTER):
+        return Cause(f"the kernel module {BRIDGE_NETFILTER} is not loaded", f"modprobe {BRIDGE_NETFILTER}")
+    if hook == "forward" and not sysctls.is_on(BRIDGE_SYSCTL):
+        return Cause("bridged packets bypass netfilter", f"sysctl -w {BRIDGE_SYSCTL.replace('/', '.')}=1")
+    if selective:
+        return _firewall_cause(selective, "may refuse", bridge)
+    if _has_legacy_tables():
+        return Cause("rules of iptables-legacy may refuse the packets", "see 'iptables-legacy-save'")
+    return Cause("no cause was found", f"see 'nft list ruleset' and 'ip address show {bridge}', or restart the cluster")
+
+
+def _has_legacy_tables() -> bool:
+    return _LEGACY_TABLES.exists() and bool(_LEGACY_TABLES.read_text())
+
+
+def _firewall_cause(chains: list[str], verb: str, bridge: str) -> Cause:
+    text = f"the firewall {verb} the packets in {' or '.join(chains)}"
+    if chains[0].startswith("table inet firewalld"):
+        return Cause(text, f"firewall-cmd --zone=trusted --change-interface={bridge}")
+    return Cause(
+        text, f"put the rules 'iifname {bridge} accept' and, to forward, 'oifname {bridge} accept' first there"
+    )
+
+
+async def _refusing_chains(hook: str, bridge: str) -> tuple[list[str], list[str]]:
+    """Return other programs' base chains at ``hook`` that refuse packets, in two lists.
+
+    Those of the first refuse all that they do not name, and never name ``bridge``.
+    """
+    closed: list[str] = []
+    selective: list[str] = []
+    for table in (await output_of("nft", "list", "tables")).decode(errors="replace").splitlines():
+        _, family, name = table.split(maxsplit=2)
+        if family not in ("ip", "inet", "bridge") or name.startswith("sextant"):
+            continue
+        listing = await output_of("nft", "--terse", "list", "table", family, name)
+        chains = dict(_CHAIN.findall(listing.decode(errors="replace")))
+        for chain in (chain for chain, rules in chains.items() if f" hook {hook} " in rules):
+            reachable = "".join(_reachable(chains, chain))
+            if _REFUSES_THE_REST.search(chains[chain]) and f'"{bridge}"' not in reachable:
+                closed.append(f"{table}, chain {chain}")
+            elif re.search(rf"\b{_REFUSAL}", reachable):
+                selective.append(f"{table}, chain {chain}")
+    return closed, selective
+
+
+def _reachable(chains: dict[str, str], first: str) -> Iterator[str]:
+    """Yield the rules of the chain ``first``, and of each chain that it leads to."""
+    names = [first]
+    for name in names:
+        yield (rules := chains.get(name, ""))
+        names += set(re.findall(r"\b(?:jump|goto) ([^\s,]+)", rules)) - set(names)

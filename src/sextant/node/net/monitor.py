@@ -1,0 +1,80 @@
+"""Runs the node's self-test at start and then periodically, and words its result for a Node condition."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from ipaddress import IPv4Network
+
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.programs import ProgramError
+from sextant.node.net.causes import find_cause
+from sextant.node.net.routes import read_routes
+from sextant.node.net.selftest import SelfTest
+
+PASSED = "a packet from the pod network went through a Service, and cluster DNS answered"
+TIMEOUTS_SECONDS, PATIENT_TIMEOUTS_SECONDS = (0.5, 2.0, 5.0), (30.0,)
+"""The attempts of a test, and those that follow unless the failure has an evident cause: the machine may be slow."""
+
+logger = logging.getLogger("sextant.node.network")
+
+
+class ServiceMonitor:
+    """The self-test's verdict: ``problem`` is why it failed, and ``untested`` why it did not run; else both are "".
+
+    ``problem`` is None before the first test. ``pod_addresses`` returns the addresses of this node's pods.
+    """
+
+    def __init__(
+        self, bridge: str, pod_cidr: str, service_cidr: str, pod_addresses: Callable[[], Collection[str]]
+    ) -> None:
+        self._bridge = bridge
+        self._pod_cidr = pod_cidr
+        self._pod_addresses = pod_addresses
+        self._has_bridge = False
+        self.test = SelfTest(bridge, pod_cidr, service_cidr)
+        self.problem: str | None = None
+        self.untested = ""
+
+    async def check(self, dns_address: str, name: str) -> None:
+        """Test once, asking ``dns_address`` for ``name``, and log a changed verdict."""
+        before = self.problem, self.untested
+        self.problem, self.untested = await self._verdict(dns_address, name)
+        if self.problem or self.untested:
+            self.test.close()  # perhaps it is the probes that somebody has damaged
+        if (self.problem, self.untested) == before:
+            return
+        if self.problem:
+            logger.warning("%s", self.problem)
+        else:
+            logger.info("%s", f"Services are not tested: {self.untested}" if self.untested else PASSED)
+
+    async def _verdict(self, dns_address: str, name: str) -> tuple[str, str]:
+        try:
+            if reason := await self._why_untestable():
+                return "", reason
+            return await self._run(dns_address, name), ""
+        except OSError as error:
+            return "", f"no network namespace can be made for it: {one_sentence(error)}"
+        except ProgramError as error:
+            return f"nothing can be attached to the pod bridge: {one_sentence(error)}; remedy: restart the cluster", ""
+
+    async def _run(self, dns_address: str, name: str) -> str:
+        problem = ""
+        for timeouts in (TIMEOUTS_SECONDS, PATIENT_TIMEOUTS_SECONDS):
+            if (failure := await self.test.run(dns_address, name, timeouts)) is None:
+                return ""
+            cause = await find_cause(failure.hook, self._bridge, self._pod_cidr)
+            problem = f"{failure.symptom}: {cause.text}; remedy: {cause.remedy}"
+            if cause.is_evident:
+                break
+        return problem
+
+    async def _why_untestable(self) -> str:
+        if not self._has_bridge:
+            own = (IPv4Network(self._pod_cidr), self._bridge)
+            self._has_bridge = any((one.destination, one.link) == own for one in await asyncio.to_thread(read_routes))
+        if not self._has_bridge:
+            return "a CNI plug-in or another runtime connects the pods"
+        if taken := {*map(str, self.test.addresses)}.intersection(self._pod_addresses()):
+            return f"a pod that an earlier release started has a probe's address, {min(taken)}"
+        return ""
