@@ -16,8 +16,8 @@ from dataclasses import dataclass
 
 from sextant.apimachinery.meta import rfc3339_micro
 from sextant.apimachinery.status import StatusError
+from sextant.client.lookup import find
 from sextant.client.resources import LEASES
-from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
@@ -211,13 +211,9 @@ class LeaderElector:
         return True
 
     async def _read(self) -> JSONObject | None:
-        try:
-            lease = await self._client.get(LEASES, self._settings.name, self._settings.namespace)
-        except StatusError as exc:
-            if is_not_found(exc):
-                return None
-            raise
-        self._observer.observe(lease, self._clock.monotonic())
+        lease = await find(self._client, LEASES, self._settings.name, self._settings.namespace)
+        if lease is not None:
+            self._observer.observe(lease, self._clock.monotonic())
         return lease
 
     async def _create(self, spec: JSONObject) -> JSONObject:

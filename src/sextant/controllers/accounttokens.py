@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from sextant.apimachinery.meta import annotations
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
+from sextant.client.lookup import find
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
@@ -72,14 +73,8 @@ class TokenSecretController:
         found = self._accounts.get(account_of(secret))
         if found is not None and uid in {None, found["metadata"]["uid"]}:
             return found
-        try:
-            return await self._client.get(
-                SERVICEACCOUNTS, annotations(secret).get(NAME, ""), secret["metadata"]["namespace"]
-            )
-        except StatusError as exc:
-            if not is_not_found(exc):
-                raise
-            return None
+        name = annotations(secret).get(NAME, "")
+        return await find(self._client, SERVICEACCOUNTS, name, secret["metadata"]["namespace"])
 
     async def _fill(self, secret: JSONObject, account: JSONObject) -> None:
         metadata, owner = secret["metadata"], account["metadata"]

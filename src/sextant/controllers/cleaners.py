@@ -9,10 +9,9 @@ import orjson
 
 from sextant.api.podreferences import references_of
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
+from sextant.client.lookup import find
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
-from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
 from sextant.controllers import accounttokens
 from sextant.controllers.context import ControllerContext
@@ -109,12 +108,7 @@ class LegacyTokenCleaner:
         return is_generated and not any(("secrets", namespace, name) in references_of(pod) for pod in pods)
 
     async def _is_tracked_before(self, date: str) -> bool:
-        try:
-            tracking = await self._client.get(CONFIGMAPS, TRACKING, "kube-system")
-        except StatusError as error:
-            if not is_not_found(error):
-                raise
-            return False
+        tracking = await find(self._client, CONFIGMAPS, TRACKING, "kube-system") or {}
         return bool((tracking.get("data") or {}).get("since", date) < date)
 
 

@@ -5,6 +5,7 @@ Upstream counterpart: ``pkg/controller/podgc``.
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
+from sextant.client.lookup import find
 from sextant.client.resources import NODES, PODS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
@@ -59,19 +60,10 @@ class PodGarbageCollector:
         missing = [node for node in self._pods.index_values(NODE_INDEX) if node not in self._nodes]
         self._missing_since = {node: self._missing_since.get(node, now) for node in missing}
         for node, since in self._missing_since.items():
-            if now - since < QUARANTINE_SECONDS or await self._node_exists(node):
+            if now - since < QUARANTINE_SECONDS or await find(self._client, NODES, node):
                 continue
             for pod in self._pods.by_index(NODE_INDEX, node):
                 await self._delete(pod, "PodGC: node no longer exists")
-
-    async def _node_exists(self, name: str) -> bool:
-        try:
-            await self._client.get(NODES, name)
-        except StatusError as exc:
-            if is_not_found(exc):
-                return False
-            raise
-        return True
 
     def _is_out_of_service(self, pod: JSONObject) -> bool:
         node = self._nodes.get(pod["spec"].get("nodeName", ""))

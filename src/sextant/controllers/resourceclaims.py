@@ -6,10 +6,9 @@ Devices are allocated by a scheduler, which Sextant's does not do. Upstream coun
 from collections.abc import Iterable
 
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
+from sextant.client.lookup import find
 from sextant.client.resources import PODS, RESOURCECLAIMS, RESOURCECLAIMTEMPLATES
-from sextant.client.response_status import is_not_found
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.own_writes import RETRY_SECONDS, OwnWrites
 from sextant.controllers.pods import is_finished
@@ -128,13 +127,8 @@ class ResourceClaimController:
         """Whether a pod is finished or gone. A cache miss is confirmed with the API server."""
         pod = self._pods.get(f"{namespace}/{reference['name']}")
         if pod is None or meta.uid(pod) != reference["uid"]:
-            try:
-                pod = await self._client.get(PODS, reference["name"], namespace)
-            except StatusError as error:
-                if not is_not_found(error):
-                    raise
-                return True
-        return meta.uid(pod) != reference["uid"] or is_finished(pod)
+            pod = await find(self._client, PODS, reference["name"], namespace)
+        return pod is None or meta.uid(pod) != reference["uid"] or is_finished(pod)
 
 
 def _owner(claim: JSONObject) -> JSONObject:

@@ -8,6 +8,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery
+from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, STORAGEVERSIONMIGRATIONS, ResourceType
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import Selection
@@ -88,12 +89,7 @@ class StorageVersionMigrator:
             await self._client.patch(CUSTOMRESOURCEDEFINITIONS, meta.name(after), migrated, subresource="status")
 
     async def _definition(self, resource: ResourceType) -> JSONObject | None:
-        try:
-            return await self._client.get(CUSTOMRESOURCEDEFINITIONS, resource.group_resource)
-        except StatusError as error:
-            if not is_not_found(error):
-                raise
-            return None
+        return await find(self._client, CUSTOMRESOURCEDEFINITIONS, resource.group_resource)
 
     async def _finish(self, migration: JSONObject, outcome: str, message: str) -> None:
         now, found = self._clock.now(), _conditions(migration)

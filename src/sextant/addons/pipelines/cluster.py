@@ -22,8 +22,9 @@ from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Result
 from sextant.client.egress import egress_policy
 from sextant.client.events import EventRecorder
+from sextant.client.lookup import find
 from sextant.client.resources import SECRETS, SERVICEACCOUNTS, ResourceType
-from sextant.client.response_status import is_already_exists, is_not_found
+from sextant.client.response_status import is_already_exists
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
@@ -79,12 +80,7 @@ class Cluster:
 
     async def find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
         """Get an object from the API server, bypassing the cache. Return None if it is missing or ``name`` is empty."""
-        try:
-            return await self.client.get(resource, name, namespace) if name else None
-        except StatusError as problem:
-            if not is_not_found(problem):
-                raise
-        return None
+        return await find(self.client, resource, name, namespace) if name else None
 
     async def create(self, resource: ResourceType, child: JSONObject, reason: str) -> JSONObject:
         """Create an object owned by a run, unless it exists.

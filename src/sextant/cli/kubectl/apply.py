@@ -17,8 +17,8 @@ from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified
 from sextant.cli.output import show
 from sextant.client.discovery import UnknownResourceError
+from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
-from sextant.client.response_status import is_not_found
 from sextant.client.rest import APPLY_PATCH
 from sextant.cluster.manifests import Manifest, fetch_manifests
 from sextant.foundation import exit_codes
@@ -125,12 +125,7 @@ async def _apply(
 
 
 async def _current(session: Session, resource: ResourceType, namespace: str, name: str) -> JSONObject | None:
-    try:
-        return await session.client.get(resource, name, namespace)
-    except StatusError as error:
-        if is_not_found(error):
-            return None
-        raise
+    return await find(session.client, resource, name, namespace)
 
 
 def _same(before: JSONObject, after: JSONObject) -> bool:

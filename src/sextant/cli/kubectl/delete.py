@@ -11,6 +11,7 @@ from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified, resolve, scope, spoken
 from sextant.cli.output import show
 from sextant.client.discovery import UnknownResourceError
+from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
@@ -157,10 +158,5 @@ class Deleter:
 
 async def _exists(session: Session, victim: DeletionTarget, uid: str) -> bool:
     """Whether the object with this UID still exists. A new object with the same name does not count."""
-    try:
-        found = await session.client.get(victim.resource, victim.name, victim.namespace)
-    except StatusError as error:
-        if is_not_found(error):
-            return False
-        raise
-    return not uid or found["metadata"]["uid"] == uid
+    current = await find(session.client, victim.resource, victim.name, victim.namespace)
+    return current is not None and uid in {"", current["metadata"]["uid"]}

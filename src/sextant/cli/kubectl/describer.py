@@ -16,6 +16,7 @@ from sextant.cli.kubectl.describe.workloads import describe_deployment, describe
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import Target, resolve, scope
 from sextant.cli.output import show
+from sextant.client.lookup import find
 from sextant.client.resources import CORE_EVENTS, ENDPOINTSLICES, LEASES, PODS, REPLICASETS
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import Selection
@@ -118,12 +119,7 @@ async def _node(session: Session, lines: Lines, node: JSONObject) -> None:
     name = node["metadata"]["name"]
     fields = f"spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
     listed = await session.client.list(PODS, selection=Selection(fields=fields))
-    try:
-        lease = await session.client.get(LEASES, name, LEASE_NAMESPACE)
-    except StatusError as error:
-        if not is_not_found(error):
-            raise
-        lease = None
+    lease = await find(session.client, LEASES, name, LEASE_NAMESPACE)
     describe_node(lines, node, listed["items"], lease)
 
 

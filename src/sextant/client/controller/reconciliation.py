@@ -19,6 +19,7 @@ from sextant.client.cache.informer import Deleted, SharedInformer, last_state
 from sextant.client.controller.custom import CustomResource, Definition
 from sextant.client.discovery import Discovery
 from sextant.client.events import EventRecorder, EventType
+from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DEFAULT_DELETE, DeleteOptions, RestClient
@@ -164,12 +165,7 @@ class Context(Generic[C]):
             if known is not None:
                 await informer.wait_for(known[1])
             return deepcopy(informer.store.get(key))
-        try:
-            return await self._in.client.get(resource, name, space)
-        except StatusError as exc:
-            if is_not_found(exc):
-                return None
-            raise
+        return await find(self._in.client, resource, name, space)
 
     async def patch(self, changes: JSONObject) -> None:
         """Change the reconciled object now, with a JSON merge patch. The operator needs the ``patch`` verb for it."""

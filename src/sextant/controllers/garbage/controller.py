@@ -7,6 +7,7 @@ from sextant.apimachinery.meta import owner_references
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.response_status import is_conflict, is_not_found
 from sextant.client.rest import DeleteOptions
@@ -248,12 +249,7 @@ class GarbageCollector:
             return None
 
     async def _live(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
-        try:
-            return await self._client.get(resource, name, namespace if resource.namespaced else "")
-        except StatusError as exc:
-            if is_not_found(exc):
-                return None
-            raise
+        return await find(self._client, resource, name, namespace if resource.namespaced else "")
 
 
 def _identity(metadata: JSONObject) -> JSONObject:

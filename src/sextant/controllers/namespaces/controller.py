@@ -5,6 +5,7 @@ import asyncio
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.discovery import APIResource, Discovery
+from sextant.client.lookup import find
 from sextant.client.resources import NAMESPACES, PODS, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
@@ -42,12 +43,8 @@ class NamespaceController:
         cached = self._namespaces.get(name)
         if cached is None or not cached["metadata"].get("deletionTimestamp"):
             return None
-        try:
-            namespace = await self._client.get(NAMESPACES, name)
-        except StatusError as exc:
-            if is_not_found(exc):
-                return None
-            raise
+        if (namespace := await find(self._client, NAMESPACES, name)) is None:
+            return None
         if namespace["metadata"]["uid"] != cached["metadata"]["uid"] or FINALIZER not in _finalizers(namespace):
             return None
         report = await self._delete_content(name)

@@ -7,17 +7,15 @@ from collections.abc import Iterable
 
 from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of, names_storage_class
 from sextant.apimachinery.meta import annotations, key_of
-from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
+from sextant.client.lookup import find
 from sextant.client.resources import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     PODS,
     STORAGECLASSES,
-    ResourceType,
 )
-from sextant.client.response_status import is_not_found
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.volumes.matching import best_volume, is_reserved_for, mismatch
 from sextant.foundation.jsonio import JSONObject
@@ -186,7 +184,7 @@ class VolumeBinder:
         volume = volume or self._volumes.get(name)
         if volume is None or not is_reserved_for(volume, claim):
             # The cache may not show yet what was bound a moment ago; only the server knows of a loss.
-            volume = await self._live(PERSISTENTVOLUMES, name)
+            volume = await find(self._client, PERSISTENTVOLUMES, name)
         status = claim.get("status") or {}
         if volume is None or not is_reserved_for(volume, claim):
             if status.get("phase") == "Lost":
@@ -215,16 +213,8 @@ class VolumeBinder:
         """
         claim = self._claims.get(f"{reference['namespace']}/{reference['name']}")
         if claim is None or claim["metadata"]["uid"] != reference["uid"]:
-            claim = await self._live(PERSISTENTVOLUMECLAIMS, reference["name"], reference["namespace"])
+            claim = await find(self._client, PERSISTENTVOLUMECLAIMS, reference["name"], reference["namespace"])
         return claim is None or bool(claim["metadata"]["uid"] != reference["uid"])
-
-    async def _live(self, resource: ResourceType, name: str, namespace: str = "") -> JSONObject | None:
-        try:
-            return await self._client.get(resource, name, namespace)
-        except StatusError as exc:
-            if not is_not_found(exc):
-                raise
-            return None
 
     async def _set_phase(self, volume: JSONObject, phase: str) -> JSONObject:
         status = volume.get("status") or {}

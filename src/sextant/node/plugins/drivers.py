@@ -5,9 +5,8 @@ from pathlib import Path
 
 import orjson
 
-from sextant.apimachinery.status import StatusError
+from sextant.client.lookup import find
 from sextant.client.resources import CSINODES, NODES
-from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -60,11 +59,8 @@ class CSIDrivers:
         await self._client.update(CSINODES, {**found, "spec": {"drivers": drivers}})
 
     async def _csi_node(self) -> JSONObject:
-        try:
-            return await self._client.get(CSINODES, self._node_name)
-        except StatusError as error:
-            if not is_not_found(error):
-                raise
+        if csi_node := await find(self._client, CSINODES, self._node_name):
+            return csi_node
         uid = (await self._client.get(NODES, self._node_name))["metadata"]["uid"]
         owner = {"apiVersion": "v1", "kind": "Node", "name": self._node_name, "uid": uid}
         return await self._client.create(

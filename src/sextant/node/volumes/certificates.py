@@ -14,9 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from sextant.apimachinery.meta import parse_rfc3339
-from sextant.apimachinery.status import StatusError
+from sextant.client.lookup import find
 from sextant.client.resources import SERVICEACCOUNTS, ResourceType
-from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient
 from sextant.foundation.clock import Clock
 from sextant.node.volumes.sources import VolumePendingError, VolumeSourceError
@@ -125,13 +124,10 @@ class PodCertificates:
     async def _look(self, pod: Mapping[str, Any], record: _Record, request: _Request) -> None:
         """Poll the PodCertificateRequest for the signer's response, and recreate it if it was deleted."""
         namespace = pod["metadata"]["namespace"]
-        try:
-            status = (await self._client.get(REQUESTS, request.name, namespace)).get("status") or {}
-        except StatusError as error:
-            if not is_not_found(error):
-                raise
+        if (current := await find(self._client, REQUESTS, request.name, namespace)) is None:
             record.request = None
             return
+        status = current.get("status") or {}
         for condition in status.get("conditions") or ():
             if condition["type"] == "Issued":
                 record.bundle = Bundle(request.key, _clean(status.get("certificateChain") or ""))
