@@ -148,6 +148,7 @@ RENAMED: dict[str, str] = {
     "sextant.cri.spdy_transports:WebSocketCarrier": "WebSocketSpdyTransport",
     "sextant.extension.secure:Listening": "SecureServingOptions",
     "sextant.foundation.crc32c:checksums": "sextant.metrics.tsdb.prometheus.decoding:checksums",
+    "sextant.foundation.instruments:label_text": "sextant.foundation.exposition:label_text",
     "sextant.images.sbom.formats:Bill": "SBOM",
     "sextant.images.signing.lookup:Evidence": "SignedPayload",
     "sextant.mesh.debug.explain:Question": "RequestToExplain",

@@ -1,4 +1,4 @@
-"""Rendering metrics in the Prometheus text exposition format.
+"""Self-metrics: the series that every system keeps, and their one writer of the Prometheus text exposition format.
 
 ``process_lines`` uses the metric names of Prometheus' client libraries, so existing dashboards work.
 """
@@ -6,15 +6,29 @@
 import os
 import resource
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
+Kind = Literal["counter", "gauge", "histogram"]
+Labels = tuple[tuple[str, str], ...]
 Value = float | str
 """A sample value, or the text that follows the metric name: labels and value."""
 
 
-def family(name: str, kind: Literal["counter", "gauge", "summary"], text: str, *values: Value) -> list[str]:
+def escape(text: str) -> str:
+    """Escape a label value."""
+    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+
+
+def label_text(labels: Iterable[tuple[str, str]]) -> str:
+    """Format labels as ``{name="value",...}``; "" if there are none."""
+    text = ",".join(f'{name}="{escape(value)}"' for name, value in labels)
+    return f"{{{text}}}" if text else ""
+
+
+def family(name: str, kind: Kind | Literal["summary"], text: str, *values: Value) -> list[str]:
     """Render a Prometheus metric family of type ``kind`` with the help ``text``, as exposition lines.
 
     Each of ``values`` is a number, or the text after the metric name, such as ``{label="x"} 1``.
@@ -23,25 +37,74 @@ def family(name: str, kind: Literal["counter", "gauge", "summary"], text: str, *
     return [f"# HELP {name} {text}", f"# TYPE {name} {kind}", *samples]
 
 
-class Histogram:
-    """A cumulative histogram with ascending upper ``bounds``."""
+@dataclass(slots=True)
+class Series:
+    """One self-metric counter or gauge with one attribute set. Callers keep it, so that updates need no lookup."""
+
+    value: float = 0.0
+    callback: Callable[[], float] | None = None
+
+    def add(self, amount: float = 1.0) -> None:
+        self.value += amount
+
+    def set(self, value: float) -> None:
+        self.value = value
+
+    def read(self) -> float:
+        return self.value if self.callback is None else self.callback()
+
+
+@dataclass(slots=True)
+class Distribution:
+    """The observations of one histogram with one set of attributes."""
+
+    bounds: Sequence[float]
+    counts: list[int]
+    total: float = 0.0
+
+    def record(self, value: float) -> None:
+        self.counts[bisect_left(self.bounds, value)] += 1
+        self.total += value
+
+    def values(self, labels: Labels) -> Iterator[str]:
+        """Yield the text after the metric name for each cumulative bucket, the sum and the count."""
+        text, cumulative = label_text(labels), 0
+        opening = f"{text[:-1]}," if text else "{"
+        for bound, count in zip((*(f"{bound:.12g}" for bound in self.bounds), "+Inf"), self.counts, strict=True):
+            cumulative += count
+            yield f'_bucket{opening}le="{bound}"}} {cumulative}'
+        yield f"_sum{text} {self.total:.16g}"
+        yield f"_count{text} {cumulative}"
+
+
+class Histogram(Distribution):
+    """An empty distribution with ascending upper ``bounds``."""
 
     def __init__(self, bounds: Sequence[float]) -> None:
-        self._bounds = bounds
-        self._counts = [0] * (len(bounds) + 1)
-        self._sum = 0.0
+        super().__init__(bounds, [0] * (len(bounds) + 1))
 
-    def observe(self, value: float) -> None:
-        self._counts[bisect_left(self._bounds, value)] += 1
-        self._sum += value
+    observe = Distribution.record
 
     def lines(self, name: str, text: str) -> list[str]:
-        lines = [f"# HELP {name} {text}", f"# TYPE {name} histogram"]
-        total = 0
-        for bound, count in zip((*map(str, self._bounds), "+Inf"), self._counts, strict=True):
-            total += count
-            lines.append(f'{name}_bucket{{le="{bound}"}} {total}')
-        return [*lines, f"{name}_sum {self._sum:.16g}", f"{name}_count {total}"]
+        return family(name, "histogram", text, *self.values(()))
+
+
+@dataclass(slots=True)
+class Instrument:
+    """A metric family, with its series for all label sets."""
+
+    name: str
+    kind: Kind
+    unit: str
+    text: str
+    series: dict[Labels, Series] = field(default_factory=dict)
+    distributions: dict[Labels, Distribution] = field(default_factory=dict)
+
+    def lines(self, name: str = "", rewrite: Callable[[Labels], Labels] = tuple) -> list[str]:
+        """Render the family, optionally under another ``name`` and with rewritten labels."""
+        values = [f"{label_text(rewrite(labels))} {one.read():.16g}" for labels, one in list(self.series.items())]
+        values += [text for labels, one in list(self.distributions.items()) for text in one.values(rewrite(labels))]
+        return family(name or self.name, self.kind, self.text, *values)
 
 
 def process_lines() -> list[str]:

@@ -3,105 +3,89 @@
 They are updated on the event loop's thread and take no locks. Label values are given by position.
 """
 
-from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, Generic, TypeVar
+
+from sextant.foundation import exposition
+from sextant.foundation.exposition import Distribution, Instrument, Kind, Labels, Series
 
 MAX_SERIES: Final = 5000
 """The cardinality limit per metric. Further label sets are merged into one, so clients cannot grow it without bound."""
 OVERFLOW: Final = "other"
-
-
-def label_text(labels: Iterable[tuple[str, str]]) -> str:
-    """Format labels as ``{name="value",...}``, escaped for the Prometheus text format; "" if there are none."""
-    text = ",".join(f'{name}="{_escaped(value)}"' for name, value in labels)
-    return f"{{{text}}}" if text else ""
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+_Child = TypeVar("_Child", Series, Distribution)
 
 
 def exponential_buckets(start: float, factor: float, count: int) -> tuple[float, ...]:
     return tuple(start * factor**power for power in range(count))
 
 
-class _Instrument:
-    """A metric family that keeps ``width`` numbers for each label set."""
+class _Vector(Generic[_Child]):
+    """Finds the series of a family by their label values, and creates them up to the cardinality limit."""
 
-    def __init__(self, name: str, kind: str, text: str, labels: Sequence[str], width: int = 1) -> None:
-        self.name = name
-        self._head = (f"# HELP {name} {text}", f"# TYPE {name} {kind}")
+    def __init__(self, family: Instrument, labels: Sequence[str], create: Callable[[Labels], _Child]) -> None:
+        self.name = family.name
+        self._family = family
         self._labels = labels
-        self._width = width
-        self._series: dict[tuple[str, ...], list[float]] = {}
+        self._create: Callable[[Labels], _Child] = create
+        self._children: dict[tuple[str, ...], _Child] = {}
         if not labels:
-            self._cells(())
+            self._child(())
 
-    def _cells(self, values: tuple[str, ...]) -> list[float]:
-        cells = self._series.get(values)
-        if cells is not None:
-            return cells
+    def _child(self, values: tuple[str, ...]) -> _Child:
+        child = self._children.get(values)
+        if child is not None:
+            return child
         if len(values) != len(self._labels):
             raise ValueError(f"{self.name} has the labels {list(self._labels)}, got the values {list(values)}")
-        if len(self._series) >= MAX_SERIES:
+        if len(self._children) >= MAX_SERIES:
             values = (OVERFLOW,) * len(values)
-        return self._series.setdefault(values, [0.0] * self._width)
+        return self._children.setdefault(values, self._create(tuple(zip(self._labels, values, strict=True))))
 
     def lines(self) -> Iterator[str]:
-        if self._series:
-            yield from self._head
-        for values, cells in list(self._series.items()):
-            yield from self._samples(label_text(zip(self._labels, values, strict=True)), cells)
-
-    def _samples(self, labels: str, cells: list[float]) -> Iterator[str]:
-        yield f"{self.name}{labels} {cells[0]:.16g}"
+        return iter(self._family.lines() if self._children else ())
 
 
-class Counter(_Instrument):
+class _Scalar(_Vector[Series]):
+    def __init__(self, name: str, kind: Kind, text: str, labels: Sequence[str]) -> None:
+        family = Instrument(name, kind, "", text)
+        super().__init__(family, labels, lambda pairs: family.series.setdefault(pairs, Series()))
+
+
+class Counter(_Scalar):
     """A Prometheus counter with labels: a value that only increases."""
 
     def inc(self, *labels: str, by: float = 1) -> None:
-        self._cells(labels)[0] += by
+        self._child(labels).value += by
 
 
-class Gauge(_Instrument):
+class Gauge(_Scalar):
     """A Prometheus gauge with labels: a value that can go up and down."""
 
     def set(self, value: float, *labels: str) -> None:
-        self._cells(labels)[0] = value
+        self._child(labels).value = value
 
     def add(self, value: float, *labels: str) -> None:
-        self._cells(labels)[0] += value
+        self._child(labels).value += value
 
 
-class Histogram(_Instrument):
+class Histogram(_Vector[Distribution]):
     """Counts observations in buckets with ascending upper ``bounds``."""
 
     def __init__(self, name: str, text: str, bounds: Sequence[float], labels: Sequence[str]) -> None:
-        super().__init__(name, "histogram", text, labels, len(bounds) + 2)
-        self._bounds = bounds
-        self._bound_texts = (*(f"{bound:.12g}" for bound in bounds), "+Inf")
+        family = Instrument(name, "histogram", "", text)
+        super().__init__(
+            family, labels, lambda pairs: family.distributions.setdefault(pairs, exposition.Histogram(bounds))
+        )
 
     def observe(self, value: float, *labels: str) -> None:
-        cells = self._cells(labels)
-        cells[bisect_left(self._bounds, value)] += 1
-        cells[-1] += value
-
-    def _samples(self, labels: str, cells: list[float]) -> Iterator[str]:
-        opening, total = f"{labels[:-1]}," if labels else "{", 0
-        for bound, count in zip(self._bound_texts, cells[:-1], strict=True):
-            total += int(count)
-            yield f'{self.name}_bucket{opening}le="{bound}"}} {total}'
-        yield f"{self.name}_sum{labels} {cells[-1]:.16g}"
-        yield f"{self.name}_count{labels} {total}"
+        self._child(labels).record(value)
 
 
 class Meter:
     """A metrics registry: creates counters, gauges and histograms, and renders them in the Prometheus text format."""
 
     def __init__(self) -> None:
-        self._instruments: dict[str, _Instrument] = {}
+        self._instruments: dict[str, Counter | Gauge | Histogram] = {}
 
     def counter(self, name: str, text: str, *labels: str) -> Counter:
         self._register(counter := Counter(name, "counter", text, labels))
@@ -115,7 +99,7 @@ class Meter:
         self._register(histogram := Histogram(name, text, bounds, labels))
         return histogram
 
-    def _register(self, instrument: _Instrument) -> None:
+    def _register(self, instrument: Counter | Gauge | Histogram) -> None:
         if self._instruments.setdefault(instrument.name, instrument) is not instrument:
             raise ValueError(f"metric {instrument.name} is registered twice")
 

@@ -3,58 +3,16 @@
 Names and attributes are otelcol's: ``otelcol_receiver_accepted_spans{receiver="otlp", transport="grpc"}``.
 """
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Final, Literal
+from typing import Final
 
-Kind = Literal["counter", "gauge", "histogram"]
-Labels = tuple[tuple[str, str], ...]
+from sextant.foundation.exposition import Distribution, Instrument, Kind, Labels, Series
+
+__all__ = ["SIZE_BOUNDS", "Distribution", "Instrument", "Instruments", "Kind", "Labels", "Meter", "Series"]
+
 
 SIZE_BOUNDS: Final = (10, 25, 50, 75, 100, 250, 500, 750, 1000, 2000, 3000, 4000, 5000, 6000, 7000, 8000, 9000, 10000)
 """Bounds of the histograms of batch sizes."""
-
-
-@dataclass(slots=True)
-class Series:
-    """One self-metric counter or gauge with one attribute set. Callers keep it, so that updates need no lookup."""
-
-    value: float = 0.0
-    callback: Callable[[], float] | None = None
-
-    def add(self, amount: float = 1.0) -> None:
-        self.value += amount
-
-    def set(self, value: float) -> None:
-        self.value = value
-
-    def read(self) -> float:
-        return self.value if self.callback is None else self.callback()
-
-
-@dataclass(slots=True)
-class Distribution:
-    """The observations of one histogram with one set of attributes."""
-
-    bounds: Sequence[float]
-    counts: list[int]
-    total: float = 0.0
-
-    def record(self, value: float) -> None:
-        self.counts[bisect_left(self.bounds, value)] += 1
-        self.total += value
-
-
-@dataclass(slots=True)
-class Instrument:
-    """A self-metric of the collector, with its series for all attribute sets."""
-
-    name: str
-    kind: Kind
-    unit: str
-    text: str
-    series: dict[Labels, Series] = field(default_factory=dict)
-    distributions: dict[Labels, Distribution] = field(default_factory=dict)
 
 
 class Instruments:

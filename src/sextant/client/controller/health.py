@@ -6,8 +6,8 @@ from typing import Any
 
 from sextant.client.controller import blocking
 from sextant.client.controller.runner import Runner
-from sextant.foundation.exposition import family
-from sextant.foundation.instruments import PROCESS, label_text
+from sextant.foundation.exposition import family, label_text
+from sextant.foundation.instruments import PROCESS
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.pages import StatusPages, text_page
 

@@ -14,7 +14,7 @@ from sextant.client.kubeconfig import load_client_config
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation.component import Host
-from sextant.foundation.instruments import label_text
+from sextant.foundation.exposition import label_text
 from sextant.foundation.jsonio import JSONObject
 from sextant.metrics.kubestate import infrastructure, pods, workloads
 from sextant.metrics.kubestate.fields import Point, times

@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.exposition import escape
 from sextant.foundation.go.floats import format_float
 from sextant.metrics.model.samples import is_absent, is_stale
 from sextant.metrics.model.storage import Queryable
@@ -116,7 +117,7 @@ def _text(samples: Iterable[_Sample], *, takes_all: bool) -> Iterator[bytes]:
         for _, labels, time, value in members:
             for suffix, pairs, number in _floats(labels, value):
                 shown = _name(name + suffix, takes_all=takes_all)
-                written = ",".join(f'{_name(key, takes_all=takes_all)}="{_escaped(text)}"' for key, text in pairs)
+                written = ",".join(f'{_name(key, takes_all=takes_all)}="{escape(text)}"' for key, text in pairs)
                 series = f"{{{shown},{written}}}" if shown.startswith('"') else f"{shown}{{{written}}}"
                 yield f"{series} {format_float(number)} {time}\n".encode()
 
@@ -162,8 +163,4 @@ def _fill_histogram(histogram: Histogram, message: Any) -> None:
 def _name(name: str, *, takes_all: bool) -> str:
     if _LEGACY.fullmatch(name):
         return name
-    return f'"{_escaped(name)}"' if takes_all else re.sub(r"[^a-zA-Z0-9_:]|^(?=\d)", "_", name)
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+    return f'"{escape(name)}"' if takes_all else re.sub(r"[^a-zA-Z0-9_:]|^(?=\d)", "_", name)

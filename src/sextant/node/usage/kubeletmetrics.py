@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from sextant.foundation.exposition import process_lines
+from sextant.foundation.exposition import family, process_lines
 from sextant.foundation.instruments import PROCESS
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.runtime_metrics import RuntimeOperationMetrics
@@ -65,14 +65,9 @@ def certificate_metrics(file: Path, now: float) -> str:
 
 def _durations(counts: RuntimeOperationMetrics) -> list[str]:
     """Render the runtime operation durations as one labelled histogram family."""
-    name = "kubelet_runtime_operations_duration_seconds"
-    lines = [f"# HELP {name} {_HELP}", f"# TYPE {name} histogram"]
-    for kind, histogram in sorted(counts.seconds.items()):
-        label = f'operation_type="{kind}"'
-        for line in histogram.lines(name, _HELP)[2:]:
-            head, _, value = line.rpartition(" ")
-            lines.append(f"{head[:-1]},{label}}} {value}" if head.endswith("}") else f"{head}{{{label}}} {value}")
-    return lines if counts.seconds else []
+    seconds = sorted(counts.seconds.items())
+    values = [text for kind, histogram in seconds for text in histogram.values((("operation_type", kind),))]
+    return family("kubelet_runtime_operations_duration_seconds", "histogram", _HELP, *values) if values else []
 
 
 def _add_volume(samples: Samples, labels: Mapping[str, str], place: Path) -> None:

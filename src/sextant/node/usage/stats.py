@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.apimachinery.meta import rfc3339
+from sextant.foundation.exposition import label_text
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CONTAINER_NAME, POD_NAME, POD_NAMESPACE, POD_UID
 
@@ -174,14 +175,8 @@ class Samples:
 
     def add(self, name: str, kind: str, value: float, labels: Mapping[str, str] | None = None) -> None:
         self._kinds[name] = kind
-        inside = ",".join(f'{key}="{_escaped(text)}"' for key, text in (labels or {}).items())
-        head = f"{name}{{{inside}}}" if inside else name
-        self._samples.setdefault(name, []).append(f"{head} {value!r}")
+        self._samples.setdefault(name, []).append(f"{name}{label_text((labels or {}).items())} {value!r}")
 
     def text(self) -> str:
         parts = [f"# TYPE {name} {kind}\n" + "\n".join(self._samples[name]) for name, kind in self._kinds.items()]
         return "\n".join(parts) + "\n"
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

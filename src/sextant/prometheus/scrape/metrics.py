@@ -3,8 +3,7 @@
 from collections import defaultdict
 from dataclasses import dataclass, field
 
-from sextant.foundation.exposition import family
-from sextant.foundation.instruments import label_text
+from sextant.foundation.exposition import family, label_text
 
 
 @dataclass(slots=True)

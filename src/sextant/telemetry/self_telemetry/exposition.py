@@ -2,9 +2,10 @@
 
 import os
 import resource
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
+from sextant.foundation.exposition import family, label_text
 from sextant.telemetry.config import PrometheusReader
 from sextant.telemetry.meter import Instrument, Instruments, Labels
 
@@ -17,17 +18,13 @@ def exposition(instruments: Instruments, reader: PrometheusReader, about: Mappin
 
     ``about`` holds the collector's resource attributes.
     """
-    lines = [
-        "# HELP target_info Target metadata",
-        "# TYPE target_info gauge",
-        f"target_info{_labels(tuple(about.items()))} 1",
-    ]
+    lines = family("target_info", "gauge", "Target metadata", f"{label_text(_labels(tuple(about.items())))} 1")
     for instrument in instruments:
         lines += _family(instrument, reader)
     return "\n".join(lines) + "\n"
 
 
-def _family(instrument: Instrument, reader: PrometheusReader) -> Iterator[str]:
+def _family(instrument: Instrument, reader: PrometheusReader) -> list[str]:
     name = _name(instrument.name)
     unit = _UNITS.get(instrument.unit, "")
     if (
@@ -39,36 +36,20 @@ def _family(instrument: Instrument, reader: PrometheusReader) -> Iterator[str]:
         name = f"{name}_{unit}"
     if instrument.kind == "counter" and reader.without_type_suffix is False:
         name = f"{name}_total"
-    yield f"# HELP {name} {instrument.text}"
-    yield f"# TYPE {name} {instrument.kind}"
-    for labels, series in sorted(instrument.series.items()):
-        yield f"{name}{_labels(labels)} {series.read():.16g}"
-    for labels, one in sorted(instrument.distributions.items()):
-        total = 0
-        for bound, count in zip([*map(str, one.bounds), "+Inf"], one.counts, strict=True):
-            total += count
-            yield f"{name}_bucket{_labels((*labels, ('le', bound)))} {total}"
-        yield f"{name}_sum{_labels(labels)} {one.total:.16g}"
-        yield f"{name}_count{_labels(labels)} {total}"
+    return instrument.lines(name, _labels)
 
 
-def _labels(labels: Labels) -> str:
-    if not labels:
-        return ""
+def _labels(labels: Labels) -> Labels:
     merged: dict[str, str] = {}
     for key, value in labels:
         name = _name(key)
         merged[name] = f"{merged[name]};{value}" if name in merged else value
-    return "{" + ",".join(f'{name}="{_escaped(value)}"' for name, value in merged.items()) + "}"
+    return tuple(merged.items())
 
 
 def _name(key: str) -> str:
     name = "".join(char if char.isalnum() and char.isascii() else "_" for char in key)
     return f"key_{name}" if name[:1].isdigit() else name
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
 def measure_process(instruments: Instruments, uptime: "Uptime") -> None:

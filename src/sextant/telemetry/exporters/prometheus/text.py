@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
+from sextant.foundation.exposition import escape
 from sextant.prometheus.textparse.label_floats import format_float
 from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED
 
@@ -78,15 +79,15 @@ class TextEncoder:
         """Format one sample line of the exposition format. Integers have no decimal point."""
         shown = self._label_name(name)
         is_quoted = not _PLAIN_NAME.fullmatch(shown)
-        inner = [f'"{_escaped(shown)}"'] if is_quoted else []
-        inner += [f'{self._quoted(key)}="{_escaped(text)}"' for key, text in pairs]
+        inner = [f'"{escape(shown)}"'] if is_quoted else []
+        inner += [f'{self._quoted(key)}="{escape(text)}"' for key, text in pairs]
         braces = "{" + ",".join(inner) + "}" if inner else ""
         line = f"{'' if is_quoted else shown}{braces}"
         line = f"{line} {value if isinstance(value, int) else self._number(value)}"
         if metric.HasField("timestamp_ms"):
             line += f" {self._time(metric.timestamp_ms)}"
         if self._is_openmetrics and exemplar is not None and exemplar.label:
-            labels = ",".join(f'{pair.name}="{_escaped(pair.value)}"' for pair in exemplar.label)
+            labels = ",".join(f'{pair.name}="{escape(pair.value)}"' for pair in exemplar.label)
             line += f" # {{{labels}}} {self._number(exemplar.value)}"
             if exemplar.HasField("timestamp"):
                 line += f" {exemplar.timestamp.seconds + exemplar.timestamp.nanos / 1e9:.10g}"
@@ -107,12 +108,8 @@ class TextEncoder:
 
     def _quoted(self, name: str) -> str:
         name = self._label_name(name)
-        return name if _PLAIN_NAME.fullmatch(name) and ":" not in name else f'"{_escaped(name)}"'
+        return name if _PLAIN_NAME.fullmatch(name) and ":" not in name else f'"{escape(name)}"'
 
     def _title(self, name: str) -> str:
         name = self._label_name(name)
-        return name if _PLAIN_NAME.fullmatch(name) else f'"{_escaped(name)}"'
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
+        return name if _PLAIN_NAME.fullmatch(name) else f'"{escape(name)}"'
