@@ -468,6 +468,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.testing.http_answers": "sextant.testing.http_stub",
     "sextant.testing.promqltest.comparing": "sextant.testing.promqltest.compare",
     "sextant.testing.promqltest.running": "sextant.testing.promqltest.runner",
+    "sextant.wire.grpc.protofields": "sextant.compat.protofields",
     "sextant.wire.grpc.shapes": "sextant.wire.grpc.streaming",
     "sextant.wire.http.h2.guard": "sextant.wire.http.h2.flood_limits",
     "sextant.wire.http.h2.reading": "sextant.wire.http.h2.reader",

@@ -522,7 +522,6 @@ RENAMED: dict[str, str] = {
     "sextant.testing.http_stub:Answers": "StubServer",
     "sextant.testing.http_stub:Asked": "RecordedRequest",
     "sextant.testing.kube_apiserver:Started": "RunningApiServer",
-    "sextant.wire.grpc.protofields:varint": "sextant.wire.proto.codec:encode_varint",
     "sextant.wire.http.exchange:Carrier": "ExchangeConnection",
     "sextant.wire.http.h2.flood_limits:Bucket": "sextant.foundation.token_bucket:TokenBucket",
     "sextant.wire.http.h2.flood_limits:Guard": "FloodGuard",

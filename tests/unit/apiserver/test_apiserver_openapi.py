@@ -1,5 +1,6 @@
 """OpenAPI documents: what clients look up in them is there."""
 
+import struct
 from typing import Any
 
 import orjson
@@ -9,6 +10,7 @@ from sextant.api.kinds import Resource, Subresource, catalog
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.openapi.handler import PROTOBUF_V2, PROTOBUF_V2_ANSWERED, OpenAPI
+from sextant.apiserver.openapi.protobuf import encode_v2
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.path import resolve
 from sextant.apiserver.request.routes import Routes
@@ -289,6 +291,13 @@ async def test_version_2_as_protobuf(openapi: OpenAPI):
         one(one(one(entry, 1), 2), 3) for key, entry in fields(patch) if key == 8 and fields(one(entry, 1))[0][0] == 2
     ]
     assert b"fieldValidation" in [one(query, 4) for query in queries]
+
+
+def test_the_constraints_of_a_schema_as_protobuf():
+    schema = {"maximum": 2.5, "maxItems": 3, "additionalProperties": False, "type": "array", "enum": [None], "not": {}}
+    encoded = one(one(one(encode_v2({"definitions": {"A": schema}}), 9), 1), 2)
+    expected = [(7, struct.pack("<d", 2.5)), (14, 3), (20, b"\x12\x05null\n"), (21, b"\x10\x00"), (22, b"\n\x05array")]
+    assert fields(encoded) == expected
 
 
 async def test_what_cannot_be_sent(openapi: OpenAPI):

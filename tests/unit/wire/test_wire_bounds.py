@@ -8,12 +8,12 @@ import tracemalloc
 import pytest
 import zstandard
 
+from sextant.compat.protofields import field
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import GrpcChannel, GrpcServer, Reflection, Services, frame
 from sextant.wire.grpc.compression import DecompressionError, codec
 from sextant.wire.grpc.deadlines import RESOLUTION, Deadlines
-from sextant.wire.grpc.protofields import field
 from sextant.wire.http.accept import _counted_address
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.h2 import frames

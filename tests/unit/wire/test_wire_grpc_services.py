@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.compat.protofields import BrokenMessageError, field, fields
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.grpc import (
     GrpcChannel,
@@ -21,7 +22,6 @@ from sextant.wire.grpc import (
     framing,
 )
 from sextant.wire.grpc.framing import MessageReader
-from sextant.wire.grpc.protofields import BrokenMessageError, field, fields
 from sextant.wire.http.h2.stream import Stream
 from sextant.wire.http.server import TCPListener
 

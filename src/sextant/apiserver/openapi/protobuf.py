@@ -1,238 +1,90 @@
 """Protobuf encoding of the OpenAPI v2 document, which older clients require.
 
-The messages are those of gnostic's openapiv2/OpenAPIv2.proto. Extensions are YAML text, written here as JSON.
+The messages are those of gnostic's openapiv2/OpenAPIv2.proto, with their JSON keys as field names. A message whose
+only field is ``_`` wraps a value, and one with ``entries`` is a map. Extensions are YAML text, written here as JSON.
 """
 
-import struct
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import orjson
 
-from sextant.wire.proto.codec import encode_varint
+from sextant.wire.proto.codec import Field, Fields, Kind, Message, Schema
 
-_Field = tuple[int, Callable[[Any], bytes]]
+_SCHEMA = Schema("""
+Document: 1 swagger string, 2 info Info, 8 paths Paths, 9 definitions Schemas, 12 security *Requirement, \
+    13 securityDefinitions Schemes, 16 x- *NamedAny
+Info: 1 title string, 2 version string, 7 x- *NamedAny
+Paths: 2 entries *NamedPath
+NamedPath: 1 name string, 2 value Path
+Path: 2 get Operation, 3 put Operation, 4 post Operation, 5 delete Operation, 8 patch Operation, \
+    9 parameters *ParametersItem, 10 x- *NamedAny
+Operation: 1 tags *string, 3 description string, 5 operationId string, 6 produces *string, 7 consumes *string, \
+    8 parameters *ParametersItem, 9 responses Responses, 10 schemes *string, 13 x- *NamedAny
+ParametersItem: 1 _ Parameter
+Parameter: 1 body BodyParameter, 2 other NonBodyParameter
+NonBodyParameter: 3 query QueryParameter, 4 path PathParameter
+BodyParameter: 1 description string, 2 name string, 3 in string, 4 required bool, 5 schema Schema, 6 x- *NamedAny
+QueryParameter: 1 required bool, 2 in string, 3 description string, 4 name string, 6 type string, \
+    20 uniqueItems bool, 23 x- *NamedAny
+PathParameter: 1 required bool, 2 in string, 3 description string, 4 name string, 5 type string, \
+    19 uniqueItems bool, 22 x- *NamedAny
+Responses: 1 entries *NamedResponse
+NamedResponse: 1 name string, 2 value ResponseValue
+ResponseValue: 1 _ Response
+Response: 1 description string, 2 schema SchemaItem, 5 x- *NamedAny
+SchemaItem: 1 _ Schema
+Schemas: 1 entries *NamedSchema
+NamedSchema: 1 name string, 2 value Schema
+Schema: 1 $ref string, 2 format string, 3 title string, 4 description string, 5 default Any, 6 multipleOf double, \
+    7 maximum double, 8 exclusiveMaximum bool, 9 minimum double, 10 exclusiveMinimum bool, 11 maxLength int64, \
+    12 minLength int64, 13 pattern string, 14 maxItems int64, 15 minItems int64, 16 uniqueItems bool, \
+    17 maxProperties int64, 18 minProperties int64, 19 required *string, 20 enum *Any, \
+    21 additionalProperties Additional, 22 type Strings, 23 items Items, 25 properties Schemas, 30 example Any, \
+    31 x- *NamedAny
+Additional: 1 schema ?Schema, 2 boolean ?bool
+Items: 1 _ *Schema
+Strings: 1 _ *string
+Requirement: 1 entries *NamedStrings
+NamedStrings: 1 name string, 2 value Strings
+Schemes: 1 entries *NamedScheme
+NamedScheme: 1 name string, 2 value Scheme
+Scheme: 2 _ ApiKey
+ApiKey: 1 type string, 2 name string, 3 in string, 4 description string, 5 x- *NamedAny
+NamedAny: 1 name string, 2 value Any
+Any: 2 yaml bytes
+""")
+_FIELDS = {message: {field.name: field for field in message.fields} for message in _SCHEMA}
+_COERCIONS: Mapping[Kind, type] = {Kind.STRING: str, Kind.INT64: int, Kind.DOUBLE: float, Kind.BOOL: bool}
 
 
 def encode_v2(document: Mapping[str, Any]) -> bytes:
     """The document as an ``openapi.v2.Document`` message."""
-    return _DOCUMENT(document)
+    return _SCHEMA["Document"].encode(_fields(_SCHEMA["Document"], document))
 
 
-def _tag(number: int, wire_type: int) -> bytes:
-    return encode_varint(number << 3 | wire_type)
+def _fields(message: Message, value: Any) -> Fields:
+    """Convert a JSON value to the fields of ``message``. Keys that it lacks are left out."""
+    first = message.fields[0].name
+    if message.name == "Any":
+        return {"yaml": orjson.dumps(value) + b"\n"}
+    if message.name == "Additional":
+        value = {"boolean" if isinstance(value, bool) else "schema": value}
+    elif message.name == "Parameter":
+        value = {"body" if value["in"] == "body" else "other": value}
+    elif message.name == "NonBodyParameter":
+        value = {"query" if value["in"] == "query" else "path": value}
+    elif first == "_":
+        value = {"_": value}
+    elif first == "entries":
+        value = {"entries": [{"name": name, "value": item} for name, item in value.items()]}
+    elif extensions := [{"name": key, "value": item} for key, item in value.items() if key.startswith("x-")]:
+        value = {**value, "x-": extensions}
+    fields = _FIELDS[message]
+    return {key: _value(fields[key], item) for key, item in value.items() if key in fields}
 
 
-def _delimited(number: int, payload: bytes) -> bytes:
-    return _tag(number, 2) + encode_varint(len(payload)) + payload
-
-
-def _string(number: int) -> _Field:
-    return number, lambda value: _delimited(number, str(value).encode())
-
-
-def _strings(number: int) -> _Field:
-    return number, lambda values: b"".join(_delimited(number, str(value).encode()) for value in values)
-
-
-def _bool(number: int) -> _Field:
-    return number, lambda value: _tag(number, 0) + b"\x01" if value else b""
-
-
-def _int(number: int) -> _Field:
-    return number, lambda value: _tag(number, 0) + encode_varint(int(value))
-
-
-def _double(number: int) -> _Field:
-    return number, lambda value: _tag(number, 1) + struct.pack("<d", value)
-
-
-def _any_bytes(value: Any) -> bytes:
-    return _delimited(2, orjson.dumps(value) + b"\n")
-
-
-def _any(number: int) -> _Field:
-    return number, lambda value: _delimited(number, _any_bytes(value))
-
-
-def _anys(number: int) -> _Field:
-    return number, lambda values: b"".join(_delimited(number, _any_bytes(value)) for value in values)
-
-
-def _message(number: int, encode: Callable[[Any], bytes]) -> _Field:
-    return number, lambda value: _delimited(number, encode(value))
-
-
-def _messages(number: int, encode: Callable[[Any], bytes]) -> _Field:
-    return number, lambda values: b"".join(_delimited(number, encode(value)) for value in values)
-
-
-def _named(number: int, encode: Callable[[Any], bytes]) -> Callable[[Mapping[str, Any]], bytes]:
-    """Return an encoder that writes a map as repeated (name, value) messages in the protobuf field ``number``."""
-
-    def encode_map(values: Mapping[str, Any]) -> bytes:
-        return b"".join(
-            _delimited(number, _delimited(1, name.encode()) + _delimited(2, encode(value)))
-            for name, value in values.items()
-        )
-
-    return encode_map
-
-
-class _Message:
-    """Encodes a JSON object as a protobuf message, using a table of its fields.
-
-    Keys that start with ``x-`` go into the vendor extension field.
-    """
-
-    def __init__(self, extension: int, fields: Mapping[str, _Field]) -> None:
-        self._extension = extension
-        self._fields = dict(fields)
-
-    def __call__(self, value: Mapping[str, Any]) -> bytes:
-        parts: list[tuple[int, bytes]] = []
-        for key, item in value.items():
-            field = self._fields.get(key)
-            if field is not None:
-                parts.append((field[0], field[1](item)))
-            elif key.startswith("x-") and self._extension:
-                named = _delimited(1, key.encode()) + _delimited(2, _any_bytes(item))
-                parts.append((self._extension, _delimited(self._extension, named)))
-        return b"".join(part for _, part in sorted(parts, key=lambda part: part[0]))
-
-
-def _schema(value: Mapping[str, Any]) -> bytes:
-    return _SCHEMA(value)
-
-
-def _listed(value: Any) -> Iterable[Any]:
-    return value if isinstance(value, list) else [value]
-
-
-def _type(value: Any) -> bytes:
-    return b"".join(_delimited(1, str(name).encode()) for name in _listed(value))
-
-
-def _items(value: Any) -> bytes:
-    return b"".join(_delimited(1, _schema(item)) for item in _listed(value))
-
-
-def _additional(value: Any) -> bytes:
-    if isinstance(value, bool):
-        return _tag(2, 0) + (b"\x01" if value else b"\x00")
-    return _delimited(1, _schema(value))
-
-
-_SCHEMA = _Message(
-    31,
-    {
-        "$ref": _string(1),
-        "format": _string(2),
-        "title": _string(3),
-        "description": _string(4),
-        "default": _any(5),
-        "multipleOf": _double(6),
-        "maximum": _double(7),
-        "exclusiveMaximum": _bool(8),
-        "minimum": _double(9),
-        "exclusiveMinimum": _bool(10),
-        "maxLength": _int(11),
-        "minLength": _int(12),
-        "pattern": _string(13),
-        "maxItems": _int(14),
-        "minItems": _int(15),
-        "uniqueItems": _bool(16),
-        "maxProperties": _int(17),
-        "minProperties": _int(18),
-        "required": _strings(19),
-        "enum": _anys(20),
-        "additionalProperties": _message(21, _additional),
-        "type": _message(22, _type),
-        "items": _message(23, _items),
-        "properties": _message(25, _named(1, _schema)),
-        "example": _any(30),
-    },
-)
-_BODY = _Message(
-    6,
-    {
-        "description": _string(1),
-        "name": _string(2),
-        "in": _string(3),
-        "required": _bool(4),
-        "schema": _message(5, _schema),
-    },
-)
-_QUERY = _Message(
-    23,
-    {
-        "required": _bool(1),
-        "in": _string(2),
-        "description": _string(3),
-        "name": _string(4),
-        "type": _string(6),
-        "uniqueItems": _bool(20),
-    },
-)
-_PATH = _Message(
-    22,
-    {
-        "required": _bool(1),
-        "in": _string(2),
-        "description": _string(3),
-        "name": _string(4),
-        "type": _string(5),
-        "uniqueItems": _bool(19),
-    },
-)
-
-
-def _parameter(value: Mapping[str, Any]) -> bytes:
-    """Encode an OpenAPI parameter as a ParametersItem message, which nests one message per ``oneof`` level."""
-    if value["in"] == "body":
-        parameter = _delimited(1, _BODY(value))
-    elif value["in"] == "query":
-        parameter = _delimited(2, _delimited(3, _QUERY(value)))
-    else:
-        parameter = _delimited(2, _delimited(4, _PATH(value)))
-    return _delimited(1, parameter)
-
-
-_RESPONSE = _Message(5, {"description": _string(1), "schema": _message(2, lambda value: _delimited(1, _schema(value)))})
-_OPERATION = _Message(
-    13,
-    {
-        "tags": _strings(1),
-        "description": _string(3),
-        "operationId": _string(5),
-        "produces": _strings(6),
-        "consumes": _strings(7),
-        "parameters": _messages(8, _parameter),
-        "responses": _message(9, _named(1, lambda value: _delimited(1, _RESPONSE(value)))),
-        "schemes": _strings(10),
-    },
-)
-_PATH_ITEM = _Message(
-    10,
-    {
-        "get": _message(2, _OPERATION),
-        "put": _message(3, _OPERATION),
-        "post": _message(4, _OPERATION),
-        "delete": _message(5, _OPERATION),
-        "patch": _message(8, _OPERATION),
-        "parameters": _messages(9, _parameter),
-    },
-)
-_API_KEY = _Message(5, {"type": _string(1), "name": _string(2), "in": _string(3), "description": _string(4)})
-_STRING_ARRAY: Callable[[Any], bytes] = lambda values: b"".join(_delimited(1, value.encode()) for value in values)  # noqa: E731
-_DOCUMENT = _Message(
-    16,
-    {
-        "swagger": _string(1),
-        "info": _message(2, _Message(7, {"title": _string(1), "version": _string(2)})),
-        "paths": _message(8, _named(2, _PATH_ITEM)),
-        "definitions": _message(9, _named(1, _schema)),
-        "security": _messages(12, _named(1, _STRING_ARRAY)),
-        "securityDefinitions": _message(13, _named(1, lambda value: _delimited(2, _API_KEY(value)))),
-    },
-)
+def _value(field: Field, value: Any) -> Any:
+    convert = partial(_fields, field.message) if field.message else _COERCIONS[field.kind]
+    return list(map(convert, value if isinstance(value, list) else [value])) if field.is_repeated else convert(value)

@@ -4,10 +4,11 @@ from enum import IntEnum
 
 from sextant.wire.grpc.calls import ServerCall, StreamCall
 from sextant.wire.grpc.framing import GrpcError, Status
-from sextant.wire.grpc.protofields import BrokenMessageError, field, fields
 from sextant.wire.grpc.server import Services
+from sextant.wire.proto.codec import ProtoError, Schema
 
 _PREFIX = "/grpc.health.v1.Health/"
+_SCHEMA = Schema("Request: 1 service string\nResponse: 1 status ?int32")
 
 
 class Serving(IntEnum):
@@ -43,7 +44,7 @@ class Health:
         service = service_of(request)
         if service not in self._states:
             raise GrpcError(Status.NOT_FOUND, f"unknown service {service!r}")
-        return field(1, self._states[service])
+        return _SCHEMA["Response"].encode({"status": self._states[service]})
 
     def _watch(self, call: StreamCall) -> "_Watch":
         return _Watch(self, call)
@@ -65,7 +66,7 @@ class _Watch:
         self._service: str | None = None
 
     def tell(self, state: Serving) -> None:
-        self._call.send(field(1, state))
+        self._call.send(_SCHEMA["Response"].encode({"status": state}))
 
     def on_message(self, message: bytes) -> None:
         if self._service is None:
@@ -91,11 +92,7 @@ def service_of(request: bytes) -> str:
         GrpcError: the request is malformed.
 
     """
-    name = b""
     try:
-        for number, value in fields(request):
-            if number == 1 and isinstance(value, bytes):
-                name = value
-        return name.decode()
-    except (BrokenMessageError, UnicodeDecodeError) as error:
+        return str(_SCHEMA["Request"].decode(request).get("service", ""))
+    except ProtoError as error:
         raise GrpcError(Status.INVALID_ARGUMENT, f"invalid HealthCheckRequest: {error}") from error

@@ -7,16 +7,20 @@ from collections.abc import Iterable, Iterator
 
 from sextant.wire.grpc.calls import StreamCall
 from sextant.wire.grpc.framing import GrpcError, Status
-from sextant.wire.grpc.protofields import BrokenMessageError, field, fields
 from sextant.wire.grpc.server import Services
+from sextant.wire.proto.codec import Fields, ProtoError, Schema
 
 _PATHS = tuple(f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo" for version in ("v1", "v1alpha"))
-# ServerReflectionRequest
-_BY_FILENAME, _BY_SYMBOL, _BY_EXTENSION, _EXTENSIONS_OF, _LIST = 3, 4, 5, 6, 7
-# ServerReflectionResponse
-_HOST, _REQUEST, _FILES, _SERVICES, _ERROR = 1, 2, 4, 6, 7
-# FileDescriptorProto
-_NAME, _PACKAGE, _DEPENDENCY, _MESSAGE, _ENUM, _SERVICE = 1, 2, 3, 4, 5, 6
+_SCHEMA = Schema("""
+Request: 1 host string, 3 filename ?string, 4 symbol ?string, 5 extension ?bytes, 6 extensions_of ?string, 7 list ?bytes
+Response: 1 host string, 2 request bytes, 4 files Files, 6 services Services, 7 error Error
+Files: 1 descriptors *bytes
+Services: 1 services *Named
+Error: 1 code int32, 2 message string
+File: 1 name string, 2 package string, 3 dependencies *string, 4 messages *Message, 5 enums *Named, 6 services *Named
+Message: 1 name string, 3 messages *Message, 4 enums *Named
+Named: 1 name string
+""")
 
 
 class Descriptors:
@@ -47,31 +51,19 @@ class Descriptors:
         return None if name is None else self.file(name)
 
     def _add(self, data: bytes) -> None:
-        parts = [(number, value) for number, value in fields(data) if isinstance(value, bytes)]
-        text = {number: value.decode() for number, value in parts if number in {_NAME, _PACKAGE}}
-        name = text.get(_NAME, "")
-        package = text.get(_PACKAGE, "")
+        file = _SCHEMA["File"].decode(data)
+        name = file.get("name", "")
         self._files[name] = data
-        self._dependencies[name] = [value.decode() for number, value in parts if number == _DEPENDENCY]
-        for number, value in parts:
-            if number in {_MESSAGE, _ENUM, _SERVICE}:
-                for symbol in _symbols(value, package, is_message=number == _MESSAGE):
-                    self._symbols[symbol] = name
+        self._dependencies[name] = file.get("dependencies", [])
+        self._symbols |= dict.fromkeys(_symbols(file, file.get("package", "")), name)
 
 
-def _symbols(descriptor: bytes, scope: str, *, is_message: bool) -> Iterator[str]:
-    """Yield the full names that the encoded ``descriptor`` of a message, enum or service declares.
-
-    ``scope`` is the enclosing package or message. With ``is_message``, nested types are included.
-    """
-    parts = [(number, value) for number, value in fields(descriptor) if isinstance(value, bytes)]
-    name = next((value.decode() for number, value in parts if number == 1), "")
-    full = f"{scope}.{name}" if scope else name
-    yield full
-    if is_message:
-        for number, value in parts:
-            if number in {3, 4}:  # nested messages, nested enums
-                yield from _symbols(value, full, is_message=number == 3)
+def _symbols(descriptor: Fields, scope: str) -> Iterator[str]:
+    """Yield the full names of the messages, enums and services in a file or message, whose full name is ``scope``."""
+    for kind in ("messages", "enums", "services"):
+        for inner in descriptor.get(kind, ()):
+            yield (symbol := f"{scope}.{inner.get('name', '')}".removeprefix("."))
+            yield from _symbols(inner, symbol)
 
 
 class Reflection:
@@ -87,25 +79,24 @@ class Reflection:
 
     def answer(self, request: bytes) -> bytes:
         """Return the ServerReflectionResponse to a ServerReflectionRequest."""
-        found = dict(fields(request))
-        answer = b"".join([field(_HOST, found.get(_HOST, b"")), field(_REQUEST, request)])
-        if _LIST in found:
-            listed = b"".join(field(1, field(1, name)) for name in self._services.services)
-            return answer + field(_SERVICES, listed)
-        for number, look_up in ((_BY_FILENAME, self._descriptors.file), (_BY_SYMBOL, self._descriptors.file_of)):
-            name = found.get(number)
-            if isinstance(name, bytes):
-                files = look_up(name.decode())
-                if files is None:
-                    return answer + _error(Status.NOT_FOUND, f"{name.decode()!r} is not known here")
-                return answer + field(_FILES, b"".join(field(1, data) for data in files))
-        if _BY_EXTENSION in found or _EXTENSIONS_OF in found:
-            return answer + _error(Status.NOT_FOUND, "there are no extensions")
-        return answer + _error(Status.INVALID_ARGUMENT, "unknown question")
+        question = _SCHEMA["Request"].decode(request)
+        return _SCHEMA["Response"].encode({"host": question.get("host"), "request": request, **self._reply(question)})
+
+    def _reply(self, question: Fields) -> Fields:
+        if "list" in question:
+            return {"services": {"services": [{"name": name} for name in self._services.services]}}
+        for key, look_up in (("filename", self._descriptors.file), ("symbol", self._descriptors.file_of)):
+            if key in question:
+                if (files := look_up(question[key])) is None:
+                    return _error(Status.NOT_FOUND, f"{question[key]!r} is not known here")
+                return {"files": {"descriptors": files}}
+        if "extension" in question or "extensions_of" in question:
+            return _error(Status.NOT_FOUND, "there are no extensions")
+        return _error(Status.INVALID_ARGUMENT, "unknown question")
 
 
-def _error(code: Status, message: str) -> bytes:
-    return field(_ERROR, field(1, int(code)) + field(2, message))
+def _error(code: Status, message: str) -> Fields:
+    return {"error": {"code": int(code), "message": message}}
 
 
 class _Conversation:
@@ -118,7 +109,7 @@ class _Conversation:
     def on_message(self, message: bytes) -> None:
         try:
             self._call.send(self._reflection.answer(message))
-        except (BrokenMessageError, UnicodeDecodeError) as error:
+        except ProtoError as error:
             raise GrpcError(Status.INVALID_ARGUMENT, f"invalid ServerReflectionRequest: {error}") from error
 
     def on_half_close(self) -> None:

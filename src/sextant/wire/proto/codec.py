@@ -3,9 +3,10 @@
 A schema is text with one message per line: ``Name: number name type, …``. A type is a scalar, or the name of a message
 or an enum. The prefix ``*`` marks a repeated field. The prefix ``?`` marks a member of the message's only oneof, which
 is present even if its value is zero. A message is a dictionary of the fields that are present; outside a oneof, a zero
-value is the same as absence.
+value is the same as absence. A ``double`` cannot be repeated.
 """
 
+import struct
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
@@ -39,6 +40,7 @@ class Kind(IntEnum):
     INT32 = 6
     UINT32 = 7
     ENUM = 8
+    DOUBLE = 9
 
 
 _SCALARS: Final = {kind.name.lower(): kind for kind in Kind if kind not in (Kind.MESSAGE, Kind.ENUM)}
@@ -60,7 +62,8 @@ class Field:
     def __post_init__(self) -> None:
         # repeated numbers are packed
         is_delimited = self.is_repeated or self.kind in _DELIMITED
-        self.tag = encode_varint(self.number << 3 | (_LENGTH if is_delimited else _VARINT))
+        scalar = _FIXED64 if self.kind is Kind.DOUBLE else _VARINT
+        self.tag = encode_varint(self.number << 3 | (_LENGTH if is_delimited else scalar))
 
 
 class Message:
@@ -123,6 +126,9 @@ class Message:
             elif tag & 7 == _VARINT and field.kind not in _DELIMITED:
                 number, at = decode_varint(data, at, end)
                 self._put(field, _number(field.kind, number), out)
+            elif tag & 7 == _FIXED64 and field.kind is Kind.DOUBLE and at + 8 <= end:
+                self._put(field, struct.unpack_from("<d", data, at)[0], out)
+                at += 8
             else:
                 raise ProtoError(f"{self.name}.{field.name}: wrong wire type {tag & 7}")
 
@@ -261,7 +267,7 @@ def _encode_value(field: Field, value: Any) -> tuple[bytes, ...]:
     elif field.kind is Kind.STRING:
         value = value.encode()
     elif field.kind is not Kind.BYTES:
-        return (encode_varint(int(value)),)
+        return (struct.pack("<d", value) if field.kind is Kind.DOUBLE else encode_varint(int(value)),)
     return encode_varint(len(value)), value
 
 

@@ -1,4 +1,4 @@
-"""Minimal protobuf encoding for the health and reflection services: varints and length-delimited fields."""
+"""Minimal protobuf encoding: varints and length-delimited fields."""
 
 from collections.abc import Iterator
 
