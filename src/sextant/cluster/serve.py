@@ -127,8 +127,3 @@ async def _serve(registry: Registry, stages: Sequence[Stage], present: dict[str,
         logger.info("stopping")
         notifier.send("STOPPING=1")
     return exit_codes.OK
-
-
-def tell_systemd(state: str) -> None:
-    """Send one sd_notify(3) message to the service manager that the environment names."""
-    Notifier(os.environ.get("NOTIFY_SOCKET", "")).send(state)

@@ -1,10 +1,18 @@
 """What only earlier releases' callers of the node agent and the runtime need."""
 
 import logging
+import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
+import orjson
+
+from sextant.foundation.programs import run_program
+from sextant.node.kubeletconfig import read_kubelet_configuration
 from sextant.node.services.model import ServicePort
+from sextant.runtime.errors import InternalError
+from sextant.runtime.tasks.monitor_link import _MAIN
 
 FORWARD_SECONDS = 2.0
 MAX_BODY = 1 << 20
@@ -40,3 +48,22 @@ def _arrived(old: ServicePort | None, new: ServicePort) -> Iterator[tuple[str, .
         return
     for address in new.addresses:
         yield "--proto", "udp", "--orig-dst", address, "--orig-port-dst", str(new.port)
+
+
+def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
+    """Return ``allowedUnsafeSysctls`` from a KubeletConfiguration file; empty if the file does not exist."""
+    return read_kubelet_configuration(file).allowed_unsafe_sysctls
+
+
+def is_disk_full(free: int, total: int) -> bool:
+    """Whether a disk's ``free`` bytes are below both 10% of ``total`` (the kubelet's threshold) and 5 GiB."""
+    return free < min(total / 10, 5 << 30)
+
+
+async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
+    """Start a pod monitor (shim) for the sandbox ``directory``, and return its pid once it is serving."""
+    (directory / "monitor.json").write_bytes(orjson.dumps(config))
+    outcome = await run_program(sys.executable, "-I", "-E", "-S", str(_MAIN), str(directory))
+    if outcome.code:
+        raise InternalError(f"pod monitor: {outcome.err.decode(errors='replace').strip()}")
+    return int(outcome.out)

@@ -1,8 +1,9 @@
 """What only earlier releases' callers of the collector need."""
 
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
+from sextant.foundation.go.time_layout import chunks
 from sextant.telemetry.ottl.functions.xml_tree import Node
 from sextant.telemetry.ottl.functions.xpath import Attribute
 
@@ -17,3 +18,19 @@ class Place:
     node: Node | Attribute
     position: int
     size: int
+
+
+_DIRECTIVES: Final = {
+    "January": "%B", "Jan": "%b", "Monday": "%A", "Mon": "%a", "MST": "%Z", "PM": "%p", "pm": "%p",
+    "2006": "%Y", "06": "%y", "01": "%m", "1": "%q", "02": "%d", "_2": "%e", "2": "%g",
+    "15": "%H", "03": "%I", "3": "%l", "04": "%M", "4": "%M", "05": "%S", "5": "%S",
+    "07:00:00": "%k", "070000": "%w", "07:00": "%j", "0700": "%z", "07": "%i",
+}  # fmt: skip
+
+
+def layout_of_go(layout: str) -> str:
+    """Return the strptime layout nearest to a Go layout. To parse exactly as Go does, use ``go_layout``."""
+    return "".join(
+        _DIRECTIVES.get(chunk.lstrip("-Z"), "") if position % 2 else chunk.replace("%", "%%")
+        for position, chunk in enumerate(chunks(layout))
+    )

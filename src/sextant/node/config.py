@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
+from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.net.network import NodeNetworkConfig
 from sextant.node.net.ownership import ReservedPort
 
@@ -52,8 +52,3 @@ class NodeConfig:
     def internal_ip(self) -> str:
         """The node's InternalIP."""
         return self.node_ip or self.address
-
-
-def read_unsafe_sysctls(file: Path) -> tuple[str, ...]:
-    """Return ``allowedUnsafeSysctls`` from a KubeletConfiguration file; empty if the file does not exist."""
-    return read_kubelet_configuration(file).allowed_unsafe_sysctls

@@ -46,16 +46,6 @@ def node_terms(selector: JSONMapping | None) -> tuple[NodeTerm, ...] | None:
     return None if selector is None else tuple(map(node_term, selector.get("nodeSelectorTerms") or ()))
 
 
-def matches_term(term: JSONMapping, labels: Mapping[str, str], node_name: str) -> bool:
-    """Whether a node satisfies all requirements of a node selector term. An empty term matches no node."""
-    return node_term(term).matches(labels, node_name)
-
-
-def matches_expression(expression: JSONMapping, values: Mapping[str, str]) -> bool:
-    """Whether labels (or fields) satisfy one node selector requirement."""
-    return _requirement(expression).matches(values)
-
-
 def _requirement(expression: JSONMapping) -> Requirement:
     if expression["operator"] not in _OPERATORS:
         return Requirement(expression["key"], "in", ())

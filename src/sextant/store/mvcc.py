@@ -328,8 +328,3 @@ def _walk(keys: list[bytes], key: bytes, range_end: bytes) -> Iterator[bytes]:
 
 def _history_size(kv: KeyValue) -> int:
     return len(kv[0]) + len(kv[1]) + 200
-
-
-def events_in_range(commit: Commit, key: bytes, range_end: bytes) -> list[Event]:
-    """Return the events of ``commit`` whose key lies in the range."""
-    return [event for event in commit.events if is_in_range(event.kv.key, key, range_end)]

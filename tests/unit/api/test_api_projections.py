@@ -2,8 +2,8 @@
 
 import pytest
 
-from sextant.api.strategies.volumes import check_volume_source
 from sextant.apimachinery.field import Path
+from sextant.compat.apiserver import check_volume_source
 
 VALID = {
     "podCertificate": {"signerName": "example.com/a", "keyType": "ED25519", "keyPath": "key"},

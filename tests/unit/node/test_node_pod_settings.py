@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from sextant.compat.node import read_unsafe_sysctls
 from sextant.cri.sysctls import path_of
 from sextant.foundation.config import ConfigError
-from sextant.node.config import read_unsafe_sysctls
 from sextant.node.pod.admission import forbidden_sysctl
 from sextant.node.pod.criconfig import linux_resources, mount
 from sextant.node.pod.environment import EnvironmentSourceError, resource_value

@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.compat.node import is_disk_full
 from sextant.foundation.clock import VirtualClock
 from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cleanup.localstorage import disk_usage, excess
-from sextant.node.machine.registration import is_disk_full
 
 World = Any
 

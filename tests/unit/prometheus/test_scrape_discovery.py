@@ -7,6 +7,7 @@ from pathlib import Path
 import orjson
 import pytest
 
+from sextant.compat.metrics import parse_answer, question
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import load
@@ -19,7 +20,7 @@ from sextant.prometheus.discovery.catalog import (
 )
 from sextant.prometheus.discovery.dns import DnsDiscoverer
 from sextant.prometheus.discovery.dns_client import ResolutionError, ResolverSettings, resolve
-from sextant.prometheus.discovery.dns_messages import MessageError, Record, parse_answer, question
+from sextant.prometheus.discovery.dns_messages import MessageError, Record
 from sextant.prometheus.discovery.file import FileDiscoverer
 from sextant.prometheus.discovery.http import HttpDiscoverer
 from sextant.prometheus.discovery.settings import DnsDiscovery, FileDiscovery, HttpDiscovery

@@ -186,13 +186,6 @@ def places_in(directory: Path) -> dict[str, Path]:
     return files | {path.name: path for path in visible if path.is_dir()}
 
 
-def model_files(place: Path) -> dict[str, Path]:
-    """Return a model's ONNX files by version, oldest first. ``place`` is its file or folder in the repository."""
-    config = _config(place, Path)
-    folders, count = _candidates(place, config)
-    return {name: _file_in(folder, config.default_model_filename) for name, folder in [*folders.items()][-count:]}
-
-
 def _config(place: Path, check: Callable[[Path], Path]) -> Any:
     config = read_config(check(place / FILE_NAME))
     if config.name not in ("", place.name):

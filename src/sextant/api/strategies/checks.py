@@ -147,14 +147,6 @@ def endpoint_ip(value: str, path: Path) -> list[FieldError]:
     return [field.invalid(path, value, text) for text, holds in reasons.items() if holds]
 
 
-def is_network(value: str) -> bool:
-    try:
-        ipaddress.ip_network(value, strict=False)
-    except ValueError:
-        return False
-    return "/" in value
-
-
 def int_or_percent(value: Any, path: Path) -> list[FieldError]:
     """Check a count that may be a percentage of something, like `maxUnavailable`."""
     if isinstance(value, str):

@@ -12,7 +12,6 @@ from sextant.api.strategies.declarative import (
     QUALIFIED_NAME,
     REQUIRED,
     SUBDOMAIN,
-    UNIX_ID,
     Required,
     Rule,
     all_of,
@@ -362,10 +361,6 @@ def _check_handler(handler: JSONObject, path: Path) -> list[FieldError]:
     return errors + [
         field.forbidden(path.child(name), "may not specify more than 1 handler type") for name in found[1:]
     ]
-
-
-def check_ids(context: JSONObject, names: Iterable[str], path: Path) -> list[FieldError]:
-    return [error for name in present(context, names) for error in UNIX_ID(context[name], path.child(name))]
 
 
 _HEADER = holds(_HEADER_NAME.fullmatch, _HEADER_TEXT)

@@ -32,10 +32,6 @@ _API_SERVICE = struct(
 )
 
 
-class SpecGenerationStrategy(Strategy):
-    generation_fields = ("spec",)
-
-
 class ImmutableSpecStrategy(Strategy):
     """Strategy of kinds whose spec is immutable; only the status may change."""
 

@@ -34,10 +34,6 @@ def schema_violations(definition: str, obj: JSONObject) -> list[FieldError]:
     return errors
 
 
-def missing_fields(definition: str, obj: JSONObject) -> list[FieldError]:
-    return [error for error in schema_violations(definition, obj) if error.type == field.REQUIRED]
-
-
 def is_missing(value: Any) -> bool:
     """Whether a required value is missing. As in Go, an empty string or list counts as missing."""
     return value in (None, "", [])

@@ -20,7 +20,7 @@ from sextant.api.strategies.declarative import (
 from sextant.api.strategies.generic import ALL_METADATA, SPEC, Strategy, changed, unchanged
 from sextant.api.strategies.persistentvolumes import INLINE_VOLUME_SPEC
 from sextant.api.strategies.podwarnings import DEPRECATED_NODE_LABELS, node_term_warnings
-from sextant.api.strategies.volumes import PERSISTENT_SOURCES, TOKEN_LIFETIME
+from sextant.api.strategies.volumes import TOKEN_LIFETIME
 from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import FieldError, Path
 from sextant.foundation.jsonio import JSONObject
@@ -45,11 +45,6 @@ _NODE_DRIVER = struct(
     nodeID=Required(holds(lambda text: len(text.encode()) <= 256, "must be 256 characters or less")),
     allocatable=struct(count=NOT_NEGATIVE),
 )
-
-
-def check_csi_source(source: JSONObject, path: Path) -> list[FieldError]:
-    """Check the CSI source of a PersistentVolume."""
-    return list(PERSISTENT_SOURCES["csi"](source, path))
 
 
 def _check_provisioning(obj: JSONObject, driver_field: str) -> list[FieldError]:

@@ -78,10 +78,6 @@ def check_one_source(holder: JSONObject, sources: Mapping[str, Rule], path: Path
     return errors + [field.forbidden(path.child(name), "may not specify more than 1 volume type") for name in others]
 
 
-def check_volume_source(kind: str, source: JSONObject, path: Path) -> list[FieldError]:
-    return list(_POD_SOURCES[kind](source, path)) if kind in _POD_SOURCES else []
-
-
 def _check_file(name: str, path: Path) -> list[FieldError]:
     """Validate a file name in a volume. Names starting with ".." are reserved for the node's atomic updates."""
     errors = relative_path(name, path)

@@ -72,10 +72,6 @@ class JoinToken(NamedTuple):
         return f"control-plane-keys-{self.id}"
 
 
-def is_control_plane_token(text: str) -> bool:
-    return _TOKEN.fullmatch(text) is not None
-
-
 class Bundle(msgspec.Struct, frozen=True):
     """What a joining control plane gets: files by relative path, etcd's addresses, systems and address ranges."""
 

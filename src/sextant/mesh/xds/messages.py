@@ -117,10 +117,6 @@ def encode_response(type_url: str, version: str, nonce: str, resources: Iterable
     return b"".join((*(resource.any_field for resource in resources), SCHEMA["DiscoveryTail"].encode(tail)))
 
 
-def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
-    return frame_delta_response(type_url, nonce, entries, removed)[_PREFIX.size :]
-
-
 def frame_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
     """Encode a ``DeltaDiscoveryResponse`` with gRPC message framing, copying its encoded ``entries`` only once."""
     tail = {"type_url": type_url, "nonce": nonce, "removed_resources": removed}

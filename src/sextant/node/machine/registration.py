@@ -199,11 +199,6 @@ def _image(image: JSONObject) -> JSONObject:
     return {"names": names, "sizeBytes": int(image.get("size") or 0)}
 
 
-def is_disk_full(free: int, total: int) -> bool:
-    """Whether a disk's ``free`` bytes are below both 10% of ``total`` (the kubelet's threshold) and 5 GiB."""
-    return free < min(total / 10, 5 << 30)
-
-
 def _pressures(pressures: Collection[str]) -> list[JSONObject]:
     return [
         {"type": kind, "status": str(kind in pressures), "reason": reason, "message": f"kubelet has {text}"}

@@ -56,31 +56,6 @@ def make_query(name: str, type_: str) -> "Message":
         raise MessageError(f"invalid domain name {name!r}") from error
 
 
-def question(number: int, name: str, type_: str) -> bytes:
-    """Return a recursive DNS query in wire format, with the message id ``number``."""
-    query = make_query(name, type_)
-    query.id = number
-    return query.to_wire()
-
-
-def parse_answer(data: bytes, number: int) -> Answer:
-    """Parse the response to the query with the id ``number``.
-
-    Raises:
-        MessageError: it is malformed, or answers another query.
-
-    """
-    import dns.message  # noqa: PLC0415
-
-    try:
-        response = dns.message.from_wire(data, one_rr_per_rrset=True, ignore_trailing=True)
-    except dns.exception.DNSException as error:
-        raise MessageError(str(error)) from error
-    if response.id != number or not response.flags & dns.flags.QR:
-        raise MessageError("not an answer to this question")
-    return answer_of(response)
-
-
 def answer_of(response: "Message") -> Answer:
     """Convert a dnspython response to an ``Answer``: its response code and the records that can become targets."""
     from dns.flags import TC  # noqa: PLC0415

@@ -13,7 +13,6 @@ from typing import Any
 import orjson
 
 from sextant.foundation.processes import is_stopped
-from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InternalError, UnavailableError
 from sextant.runtime.system.descriptors import Descriptor
 
@@ -22,15 +21,6 @@ _MAIN = Path(__file__).parents[1] / "monitor" / "main.py"
 
 class MonitorGoneError(UnavailableError):
     """The pod monitor is unreachable: it has died or was shut down."""
-
-
-async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
-    """Start a pod monitor (shim) for the sandbox ``directory``, and return its pid once it is serving."""
-    (directory / "monitor.json").write_bytes(orjson.dumps(config))
-    outcome = await run_program(sys.executable, "-I", "-E", "-S", str(_MAIN), str(directory))
-    if outcome.code:
-        raise InternalError(f"pod monitor: {outcome.err.decode(errors='replace').strip()}")
-    return int(outcome.out)
 
 
 class MonitorLauncher:

@@ -34,18 +34,6 @@ class IndexedSeries(NamedTuple):
     chunks: tuple[ChunkMeta, ...]
 
 
-def read_index(path: Path) -> Iterator[IndexedSeries]:
-    """Yield the series of a version 1 or 2 index, in order.
-
-    Raises:
-        CorruptionError: the file is not an index, or is corrupt.
-
-    """
-    index = IndexReader(path)
-    for ref, _, _ in index.scan():
-        yield index.series(ref)
-
-
 class IndexReader:
     """Random access to the series of a version 1 or 2 index. Only the symbol table is held in memory.
 

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from mypy_extensions import i64
 
-from sextant.foundation.go.time_layout import chunks
 from sextant.foundation.regex import Regex
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.functions.layouts import Layout, in_current_year
@@ -17,25 +16,11 @@ from sextant.telemetry.ottl.values import Time
 _SECOND: Final = 1_000_000_000
 _WHOLE_MINUTES_SINCE: Final = 100_000_000 * _SECOND
 """Since 1973, time zones have had offsets of whole minutes and have changed them between two minutes."""
-_DIRECTIVES: Final = {
-    "January": "%B", "Jan": "%b", "Monday": "%A", "Mon": "%a", "MST": "%Z", "PM": "%p", "pm": "%p",
-    "2006": "%Y", "06": "%y", "01": "%m", "1": "%q", "02": "%d", "_2": "%e", "2": "%g",
-    "15": "%H", "03": "%I", "3": "%l", "04": "%M", "4": "%M", "05": "%S", "5": "%S",
-    "07:00:00": "%k", "070000": "%w", "07:00": "%j", "0700": "%z", "07": "%i",
-}  # fmt: skip
 _EPOCHS: Final = {"s": _SECOND, "ms": 10**6, "us": 10**3, "ns": 1}
 _SPLIT_EPOCHS: Final = {"s.ms": 3, "s.us": 6, "s.ns": 9}
 _ABBREVIATION: Final = Regex(r"\b[A-Z]{2,5}\b")
 ReadTime = Callable[[Any, int], int]
 """Parses a value into Unix nanoseconds, given the current time. Raises ``ValueError``."""
-
-
-def layout_of_go(layout: str) -> str:
-    """Return the strptime layout nearest to a Go layout. To parse exactly as Go does, use ``go_layout``."""
-    return "".join(
-        _DIRECTIVES.get(chunk.lstrip("-Z"), "") if position % 2 else chunk.replace("%", "%%")
-        for position, chunk in enumerate(chunks(layout))
-    )
 
 
 def zone(name: str, default: tzinfo) -> tzinfo:
