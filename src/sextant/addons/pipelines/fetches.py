@@ -7,11 +7,11 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, TypeVar
-from weakref import WeakValueDictionary
 
 from sextant.addons.pipelines.model.runs import RunError
 from sextant.apimachinery.meta import key_of
 from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.fair_limiter import FairLimiter
 from sextant.foundation.jsonio import JSONObject
 
 MAX_FETCHES, MAX_FETCHES_PER_SERVER = 16, 4
@@ -36,8 +36,7 @@ class Fetches:
         self._clock = clock
         self._group: asyncio.TaskGroup | None = None
         self._tasks: dict[tuple[str, str], dict[tuple[str, str], asyncio.Task[Any]]] = {}
-        self._turns = asyncio.Semaphore(MAX_FETCHES)
-        self._server_turns: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        self._limiter = FairLimiter(MAX_FETCHES, MAX_FETCHES_PER_SERVER)
 
     async def run(self) -> None:
         """Own the fetches until cancelled. At other times ``result`` waits for its fetch."""
@@ -78,9 +77,8 @@ class Fetches:
     @contextlib.asynccontextmanager
     async def turn(self, server: str) -> AsyncIterator[None]:
         """Wait for a turn to read from ``server``. Raise ``RunError`` if that and the block exceed the time limit."""
-        turns = self._server_turns.setdefault(server, asyncio.Semaphore(MAX_FETCHES_PER_SERVER))
         try:
-            async with timeout(self._clock, TIMEOUT_SECONDS), turns, self._turns:
+            async with timeout(self._clock, TIMEOUT_SECONDS), self._limiter.hold(server):
                 yield
         except TimeoutError:
             raise RunError(f"{server} has not answered in time") from None

@@ -6,8 +6,8 @@ import gzip
 import io
 import tarfile
 import zlib
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
+from contextlib import nullcontext
 from functools import partial
 from hashlib import sha256
 from typing import Final
@@ -21,6 +21,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import call_later, timeout
 from sextant.foundation.component import Host
+from sextant.foundation.fair_limiter import FairLimiter
 from sextant.images.artifacts import WASM_TYPES
 from sextant.images.errors import ImageError, VerificationError
 from sextant.images.locations import fetch_file
@@ -62,8 +63,7 @@ class WasmFetcher:
         self._host = host
         self._followed: dict[Key, ModuleRequest] = {}
         self._tasks: WeakValueDictionary[Key, asyncio.Task[None]] = WeakValueDictionary()
-        self._turns = asyncio.Semaphore(MAX_FETCHES)
-        self._namespace_turns: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        self._limiter = FairLimiter(MAX_FETCHES, MAX_NAMESPACE_FETCHES)
         world.put(FETCHER)
 
     def review(self) -> None:
@@ -98,22 +98,14 @@ class WasmFetcher:
             await self._host.clock.sleep(backoff.next())
 
     async def _attempt(self, plugin: Config, request: ModuleRequest) -> Module:
+        turn = nullcontext() if request.url.startswith("file://") else self._limiter.hold(plugin.namespace)
         try:
-            async with self._turn(plugin.namespace, request), timeout(self._host.clock, FETCH_SECONDS):
+            async with turn, timeout(self._host.clock, FETCH_SECONDS):
                 return await self._fetch(plugin, request)
         except TimeoutError:
             return _NO_ANSWER
         except Exception as error:  # noqa: BLE001 - a tenant's URL and bytes must not end the control plane
             return Module(error=str(error) or repr(error))
-
-    @asynccontextmanager
-    async def _turn(self, namespace: str, request: ModuleRequest) -> AsyncIterator[None]:
-        """Wait until a fetch may start. Turns go in order of arrival, and no namespace can take them all."""
-        if request.url.startswith("file://"):
-            yield
-            return
-        async with self._namespace_turns.setdefault(namespace, asyncio.Semaphore(MAX_NAMESPACE_FETCHES)), self._turns:
-            yield
 
     def _give_up_waiting(self, plugin: Config, request: ModuleRequest) -> None:
         if self._world.peek(WASM_MODULE, plugin.namespace, plugin.name) is None:
