@@ -52,7 +52,7 @@ class Descriptors:
 
     def _add(self, data: bytes) -> None:
         file = _SCHEMA["File"].decode(data)
-        name = file.get("name", "")
+        name: str = file.get("name", "")
         self._files[name] = data
         self._dependencies[name] = file.get("dependencies", [])
         self._symbols |= dict.fromkeys(_symbols(file, file.get("package", "")), name)
