@@ -48,7 +48,8 @@ def missing_fields(path, node, kind, names, positional):
     """Yield the released fields that are not among today's ``names``, or have lost their place among ``positional``."""
     fields = [one for one in node.body if isinstance(one, ast.AnnAssign)]
     fields = [one for one in fields if not re.match("ClassVar|InitVar|KW_ONLY", ast.unparse(one.annotation))]
-    fields = [one for one in fields if not one.target.id.startswith("_")]
+    while fields and fields[-1].target.id.startswith("_"):  # private, and no public field's position depends on it
+        fields.pop()
     today = [getattr(inspect.getattr_static(kind, one.target.id, None), "_name", one.target.id) for one in fields]
     yield from (f"{path}:{name}" for name in today if name not in names)
     if "kw_only=True" not in "".join(map(ast.unparse, node.decorator_list)):
