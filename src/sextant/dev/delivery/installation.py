@@ -16,8 +16,9 @@ from sextant.apimachinery.status import StatusError
 from sextant.client import resources
 from sextant.client.controller.operator import install_definitions
 from sextant.client.discovery import Discovery
+from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
-from sextant.client.response_status import is_conflict, is_not_found
+from sextant.client.response_status import is_conflict
 from sextant.client.rest import RestClient
 from sextant.dev.approval import Approver, Trust
 from sextant.dev.delivery.manifests import BUILD_CACHE, RELEASE_KEY, Flow, claim_spec, manifest
@@ -46,11 +47,13 @@ class Installation:
         self._discovery = Discovery(client)
 
     async def require_controller(self) -> None:
-        if await self._find(resources.CUSTOMRESOURCEDEFINITIONS, GITPOLLERS.group_resource, "") is None:
+        if await find(self._client, resources.CUSTOMRESOURCEDEFINITIONS, GITPOLLERS.group_resource, "") is None:
             raise DevError(f"the cluster runs no pipelines controller: {_START}")
 
     async def local_registry(self) -> str:
-        found = await self._find(resources.CONFIGMAPS, egress.LOCAL_REGISTRY_NAME, egress.LOCAL_REGISTRY_NAMESPACE)
+        found = await find(
+            self._client, resources.CONFIGMAPS, egress.LOCAL_REGISTRY_NAME, egress.LOCAL_REGISTRY_NAMESPACE
+        )
         hosting = yamlio.load(((found or {}).get("data") or {}).get(egress.LOCAL_REGISTRY_KEY, ""))
         if not isinstance(hosting, dict) or not hosting.get("host"):
             raise DevError(f"the cluster has no registry: name one with --registry, or {_START}")
@@ -72,7 +75,7 @@ class Installation:
         for task in tasks:
             concerns += host_concerns(task, host_access(task) if task["metadata"]["name"] in planned else ())
         await self._approver.decide([*concerns, *concerns_of(flow, documents)], refuses_unattended=True)
-        if await self._find(resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
+        if await find(self._client, resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
             await install_definitions(self._client, [definition], _APPLY_MANAGER)
         chains, _, signing_secret = PipelinesConfig().signing_secret.partition("/")
         await self._ensure_namespaces(flow, chains, needs_host=any(map(host_access, (*documents, *tasks))))
@@ -125,7 +128,7 @@ class Installation:
 
     async def _delete_failed_poller(self, name: str, namespace: str) -> None:
         """Delete a poller that has never reached its repository, so that its successor tries at once."""
-        found = await self._find(GITPOLLERS, name, namespace)
+        found = await find(self._client, GITPOLLERS, name, namespace)
         if found and "watched" not in found.get("status", {}):
             await self._client.delete(GITPOLLERS, name, namespace)
 
@@ -180,20 +183,12 @@ class Installation:
         self, resource: ResourceType, name: str, namespace: str, fields: Callable[[], JSONObject]
     ) -> JSONObject:
         """Return an object, after creating it with ``fields`` if it does not exist."""
-        if found := await self._find(resource, name, namespace):
+        if found := await find(self._client, resource, name, namespace):
             return found
         obj, given = manifest(resource, name, namespace), fields()
         return await self._client.create(
             resource, obj | given | {"metadata": obj["metadata"] | given.get("metadata", {})}
         )
-
-    async def _find(self, resource: ResourceType, name: str, namespace: str) -> JSONObject | None:
-        try:
-            return await self._client.get(resource, name, namespace)
-        except StatusError as problem:
-            if not is_not_found(problem):
-                raise
-        return None
 
 
 def _tasks_of(documents: list[JSONObject]) -> set[str]:
