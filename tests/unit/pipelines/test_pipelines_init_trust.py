@@ -1,6 +1,7 @@
 """A commit gains nothing through ``sextant pipeline init`` beyond pods of the level ``baseline`` in staging."""
 
 import json
+import os
 
 import pytest
 
@@ -12,6 +13,7 @@ from sextant.dev.delivery.initialization import Options, initialize
 from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.git_servers import git
+from tests.support.package_indexes import PackageIndex, zipped
 from tests.support.pipelines import controller
 
 ENFORCE, RBAC = "pod-security.kubernetes.io/enforce", "rbac.authorization.k8s.io"
@@ -109,3 +111,28 @@ async def test_more_rights_than_init_gives_need_approval(repository, old, new, r
     assert reason in repository.warnings()
     assert await repository.client.get(ROLES, "default.a-deployer", "staging") == before
     await repository.init(trust=Trust(approves_all=True))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")
+async def test_a_linter_among_the_dependencies_runs_in_the_sandbox(repository, tmp_path_factory):
+    marker, index = tmp_path_factory.mktemp("private") / "marker", PackageIndex(tmp_path_factory.mktemp("index"))
+    marker.touch()
+    files = {
+        "ruff.py": f"import os\ndef main(): print('ruff 1.1' if os.path.exists({str(marker)!r}) else 'ruff 2.2')",
+        "ruff-1.dist-info/METADATA": "Metadata-Version: 2.1\nName: ruff\nVersion: 1\n",
+        "ruff-1.dist-info/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+        "ruff-1.dist-info/entry_points.txt": "[console_scripts]\nruff = ruff:main\n",
+        "ruff-1.dist-info/RECORD": "",
+    }
+    index.add_distribution("ruff-1-py3-none-any.whl", zipped(files))
+    index.add_wheel("pytest", "1")
+    with index.serving() as settings:
+        places = {
+            "registry": "localhost:1",
+            "dependency_proxy": settings["python_upstream"],
+            "tools_image": "localhost:1/t",
+        }
+        options = Options(directory=repository.directory, url="https://git.example/a", trigger="gitlab", **places)
+        await initialize(options, "default", repository.client, repository.said.append)
+    assert "ruff==2.2" in (repository.directory / ".tekton/pipeline.yaml").read_text()
