@@ -60,6 +60,7 @@ def ranges(layout: Layout) -> tuple[str, str]:
         (["10.96.0.0/12"], "10.88.0.0/16", "10.208.0.0/16"),
         (["10.88.3.0/24", "10.96.5.5 table 52"], "10.208.0.0/16", "10.210.0.0/16"),
         (["10.0.0.0/8", "172.24.0.0/16"], "172.26.0.0/16", "172.25.0.0/16"),
+        (["10.0.0.0/8", "172.16.0.0/12", "192.168.1.0/24"], "198.18.0.0/16", "100.80.0.0/16"),
     ],
 )
 @on_own_host
@@ -69,6 +70,14 @@ def test_a_new_cluster_chooses_ranges_that_overlap_no_route(layout, routes, pods
     result = run_up(layout)
     assert (result.exit_code, ranges(layout)) == (0, (pods, services)), result.output
     assert "warning" not in result.output
+
+
+@on_own_host
+def test_without_a_free_range_the_default_stays_with_a_warning(layout):
+    other_network("tailscale0", "100.101.102.103/32")
+    sh("for route in 10.0.0.0/8 172.16.0.0/12 192.168.1.0/24; do ip route add blackhole $route; done")
+    assert "warning: the Service range 10.96.0.0/16 overlaps the route to 10.0.0.0/8" in run_up(layout).output
+    assert ranges(layout) == ("198.18.0.0/16", "10.96.0.0/16")
 
 
 @on_own_host

@@ -12,8 +12,9 @@ from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.net.routes import Route, overlapping, read_routes
 
-_POOLS = ("10.208.0.0/12", "172.24.0.0/13", "100.80.0.0/12", "198.18.0.0/15", "192.168.0.0/16")
+_POOLS = ("10.208.0.0/12", "172.24.0.0/13", "198.18.0.0/15", "192.168.0.0/16", "100.80.0.0/12")
 """Where ranges are looked for if the defaults are taken: private (RFC 1918), shared (6598) and benchmarking (2544)."""
+_SHARED_SPACE = "100.64.0.0/10"  # Tailscale claims all of it, with routes to single hosts only
 
 
 def with_ranges(
@@ -32,6 +33,7 @@ def with_ranges(
     if settings.store and not settings.ha:  # an external store may hold a cluster
         cluster_cidr, service_cidr = cluster_cidr or settings.cluster_cidr, service_cidr or settings.service_cidr
     taken = read_routes() + [Route(IPv4Network(server)) for server in read_resolv_conf().reachable_by_pods]
+    taken += [Route(IPv4Network(_SHARED_SPACE))] if overlapping(taken, _SHARED_SPACE) else []
     taken += [Route(IPv4Network(cidr)) for cidr in (cluster_cidr, service_cidr) if cidr]
     cluster_cidr = cluster_cidr or _free_range("pods", CLUSTER_CIDR, taken)
     service_cidr = service_cidr or _free_range("Services", SERVICE_CIDR, [*taken, Route(IPv4Network(cluster_cidr))])
