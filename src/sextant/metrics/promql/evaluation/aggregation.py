@@ -51,12 +51,12 @@ _REDUCTIONS: Final[dict[str, _Reduction]] = {
     "max": lambda groups, frame, _counts, _q: extremes(groups, frame.values, frame.present, is_max=True),
     "stdvar": lambda groups, frame, counts, _q: variances(groups, frame.values, frame.present, counts),
     "stddev": lambda groups, frame, counts, _q: np.sqrt(variances(groups, frame.values, frame.present, counts)),
-    "quantile": lambda groups, frame, _counts, q: quantiles(groups, frame.values, frame.present, _given(q)),
+    "quantile": lambda groups, frame, _counts, q: quantiles(groups, frame.values, frame.present, _required(q)),
 }
 _TAKES_HISTOGRAMS: Final = ("sum", "avg", "count", "group")
 
 
-def _given(parameter: Floats | None) -> Floats:
+def _required(parameter: Floats | None) -> Floats:
     assert parameter is not None
     return parameter
 
@@ -69,7 +69,7 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
     """
     key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
     if node.op == "quantile":
-        _check_quantile(node, _given(parameter), notes)
+        _check_quantile(node, _required(parameter), notes)
     if not frame.labels:
         return frame
     ids, labels = grouped(frame.labels, key)
@@ -95,10 +95,10 @@ def _group_drops(frame: Frame, groups: Groups) -> np.ndarray[tuple[int], np.dtyp
 
 def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) -> None:
     assert node.parameter is not None
-    wrong = [math.nan] if np.isnan(parameter).any() else []
-    known = parameter[~np.isnan(parameter)]
-    wrong += [float(limit) for limit in (known.max(initial=0.0), known.min(initial=0.0)) if not 0 <= limit <= 1]
-    for q in wrong:
+    invalid = [math.nan] if np.isnan(parameter).any() else []
+    non_nan = parameter[~np.isnan(parameter)]
+    invalid += [float(limit) for limit in (non_nan.max(initial=0.0), non_nan.min(initial=0.0)) if not 0 <= limit <= 1]
+    for q in invalid:
         notes.warn(invalid_quantile(q), node.parameter.span)
 
 
@@ -116,39 +116,42 @@ def _histogram_aggregate(
         notes.warn(f"{MIXED_KINDS} aggregation", node.expr.span)
     values = _REDUCTIONS[node.op](groups, floats, float_counts, None)
     present = (float_counts > 0) & ~is_mixed
-    is_wanted = (histogram_counts > 0) & ~is_mixed
-    if (cells := _combined_tables(node, frame, groups, is_wanted, notes)) is not None:
-        return Frame(labels, values, present | is_wanted, cells, _group_drops(frame, groups)).without_empty_rows()
+    has_histogram_result = (histogram_counts > 0) & ~is_mixed
+    if (cells := _combine_tables(node, frame, groups, has_histogram_result, notes)) is not None:
+        return Frame(
+            labels, values, present | has_histogram_result, cells, _group_drops(frame, groups)
+        ).without_empty_rows()
     histograms: Objects = np.full(values.shape, None, dtype=object)
-    given = histograms_of(frame)
-    for group, column in np.argwhere(is_wanted).tolist():
+    input_histograms = histograms_of(frame)
+    for group, column in np.argwhere(has_histogram_result).tolist():
         rows = [row for row in np.flatnonzero(groups.ids == group).tolist() if is_histogram[row, column]]
-        parts = [given[row, column] for row in rows]
-        found = _combined(node, parts, [frame.labels[row] for row in rows], notes)
-        histograms[group, column] = found
-        present[group, column] = found is not None
+        parts = [input_histograms[row, column] for row in rows]
+        combined = _combine_histograms(node, parts, [frame.labels[row] for row in rows], notes)
+        histograms[group, column] = combined
+        present[group, column] = combined is not None
     return Frame(labels, values, present, histograms, _group_drops(frame, groups)).without_empty_rows()
 
 
-def _combined_tables(
-    node: Aggregation, frame: Frame, groups: Groups, is_wanted: Bools, notes: Annotations
+def _combine_tables(
+    node: Aggregation, frame: Frame, groups: Groups, has_histogram_result: Bools, notes: Annotations
 ) -> HistogramCells | None:
-    """Return the sum or mean of columnar histograms for the groups and steps ``is_wanted``.
+    """Return the sum or mean of columnar histograms for the groups and steps ``has_histogram_result``.
 
     Return None if they must be combined one by one, as when a group has histograms with different bucket schemas.
     """
     if not isinstance(frame.histograms, HistogramCells):
         return None
     by_schema: dict[BucketSchema, list[tuple[Ints, HistogramTable]]] = {}
-    for cells, table in frame.histograms.by_table(frame.present & is_wanted[groups.ids]):
+    for cells, table in frame.histograms.by_table(frame.present & has_histogram_result[groups.ids]):
         by_schema.setdefault(table.schema, []).append((cells, table))
-    index, results = np.full(is_wanted.size, -1), list[GroupSums]()
+    index, results = np.full(has_histogram_result.size, -1), list[GroupSums]()
     for parts in by_schema.values():
         cells, table = np.concatenate([cells for cells, _ in parts]), concatenated([table for _, table in parts])
         if len(parts) > 1:
             cells, table = np.sort(cells), table.take(cells.argsort())
-        rows, columns = np.divmod(cells, is_wanted.shape[1])
-        targets, ids = np.unique(groups.ids[rows] * is_wanted.shape[1] + columns, return_inverse=True)
+        rows, columns = np.divmod(cells, has_histogram_result.shape[1])
+        # ``cells`` index the flattened (series, steps) input, and ``targets`` the flattened (groups, steps) result.
+        targets, ids = np.unique(groups.ids[rows] * has_histogram_result.shape[1] + columns, return_inverse=True)
         if (index[targets] >= 0).any() or irregular_rows(table).any():
             return None
         index[targets] = np.arange(len(targets)) + sum(len(result.table) for result in results)
@@ -157,10 +160,12 @@ def _combined_tables(
             return None
     if any(result.has_conflict for result in results):
         notes.warn(reset_conflict("aggregation"), node.expr.span)
-    return HistogramCells(index.reshape(is_wanted.shape), tuple(result.table for result in results))
+    return HistogramCells(index.reshape(has_histogram_result.shape), tuple(result.table for result in results))
 
 
-def _combined(node: Aggregation, parts: list[Histogram], labels: list[Labels], notes: Annotations) -> Histogram | None:
+def _combine_histograms(
+    node: Aggregation, parts: list[Histogram], labels: list[Labels], notes: Annotations
+) -> Histogram | None:
     try:
         if node.op == "avg":
             running = mean(parts)
@@ -169,8 +174,8 @@ def _combined(node: Aggregation, parts: list[Histogram], labels: list[Labels], n
             for part in parts[1:]:
                 running.add(part)
     except IncompatibleHistogramsError:
-        odd = next(index for index, part in enumerate(parts) if (part.schema < -4) != (parts[0].schema < -4))
-        notes.warn(mixed_schemas(metric_name(labels[odd])), node.expr.span)
+        mismatch_index = next(index for index, part in enumerate(parts) if (part.schema < -4) != (parts[0].schema < -4))
+        notes.warn(mixed_schemas(metric_name(labels[mismatch_index])), node.expr.span)
         return None
     if {CounterResetHint.RESET, CounterResetHint.NO_RESET} <= {part.reset_hint for part in parts}:
         notes.warn(reset_conflict("aggregation"), node.expr.span)
@@ -215,7 +220,7 @@ def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotation
     """
     if not (np.isnan(parameter) | (parameter >= 1)).any():
         return empty_frame(frame.values.shape[1])
-    _check_count(parameter)
+    _check_k(parameter)
     if not frame.labels:
         return frame
     if node.op != "limitk" and frame.is_histogram.any():
@@ -225,21 +230,21 @@ def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotation
     key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
     ids, labels = grouped(frame.labels, key)
     order: list[int] = []
-    kept = np.zeros_like(frame.present)
+    is_selected = np.zeros_like(frame.present)
     for group in range(len(labels)):
         rows = np.flatnonzero(ids == group)
-        if frame.values.shape[1] > 1 and (best := _best(node.op, frame, rows, parameter)) is not None:
-            kept[rows] = best
+        if frame.values.shape[1] > 1 and (top_k := _top_k_mask(node.op, frame, rows, parameter)) is not None:
+            is_selected[rows] = top_k
             order += rows.tolist()
             continue
         ranks = _ranks(node.op, frame.values[rows], frame.present[rows])
-        kept[rows] = frame.present[rows] & (ranks < np.trunc(parameter))
+        is_selected[rows] = frame.present[rows] & (ranks < np.trunc(parameter))
         order += rows[np.argsort(ranks[:, 0], kind="stable")].tolist()
-    chosen = Frame(frame.labels, frame.values, kept, frame.histograms, drops_of(frame))
-    return chosen.rows(np.array(order, dtype=np.int64)).without_empty_rows()
+    selected = Frame(frame.labels, frame.values, is_selected, frame.histograms, drops_of(frame))
+    return selected.rows(np.array(order, dtype=np.int64)).without_empty_rows()
 
 
-def _check_count(parameter: Floats) -> None:
+def _check_k(parameter: Floats) -> None:
     if np.isnan(parameter).any():
         raise QueryError("Parameter value is NaN")
     lowest, highest = float(parameter.min()), float(parameter.max())
@@ -249,24 +254,25 @@ def _check_count(parameter: Floats) -> None:
         raise QueryError(f"Scalar value {format_general(highest)} overflows int64")
 
 
-def _best(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
+def _top_k_mask(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
     """Return a mask of the samples among the series ``rows`` that ``topk`` or ``bottomk`` selects, without sorting.
 
     ``parameter`` is ``k`` at each step. Return None if this fast path does not apply: for ``limitk``, if there are
     NaNs, or if ``k`` varies or is below 1.
     """
-    count, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
-    if op == "limitk" or count < 1 or (parameter != parameter[0]).any():
+    k, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
+    if op == "limitk" or k < 1 or (parameter != parameter[0]).any():
         return None
     keys = np.where(present, values if op == "topk" else -values, -np.inf)
     if np.isnan(keys).any():
         return None
-    if count >= len(rows):
+    if k >= len(rows):
         return present
-    least = np.partition(keys, len(rows) - count, axis=0)[len(rows) - count]
-    is_better, is_least = keys > least, present & (keys == least)
-    chosen: Bools = is_better | (is_least & (np.cumsum(is_least, axis=0) <= count - is_better.sum(axis=0)))
-    return chosen
+    # The k-th largest key at each step. Ties with it are taken in series order until there are k.
+    kth_key = np.partition(keys, len(rows) - k, axis=0)[len(rows) - k]
+    is_better, is_tied = keys > kth_key, present & (keys == kth_key)
+    is_selected: Bools = is_better | (is_tied & (np.cumsum(is_tied, axis=0) <= k - is_better.sum(axis=0)))
+    return is_selected
 
 
 def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtype[np.bool_]]) -> Ints:
@@ -278,8 +284,8 @@ def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtyp
         ranks: Ints = np.where(present, np.cumsum(present, axis=0) - 1, len(values))
         return ranks
     keys = np.where(np.isnan(values), np.inf, -values if op == "topk" else values)
-    is_last = np.where(present, np.isnan(values).astype(np.int8), 2)
-    order = np.lexsort((keys, is_last), axis=0)
-    places = np.empty_like(order)
-    np.put_along_axis(places, order, np.arange(len(values))[:, np.newaxis], axis=0)
-    return places
+    sort_class = np.where(present, np.isnan(values).astype(np.int8), 2)
+    order = np.lexsort((keys, sort_class), axis=0)
+    sorted_ranks = np.empty_like(order)
+    np.put_along_axis(sorted_ranks, order, np.arange(len(values))[:, np.newaxis], axis=0)
+    return sorted_ranks

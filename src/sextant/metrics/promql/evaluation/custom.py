@@ -52,10 +52,10 @@ def of_range(body: Body, samples: Samples, windows: Range) -> Frame:
             count = None if block.counts is None else block.counts[row]
             series[labels] = block.times[0 if block.is_shared else row, :count], block.values[row, :count]
     for timeseries in mixed:
-        floats = [place for place, value in enumerate(timeseries.values) if not isinstance(value, Histogram)]
+        float_indexes = [index for index, value in enumerate(timeseries.values) if not isinstance(value, Histogram)]
         series[timeseries.labels] = (
-            np.array(timeseries.times)[floats],
-            np.array([timeseries.values[place] for place in floats]),
+            np.array(timeseries.times)[float_indexes],
+            np.array([timeseries.values[index] for index in float_indexes]),
         )
     values = body(RangeInput(list(series.values()), windows.moments, windows.length, windows.parameters), windows.check)
     return Frame(list(series), values, ~np.isnan(values)).without_empty_rows()

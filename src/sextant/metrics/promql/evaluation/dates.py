@@ -21,38 +21,38 @@ class _Date(NamedTuple):
     day: Ints
 
 
-def _clock(values: Floats) -> tuple[Ints, Ints]:
+def _days_and_seconds(values: Floats) -> tuple[Ints, Ints]:
     """Split Unix times into days since 1970 and seconds within the day."""
     is_valid = (values >= -(2.0**63)) & (values < 2.0**63)
     seconds = np.where(is_valid, values, 0.0).astype(np.int64)
     is_valid &= seconds != np.iinfo(np.int64).min
-    days, rest = np.divmod(seconds, _DAY)
-    return np.where(is_valid, days, _END_OF_TIME[0]), np.where(is_valid, rest, _END_OF_TIME[1])
+    days, second_of_day = np.divmod(seconds, _DAY)
+    return np.where(is_valid, days, _END_OF_TIME[0]), np.where(is_valid, second_of_day, _END_OF_TIME[1])
 
 
 def _date(values: Floats) -> _Date:
     """Return the calendar date, computed within one 400-year cycle."""
-    days, _ = _clock(values)
+    days, _ = _days_and_seconds(values)
     cycle, day = np.divmod(days, _CYCLE)
-    moment = day.astype("datetime64[D]")
-    month = moment.astype("datetime64[M]")
+    date = day.astype("datetime64[D]")
+    month = date.astype("datetime64[M]")
     year = month.astype("datetime64[Y]")
     return _Date(
         year.astype(np.int64) + 1970 + cycle * 400,
         (month - year.astype("datetime64[M]")).astype(np.int64) + 1,
-        (moment - month.astype("datetime64[D]")).astype(np.int64) + 1,
+        (date - month.astype("datetime64[D]")).astype(np.int64) + 1,
     )
 
 
 def _day_of_year(values: Floats) -> NDArray[Any]:
-    moment = (_clock(values)[0] % _CYCLE).astype("datetime64[D]")
-    begin = moment.astype("datetime64[Y]").astype("datetime64[D]")
-    days: NDArray[Any] = (moment - begin).astype(np.int64)
+    date = (_days_and_seconds(values)[0] % _CYCLE).astype("datetime64[D]")
+    year_start = date.astype("datetime64[Y]").astype("datetime64[D]")
+    days: NDArray[Any] = (date - year_start).astype(np.int64)
     return days + 1
 
 
 def _days_in_month(values: Floats) -> NDArray[Any]:
-    month = (_clock(values)[0] % _CYCLE).astype("datetime64[D]").astype("datetime64[M]")
+    month = (_days_and_seconds(values)[0] % _CYCLE).astype("datetime64[D]").astype("datetime64[M]")
     days: NDArray[Any] = (month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")
     return days.astype(np.int64)
 
@@ -60,10 +60,10 @@ def _days_in_month(values: Floats) -> NDArray[Any]:
 DATES: Final[dict[str, Callable[[Floats], Any]]] = {
     "days_in_month": _days_in_month,
     "day_of_month": lambda values: _date(values).day,
-    "day_of_week": lambda values: (_clock(values)[0] + 4) % 7,
+    "day_of_week": lambda values: (_days_and_seconds(values)[0] + 4) % 7,
     "day_of_year": _day_of_year,
-    "hour": lambda values: _clock(values)[1] // 3600,
-    "minute": lambda values: _clock(values)[1] // 60 % 60,
+    "hour": lambda values: _days_and_seconds(values)[1] // 3600,
+    "minute": lambda values: _days_and_seconds(values)[1] // 60 % 60,
     "month": lambda values: _date(values).month,
     "year": lambda values: _date(values).year,
 }

@@ -76,7 +76,7 @@ KEEPS_NAME: Final = ("first_over_time", "last_over_time")
 COUNTER_SUFFIXES: Final = ("_total", "_sum", "_count", "_bucket")
 
 _RANGES: Final = (MatrixSelector, Subquery)
-_UNPLACED: Final = (0, 0)
+_QUERY_START: Final = (0, 0)
 """Position for annotations on subquery samples, which Prometheus attributes to the start of the query."""
 _COUNT_VALUES_STEPS: Final = 64
 """How many steps ``count_values`` evaluates at once. Its result can have a series for each of its input's samples."""
@@ -92,7 +92,7 @@ class Evaluator:
         self._grid = grid
         self._reader = reader
         self._notes = notes
-        self._constancy = constancy
+        self._step_invariance = constancy
         self._options = reader.options
         self._operands: dict[int, DenseValue] = {}
         """The values of operands that were evaluated ahead of their operator, by the ``id`` of their expression."""
@@ -114,23 +114,23 @@ class Evaluator:
     def evaluate(self, expr: Expr) -> Value:
         """Return an expression's value at every step. Step-invariant expressions are evaluated once."""
         self._reader.guard.check()
-        if self._grid.count != 1 and self._constancy.is_worth_hoisting(expr):
-            value = self._repeated(self._on(Grid(self._grid.start, self._grid.step, 1)).evaluate(expr))
+        if self._grid.count != 1 and self._step_invariance.is_worth_hoisting(expr):
+            value = self._repeated(self._for_grid(Grid(self._grid.start, self._grid.step, 1)).evaluate(expr))
         else:
             value = self._evaluate(expr)
         if not isinstance(value, np.ndarray):
             self._reader.guard.hold(value)
         return value
 
-    def _repeated(self, once: Value) -> Value:
-        if isinstance(once, np.ndarray):
-            return np.repeat(once, self._grid.count)
-        frame = once.dense() if isinstance(once, SparseFrame) else once.without_empty_rows()
+    def _repeated(self, single_step: Value) -> Value:
+        if isinstance(single_step, np.ndarray):
+            return np.repeat(single_step, self._grid.count)
+        frame = single_step.dense() if isinstance(single_step, SparseFrame) else single_step.without_empty_rows()
         self._reader.guard.expect(len(frame.labels) * self._grid.count)
         return frame.repeated(self._grid.count)
 
-    def _on(self, grid: Grid) -> "Evaluator":
-        return Evaluator(grid, self._reader, self._notes, self._constancy)
+    def _for_grid(self, grid: Grid) -> "Evaluator":
+        return Evaluator(grid, self._reader, self._notes, self._step_invariance)
 
     def _evaluate(self, expr: Expr) -> Value:
         match expr:
@@ -145,26 +145,26 @@ class Evaluator:
             case NumberLiteral():
                 return np.full(self._grid.count, expr.value)
             case Unary(expr=inner):
-                return self._of_operands([inner], partial(Evaluator._unary, expr=expr))
+                return self._evaluate_operator([inner], partial(Evaluator._unary, expr=expr))
             case Aggregation(expr=inner, parameter=parameter):
                 operands = [inner] if parameter is None or isinstance(parameter, StringLiteral) else [parameter, inner]
                 steps = _COUNT_VALUES_STEPS if expr.op == "count_values" else 0
-                return self._of_operands(operands, partial(Evaluator._aggregation, expr=expr), steps)
+                return self._evaluate_operator(operands, partial(Evaluator._aggregation, expr=expr), steps)
         raise AssertionError(f"{value_type(expr)} has no value at a step")
 
-    def _of_operands(
+    def _evaluate_operator(
         self, operands: Sequence[Expr], operator: "Callable[[Evaluator], DenseValue]", max_steps: int = 0
     ) -> Value:
         """Evaluate ``operands`` and then an operator, which gets their values from ``vector`` and ``scalar``."""
 
         def apply(values: Sequence[DenseValue], grid: Grid) -> DenseValue:
-            evaluator = self if grid is self._grid else self._on(grid)
-            evaluator._operands.update(zip(map(id, operands), values, strict=True))  # noqa: SLF001 - its own class
+            evaluator = self if grid is self._grid else self._for_grid(grid)
+            evaluator._operands.update(zip(map(id, operands), values, strict=True))  # noqa: SLF001 - an instance of this class
             return operator(evaluator)
 
-        return self._stepwise(list(map(self.evaluate, operands)), apply, max_steps)
+        return self._apply_dense(list(map(self.evaluate, operands)), apply, max_steps)
 
-    def _stepwise(
+    def _apply_dense(
         self, values: list[Value], apply: Callable[[Sequence[DenseValue], Grid], DenseValue], max_steps: int = 0
     ) -> Value:
         """Apply an operator that needs dense operands: at once if they are, else in intervals of steps."""
@@ -179,7 +179,7 @@ class Evaluator:
 
         return evaluate_in_intervals(values, in_interval, self._reader.guard, max_steps)
 
-    def _moments(self, shift: TimeShift) -> Ints:
+    def _shifted_times(self, shift: TimeShift) -> Ints:
         """Return the evaluation timestamps after applying ``@`` and ``offset``."""
         assert isinstance(shift.offset, int)
         if shift.at is None:
@@ -189,8 +189,8 @@ class Evaluator:
     def _selector(self, expr: VectorSelector) -> Vector:
         lookback = self._options.lookback
         if expr.extension != "smoothed":
-            return self._selected(expr.matchers, expr.shift, expr.span, last_values)
-        moments = self._moments(expr.shift)
+            return self._instant_selector(expr.matchers, expr.shift, expr.span, last_values)
+        moments = self._shifted_times(expr.shift)
         first, last = int(moments[0]) - lookback + 1, int(moments[-1]) + lookback
         return evaluate_in_tiles(
             self._reader.batches(expr.matchers, first, last, 0, keeps_stale=False, span=expr.span),
@@ -199,7 +199,7 @@ class Evaluator:
             self._reader.guard,
         )
 
-    def _selected(
+    def _instant_selector(
         self,
         matchers: tuple[Matcher, ...],
         shift: TimeShift,
@@ -207,7 +207,7 @@ class Evaluator:
         latest: Callable[[Samples, Ints, int], Frame],
     ) -> Vector:
         """Evaluate an instant selector. ``latest`` is ``last_values`` or a function with the same parameters."""
-        moments, lookback = self._moments(shift), self._options.lookback
+        moments, lookback = self._shifted_times(shift), self._options.lookback
         selected = self._reader.select(matchers, moments.item(0) - lookback + 1, moments.item(-1))
         matrix = selected if isinstance(selected, SeriesGroup) and latest is last_values else None
         if matrix and (frame := gapless.last_values(matrix, moments, lookback)):
@@ -220,7 +220,7 @@ class Evaluator:
         )
 
     def _lookup(self, matchers: tuple[Matcher, ...], shift: TimeShift, span: Span | None = None) -> Lookup:
-        moments, lookback = self._moments(shift), self._options.lookback
+        moments, lookback = self._shifted_times(shift), self._options.lookback
         selected = self._reader.select(matchers, int(moments.min()) - lookback + 1, int(moments.max()))
         batches = self._reader.batches_of(selected, len(moments), keeps_stale=True, span=span)
         return joined_lookups([last_samples(samples, moments, lookback) for samples in batches])
@@ -245,7 +245,7 @@ class Evaluator:
             return Frame(frame.labels, frame.values, frame.present, frame.histograms, drops)
         return merged(Frame(without_names(frame.labels), frame.values, frame.present, frame.histograms))
 
-    def _unnamed(self, frame: Vector) -> Vector:
+    def _vector_without_name(self, frame: Vector) -> Vector:
         """Do the same as ``_without_name`` for a frame that may be sparse."""
         if isinstance(frame, Frame):
             return self._without_name(frame)
@@ -257,22 +257,24 @@ class Evaluator:
         value = self.evaluate(first)
         for operation in operations:
             self._reader.guard.check()
-            value = self._stepwise([value, self.evaluate(operation.right)], partial(self._operate, operation))
+            value = self._apply_dense(
+                [value, self.evaluate(operation.right)], partial(self._binary_operation, operation)
+            )
         return value
 
-    def _operate(self, node: Binary, operands: Sequence[DenseValue], _grid: Grid) -> DenseValue:
+    def _binary_operation(self, node: Binary, operands: Sequence[DenseValue], _grid: Grid) -> DenseValue:
         left, right = operands
-        late = self._options.removes_names_late
+        removes_names_late = self._options.removes_names_late
         if isinstance(left, Frame) and isinstance(right, Frame):
-            return vector_matching.combine(node, left, right, self._notes, removes_names_late=late)
+            return vector_matching.combine(node, left, right, self._notes, removes_names_late=removes_names_late)
         if isinstance(left, Frame):
             assert isinstance(right, np.ndarray)
             return vector_matching.operate_with_scalar(
-                node, left, right, self._notes, is_left=False, removes_names_late=late
+                node, left, right, self._notes, is_left=False, removes_names_late=removes_names_late
             )
         if isinstance(right, Frame):
             return vector_matching.operate_with_scalar(
-                node, right, left, self._notes, is_left=True, removes_names_late=late
+                node, right, left, self._notes, is_left=True, removes_names_late=removes_names_late
             )
         return of_scalars(node.op, left, right)
 
@@ -297,8 +299,12 @@ class Evaluator:
             return self._without_name(custom.of_vector(body, frame, scalars, self._reader.guard.check))
         if name in ("timestamp", "start_timestamp") and isinstance(arguments[0], VectorSelector):
             return self._sample_timestamps(arguments[0], is_start=name == "start_timestamp")
-        operands = arguments[:1] if name == "info" else [one for one in arguments if not isinstance(one, StringLiteral)]
-        return self._of_operands(operands, partial(Evaluator._instant_function, expr=expr))
+        operands = (
+            arguments[:1]
+            if name == "info"
+            else [operand for operand in arguments if not isinstance(operand, StringLiteral)]
+        )
+        return self._evaluate_operator(operands, partial(Evaluator._instant_function, expr=expr))
 
     def _instant_function(self, expr: Call) -> DenseValue:
         name = expr.function.name
@@ -350,10 +356,10 @@ class Evaluator:
 
         at = selector.shift.at
         shift = selector.shift if at is None else TimeShift(at)  # Prometheus leaves out an offset beside "@" here
-        found = self._selected(selector.matchers, shift, None, timestamps)
+        vector = self._instant_selector(selector.matchers, shift, None, timestamps)
         if is_start and not self._options.uses_start_times:
             return empty_frame(self._grid.count)
-        return self._unnamed(found)
+        return self._vector_without_name(vector)
 
     def _absent(self, expr: Call) -> Frame:
         argument = expr.arguments[0]
@@ -371,19 +377,19 @@ class Evaluator:
             if not self._grid.is_instant:
                 return frame.floats_only().without_empty_rows()
             return instant.sorted_by_value(frame, is_descending=is_descending)
-        names = list(map(_text, expr.arguments[1:]))
+        names = list(map(_string_value, expr.arguments[1:]))
         return label_functions.sorted_by_labels(frame, names, is_descending=is_descending)
 
     def _label_function(self, expr: Call) -> Frame:
         frame = self.vector(expr.arguments[0])
-        target, *texts = map(_text, expr.arguments[1:])
+        target, *texts = map(_string_value, expr.arguments[1:])
         if expr.function.name == "label_join":
             return label_functions.joined(frame, target, texts[0], texts[1:])
         return label_functions.replaced(frame, target, *texts)
 
     def _histograms(self, argument: Expr) -> HistogramFunctions:
-        late = self._options.removes_names_late
-        return HistogramFunctions(argument.span, self._notes, self._grid.times, removes_names_late=late)
+        removes_names_late = self._options.removes_names_late
+        return HistogramFunctions(argument.span, self._notes, self._grid.times, removes_names_late=removes_names_late)
 
     def _histogram_quantile(self, expr: Call) -> Frame:
         quantile, argument = expr.arguments
@@ -402,9 +408,9 @@ class Evaluator:
             q = self.scalar(quantile)
             check_quantile(q, quantile.span, self._notes)
             for value in np.unique(q).tolist():
-                frame = functions.quantile(parts, q, (_text(label), quantile_label(value)))
-                is_it = (q == value) | (np.isnan(q) & np.isnan(value))
-                frames.append(replace(frame, present=frame.present & is_it))
+                frame = functions.quantile(parts, q, (_string_value(label), quantile_label(value)))
+                has_this_quantile = (q == value) | (np.isnan(q) & np.isnan(value))
+                frames.append(replace(frame, present=frame.present & has_this_quantile))
         return merged(stacked(frames, self._grid.count).without_empty_rows())
 
     def _histogram_fraction(self, expr: Call) -> Frame:
@@ -417,24 +423,24 @@ class Evaluator:
         selector = expr.arguments[1] if len(expr.arguments) > 1 else None
         matchers = selector.matchers if isinstance(selector, VectorSelector) else None
         shift = common_shift(expr.arguments[0]) or TimeShift()
-        return enriched(frame, InfoSelector.of(matchers), lambda chosen: self._lookup(chosen, shift))
+        return enriched(frame, InfoSelector.of(matchers), lambda info_matchers: self._lookup(info_matchers, shift))
 
     def _range_function(self, expr: Call, position: int) -> Value:
         """Evaluate a function whose argument at ``position`` is a range vector."""
         name, argument, selected = expr.function.name, expr.arguments[position], None
         if name in gapless.RATES and isinstance(argument, MatrixSelector) and not argument.selector.extension:
             assert isinstance(argument.range, int)
-            moments, length = self._moments(argument.selector.shift), argument.range
+            moments, length = self._shifted_times(argument.selector.shift), argument.range
             selected = self._reader.select(argument.selector.matchers, moments.item(0) - length + 1, moments.item(-1))
             if isinstance(selected, SeriesGroup) and (rates := gapless.rates(name, selected, moments, length)):
                 if name != "irate":
-                    self._note_odd_counters(rates.labels, argument.span)
+                    self._annotate_non_counters(rates.labels, argument.span)
                 return self._without_name(rates)
-        others = expr.arguments[:position] + expr.arguments[position + 1 :]
-        parameters = tuple(map(self.scalar, others))
+        scalar_arguments = expr.arguments[:position] + expr.arguments[position + 1 :]
+        parameters = tuple(map(self.scalar, scalar_arguments))
         batches, windows = self._range(argument, name, selected, is_dense=bool(expr.function.body))
-        if others:
-            spans = tuple(other.span for other in others)
+        if scalar_arguments:
+            spans = tuple(scalar_argument.span for scalar_argument in scalar_arguments)
             span = spans[0] if position else windows.span
             windows = replace(windows, parameters=parameters, parameter_spans=spans, span=span)
         if body := expr.function.body:
@@ -444,14 +450,14 @@ class Evaluator:
         def in_tile(samples: Samples, steps: slice) -> Frame:
             frame = ranges.apply(name, samples, windows.at(steps), self._notes)
             if name in ("rate", "increase"):
-                self._note_odd_counters(compress(frame.labels, frame.floats_only().is_used.tolist()), windows.span)
+                self._annotate_non_counters(compress(frame.labels, frame.floats_only().is_used.tolist()), windows.span)
             return frame
 
         visible = Windows(windows.moments, *windows.reach)
         frame = evaluate_in_tiles(batches, visible, in_tile, self._reader.guard)
         if name == "absent_over_time":
-            return self._stepwise([frame], partial(_absent_over_time, argument))
-        return frame if name in KEEPS_NAME else self._unnamed(frame)
+            return self._apply_dense([frame], partial(_absent_over_time, argument))
+        return frame if name in KEEPS_NAME else self._vector_without_name(frame)
 
     def _range(
         self, expr: Expr, function: str, selected: Selected | None = None, *, is_dense: bool = False
@@ -464,18 +470,18 @@ class Evaluator:
         """
         lookback, check = self._options.lookback, self._reader.guard.check
         if isinstance(expr, Subquery):
-            moments = self._moments(expr.shift)
+            moments = self._shifted_times(expr.shift)
             assert isinstance(expr.range, int)
             frame, grid = self.subquery(expr)
             self._reader.guard.expect(len(frame.labels) * len(moments) if is_dense else 0)
-            windows = Range(moments, expr.range, self._grid.times, lookback, "", _UNPLACED, check)
+            windows = Range(moments, expr.range, self._grid.times, lookback, "", _QUERY_START, check)
             return [from_frame(frame, grid.times)], windows
         assert isinstance(expr, MatrixSelector)
         assert isinstance(expr.range, int)
         extension = expr.selector.extension
         if function:
             ranges.check_extension(function, extension)
-        moments = self._moments(expr.selector.shift)
+        moments = self._shifted_times(expr.selector.shift)
         windows = Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
         before, after = windows.reach
         first, last, steps = int(moments[0]) - before + 1, int(moments[-1]) + after, len(moments) if is_dense else 0
@@ -485,7 +491,7 @@ class Evaluator:
 
     def subquery(self, expr: Subquery) -> tuple[Vector, Grid]:
         """Evaluate a subquery at timestamps that are multiples of its step. Return the result and those timestamps."""
-        moments = self._moments(expr.shift)
+        moments = self._shifted_times(expr.shift)
         assert isinstance(expr.range, int)
         assert expr.step is None or isinstance(expr.step, int)
         step = expr.step or self._options.subquery_step(expr.range)
@@ -494,7 +500,7 @@ class Evaluator:
         if not grid.count:
             return empty_frame(0), grid
         self._reader.guard.expect(grid.count)
-        value = self._on(grid).evaluate(expr.expr)
+        value = self._for_grid(grid).evaluate(expr.expr)
         assert not isinstance(value, np.ndarray)
         return value, grid
 
@@ -506,7 +512,7 @@ class Evaluator:
         guard.hold(frame)
         return compact(frame, guard.limits.max_samples), times
 
-    def _note_odd_counters(self, series: Iterable[Labels], span: Span) -> None:
+    def _annotate_non_counters(self, series: Iterable[Labels], span: Span) -> None:
         """Add a query annotation for each metric of ``series`` that does not look like a counter by its name or type.
 
         ``span`` is the position in the query that the annotation refers to.
@@ -571,6 +577,6 @@ def _name_and_type(labels: tuple[tuple[str, str], ...]) -> tuple[str, str]:
     return name, kind
 
 
-def _text(expr: Expr) -> str:
+def _string_value(expr: Expr) -> str:
     assert isinstance(expr, StringLiteral)
     return expr.value

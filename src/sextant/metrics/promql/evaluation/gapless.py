@@ -50,13 +50,15 @@ def rates(name: str, matrix: SeriesGroup, moments: Ints, length: int) -> Frame |
     if windows is None:
         return None
     first = windows.last - 1 if name == "irate" else windows.first
-    begin = samples.take(first, axis=1)
-    values = samples.take(windows.last, axis=1) - begin
+    first_values = samples.take(first, axis=1)
+    values = samples.take(windows.last, axis=1) - first_values
     if name == "irate":
         values /= (times.take(windows.last) - times.take(first)) / 1000
     else:
         values += 0.0  # the correction for resets, which turns -0 into 0
-        values *= limited_factors(windows.extrapolation, begin, values) / (length / 1000 if name == "rate" else 1.0)
+        values *= limited_factors(windows.extrapolation, first_values, values) / (
+            length / 1000 if name == "rate" else 1.0
+        )
     return Frame(list(matrix.labels), values, full_mask(values.shape))
 
 

@@ -31,7 +31,7 @@ _RESULT_IS_NAN: Final = "input to histogram_quantile has NaN observations, resul
 _IS_SKEWED: Final = "input to histogram_quantile has NaN observations, result is skewed higher"
 _IS_EXCLUDED: Final = "input to histogram_fraction has NaN observations, which are excluded from all fractions"
 
-_AT_ONCE: Final = 1 << 17
+_BATCH_BUCKETS: Final = 1 << 17
 """Buckets processed per batch, chosen to fit the CPU cache."""
 
 
@@ -73,18 +73,18 @@ class HistogramFunctions:
         by_labels: dict[Labels, dict[float, list[int]]] = {}
         for row in floats.is_used.nonzero()[0].tolist():
             labels = floats.labels[row]
-            end = self._bound(labels)
-            if end is not None:
-                rest = tuple(pair for pair in labels if pair[0] != BUCKET)
-                by_labels.setdefault(rest, {}).setdefault(end, []).append(row)
+            upper_bound = self._upper_bound(labels)
+            if upper_bound is not None:
+                histogram_labels = tuple(pair for pair in labels if pair[0] != BUCKET)
+                by_labels.setdefault(histogram_labels, {}).setdefault(upper_bound, []).append(row)
         native = Frame(frame.labels, frame.values, is_histogram, frame.histograms, frame.drops_name)
         if by_labels and is_histogram.any():
             self._drop_conflicts(native, floats, by_labels)
         return SplitHistograms(
-            _same_bounds(floats, by_labels), native.without_empty_rows() if is_histogram.any() else None
+            _group_by_bounds(floats, by_labels), native.without_empty_rows() if is_histogram.any() else None
         )
 
-    def _bound(self, labels: Labels) -> float | None:
+    def _upper_bound(self, labels: Labels) -> float | None:
         text = next((value for name, value in labels if name == BUCKET), "")
         try:
             value = float(text.replace("_", "x"))
@@ -92,8 +92,8 @@ class HistogramFunctions:
             value = math.nan
         if not math.isnan(value):
             return value
-        wrong = f"bucket label {quote(BUCKET)} is missing or has a malformed value of {quote(text)}"
-        self._notes.warn(with_metric(wrong, self._shown_name(labels)), self._span)
+        message = f"bucket label {quote(BUCKET)} is missing or has a malformed value of {quote(text)}"
+        self._notes.warn(with_metric(message, self._shown_name(labels)), self._span)
         return None
 
     def _shown_name(self, labels: Labels) -> str:
@@ -101,13 +101,15 @@ class HistogramFunctions:
 
     def _drop_conflicts(self, native: Frame, floats: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> None:
         for row, labels in enumerate(native.labels):
-            rows = [row for same in by_labels.get(labels, {}).values() for row in same]
-            both = native.present[row] & floats.present[rows].any(axis=0) if rows else np.zeros(0, dtype=np.bool_)
-            if both.any():
+            rows = [row for bucket_rows in by_labels.get(labels, {}).values() for row in bucket_rows]
+            is_conflict = (
+                native.present[row] & floats.present[rows].any(axis=0) if rows else np.zeros(0, dtype=np.bool_)
+            )
+            if is_conflict.any():
                 text = with_metric("vector contains a mix of classic and native histograms", self._shown_name(labels))
                 self._notes.warn(text, self._span)
-                native.present[row] &= ~both
-                floats.present[rows] &= ~both
+                native.present[row] &= ~is_conflict
+                floats.present[rows] &= ~is_conflict
 
     def quantile(self, parts: SplitHistograms, q: Floats, label: tuple[str, str] | None = None) -> Frame:
         """Return the ``q``-quantile of every classic and native histogram, with one ``q`` per step.
@@ -117,7 +119,7 @@ class HistogramFunctions:
         frames = [self._classic_quantile(classic, q) for classic in parts.classic]
         if parts.native is not None:
             frames.append(self._native_quantile(parts.native, q))
-        return self._finished(frames, len(q), label)
+        return self._result_frame(frames, len(q), label)
 
     def fraction(self, parts: SplitHistograms, lower: Floats, upper: Floats) -> Frame:
         """Return the fraction of each histogram's observations that lies between two limits."""
@@ -128,9 +130,9 @@ class HistogramFunctions:
             frames.append(Frame(classic.labels, values, present, None, classic.drops_name))
         if parts.native is not None:
             frames.append(self._native_fraction(parts.native, lower, upper))
-        return self._finished(frames, len(lower), None)
+        return self._result_frame(frames, len(lower), None)
 
-    def _finished(self, frames: Sequence[Frame], count: int, label: tuple[str, str] | None) -> Frame:
+    def _result_frame(self, frames: Sequence[Frame], count: int, label: tuple[str, str] | None) -> Frame:
         frame = stacked(frames, count)
         labels = frame.labels if self._removes_names_late else list(map(without_reserved, frame.labels))
         if label is not None:
@@ -140,7 +142,7 @@ class HistogramFunctions:
         return result if self._removes_names_late else merged(result)
 
     def _native_quantile(self, frame: Frame, q: Floats) -> Frame:
-        return self._of_natives(
+        return self._apply_to_native(
             frame,
             lambda table, columns: table_quantiles(table, q[columns]),
             lambda histogram, column: histogram_quantile(float(q[column]), histogram),
@@ -148,49 +150,49 @@ class HistogramFunctions:
         )
 
     def _native_fraction(self, frame: Frame, lower: Floats, upper: Floats) -> Frame:
-        return self._of_natives(
+        return self._apply_to_native(
             frame,
             lambda table, columns: table_fractions(table, lower[columns], upper[columns]),
             lambda histogram, column: histogram_fraction(float(lower[column]), float(upper[column]), histogram),
             {NanEffect.SKEW: _IS_EXCLUDED},
         )
 
-    def _of_natives(
+    def _apply_to_native(
         self, frame: Frame, of_table: _TableFunction, function: _NativeFunction, texts: dict[NanEffect, str]
     ) -> Frame:
         assert frame.histograms is not None
-        values, is_left = np.zeros(frame.values.shape), frame.present.copy()
+        values, is_pending = np.zeros(frame.values.shape), frame.present.copy()
         if isinstance(frame.histograms, HistogramCells):
-            for cells, table in frame.histograms.by_table(frame.present, _AT_ONCE):
+            for cells, table in frame.histograms.by_table(frame.present, _BATCH_BUCKETS):
                 values.reshape(-1)[cells], is_done = of_table(table, cells % frame.values.shape[1])
-                is_left.reshape(-1)[cells] = ~is_done
-        left = zip(np.argwhere(is_left).tolist(), as_objects(frame.histograms[is_left]), strict=True)
-        for (row, column), histogram in left:
-            found = function(histogram, column)
-            values[row, column] = found.value
-            if found.effect is not NanEffect.NONE:
-                text = with_metric(texts[found.effect], self._shown_name(frame.labels[row]))
+                is_pending.reshape(-1)[cells] = ~is_done
+        pending = zip(np.argwhere(is_pending).tolist(), as_objects(frame.histograms[is_pending]), strict=True)
+        for (row, column), histogram in pending:
+            result = function(histogram, column)
+            values[row, column] = result.value
+            if result.effect is not NanEffect.NONE:
+                text = with_metric(texts[result.effect], self._shown_name(frame.labels[row]))
                 self._notes.info(text, self._span)
         return Frame(frame.labels, values, frame.present, None, frame.drops_name)
 
     def _classic_quantile(self, classic: ClassicHistograms, q: Floats) -> Frame:
         used: Bools = np.asarray(classic.present.any(axis=1))
-        values, raised = np.empty(used.shape), np.empty(classic.present.shape, dtype=np.bool_)
-        rows = max(_AT_ONCE // max(classic.counts[0].size, 1), 1)
-        for start in range(0, len(values), rows):
-            chosen = slice(start, start + rows)
-            found = bucket_quantiles(q, classic.bounds, classic.counts[chosen], classic.present[chosen])
-            values[chosen], raised[chosen] = found
-        raised &= used[:, np.newaxis, :]
-        for row in np.flatnonzero(raised.any(axis=(1, 2))).tolist():
-            falls = self._monotonicity(classic, row, raised[row])
-            self._notes.monotonicity(self._shown_name(classic.labels[row]), falls, self._span)
+        values, was_raised = np.empty(used.shape), np.empty(classic.present.shape, dtype=np.bool_)
+        batch_size = max(_BATCH_BUCKETS // max(classic.counts[0].size, 1), 1)
+        for start in range(0, len(values), batch_size):
+            batch = slice(start, start + batch_size)
+            batch_result = bucket_quantiles(q, classic.bounds, classic.counts[batch], classic.present[batch])
+            values[batch], was_raised[batch] = batch_result
+        was_raised &= used[:, np.newaxis, :]
+        for row in np.flatnonzero(was_raised.any(axis=(1, 2))).tolist():
+            violation = self._monotonicity(classic, row, was_raised[row])
+            self._notes.monotonicity(self._shown_name(classic.labels[row]), violation, self._span)
         return Frame(classic.labels, values, used, None, classic.drops_name)
 
-    def _monotonicity(self, classic: ClassicHistograms, row: int, raised: Bools) -> Monotonicity:
-        buckets, columns = np.nonzero(raised)
-        before = np.maximum.accumulate(np.where(classic.present[row], classic.counts[row], -np.inf), axis=0)
-        differences = before[buckets, columns] - classic.counts[row, buckets, columns]
+    def _monotonicity(self, classic: ClassicHistograms, row: int, was_raised: Bools) -> Monotonicity:
+        buckets, columns = np.nonzero(was_raised)
+        running_max = np.maximum.accumulate(np.where(classic.present[row], classic.counts[row], -np.inf), axis=0)
+        differences = running_max[buckets, columns] - classic.counts[row, buckets, columns]
         times, bounds = self._times[columns], classic.bounds[buckets]
         return Monotonicity(
             int(times.min()),
@@ -202,25 +204,25 @@ class HistogramFunctions:
         )
 
 
-def _same_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> list[ClassicHistograms]:
+def _group_by_bounds(frame: Frame, by_labels: dict[Labels, dict[float, list[int]]]) -> list[ClassicHistograms]:
     """Batch classic histograms that have the same bucket bounds. Series with the same ``le`` bound are summed."""
     by_bounds: dict[tuple[float, ...], list[tuple[Labels, dict[float, list[int]]]]] = {}
     for labels, rows in by_labels.items():
         by_bounds.setdefault(tuple(sorted(rows)), []).append((labels, rows))
     drops = drops_of(frame)
     values = np.where(frame.present, frame.values, 0.0)
-    found: list[ClassicHistograms] = []
+    batches: list[ClassicHistograms] = []
     for bounds, members in by_bounds.items():
-        first = np.array([[rows[bound][0] for bound in bounds] for _, rows in members], dtype=np.int64)
-        counts, present = values[first], frame.present[first]
-        for number, (_, rows) in enumerate(members):
-            for place, bound in enumerate(bounds):
+        first_rows = np.array([[rows[bound][0] for bound in bounds] for _, rows in members], dtype=np.int64)
+        counts, present = values[first_rows], frame.present[first_rows]
+        for histogram_index, (_, rows) in enumerate(members):
+            for bucket, bound in enumerate(bounds):
                 for row in rows[bound][1:]:
-                    counts[number, place] += values[row]
-                    present[number, place] |= frame.present[row]
-        names = [labels for labels, _ in members]
-        found.append(ClassicHistograms(names, np.array(bounds), counts, present, drops[first[:, 0]]))
-    return found
+                    counts[histogram_index, bucket] += values[row]
+                    present[histogram_index, bucket] |= frame.present[row]
+        label_sets = [labels for labels, _ in members]
+        batches.append(ClassicHistograms(label_sets, np.array(bounds), counts, present, drops[first_rows[:, 0]]))
+    return batches
 
 
 def check_quantile(q: Floats, span: Span, notes: Annotations) -> None:
@@ -235,50 +237,55 @@ def bucket_quantiles(q: Floats, bounds: Floats, counts: Floats, present: Bools) 
     step. Also return a mask of where counts had to be forced to be monotonic.
     """
     size = len(bounds)
-    levels = np.empty_like(counts)
-    raised = np.zeros_like(present)
-    level = np.full(counts[:, 0].shape, np.nan)
+    monotonic_counts = np.empty_like(counts)
+    was_raised = np.zeros_like(present)
+    running_count = np.full(counts[:, 0].shape, np.nan)
     with np.errstate(all="ignore"):
-        for place in range(size):
-            count, there = counts[:, place], present[:, place]
-            is_first = np.isnan(level)
-            is_close = np.abs(count - level) < TOLERANCE * np.minimum(np.abs(count) + np.abs(level), 1.7e308)
-            falls = there & ~is_first & ~is_close & (count < level)
-            raised[:, place] = falls
-            level = np.where(there & (is_first | ~(is_close | falls)), count, level)
-            levels[:, place] = level
-        total = level
+        for bucket in range(size):
+            count, is_present = counts[:, bucket], present[:, bucket]
+            is_first = np.isnan(running_count)
+            is_close = np.abs(count - running_count) < TOLERANCE * np.minimum(
+                np.abs(count) + np.abs(running_count), 1.7e308
+            )
+            is_decrease = is_present & ~is_first & ~is_close & (count < running_count)
+            was_raised[:, bucket] = is_decrease
+            running_count = np.where(is_present & (is_first | ~(is_close | is_decrease)), count, running_count)
+            monotonic_counts[:, bucket] = running_count
+        total = running_count
         rank = q * total
-        # the first bucket there whose count reaches the rank
-        reaches = present & (levels >= rank[:, np.newaxis, :])
+        # For each histogram and step: the first present bucket whose cumulative count reaches the rank.
+        reaches = present & (monotonic_counts >= rank[:, np.newaxis, :])
         reaches[:, -1] = True
-        place = reaches.argmax(axis=1)
-        result = _between_bounds(bounds, levels, present, place, rank)
-    has_end = present[:, -1] & bool(np.isposinf(bounds[-1]))
-    is_known = has_end & (present.sum(axis=1) >= 2) & (total != 0)
-    result = np.where(is_known, result, np.nan)
+        bucket = reaches.argmax(axis=1)
+        result = _interpolate(bounds, monotonic_counts, present, bucket, rank)
+    has_inf_bucket = present[:, -1] & bool(np.isposinf(bounds[-1]))
+    is_defined = has_inf_bucket & (present.sum(axis=1) >= 2) & (total != 0)
+    result = np.where(is_defined, result, np.nan)
     result = np.where(q < 0, -np.inf, np.where(q > 1, np.inf, result))
-    return np.where(np.isnan(q), np.nan, result), raised & has_end[:, np.newaxis, :] & ((q >= 0) & (q <= 1))
+    return np.where(np.isnan(q), np.nan, result), was_raised & has_inf_bucket[:, np.newaxis, :] & ((q >= 0) & (q <= 1))
 
 
-def _between_bounds(bounds: Floats, levels: Floats, present: Bools, place: Ints, rank: Floats) -> Floats:
-    """Interpolate a classic histogram quantile: the value of the observation at ``rank`` in the bucket ``place``.
+def _interpolate(bounds: Floats, monotonic_counts: Floats, present: Bools, bucket: Ints, rank: Floats) -> Floats:
+    """Interpolate a classic histogram quantile: the value of the observation at ``rank`` in ``bucket``.
 
-    ``bounds`` are the ``le`` bounds, and ``levels`` the cumulative bucket counts after they were made monotonic.
+    ``bounds`` are the ``le`` bounds, and ``monotonic_counts`` the cumulative bucket counts.
     """
     size = len(bounds)
-    places = np.where(present, np.arange(size)[np.newaxis, :, np.newaxis], -1)
-    last_before = np.full_like(places, -1)
-    last_before[:, 1:] = np.maximum.accumulate(places, axis=1)[:, :-1]
-    before = np.take_along_axis(last_before, place[:, np.newaxis], axis=1)[:, 0]
-    has_before = before >= 0
-    start = np.where(has_before, bounds[before], 0.0)
-    count_before = np.where(has_before, np.take_along_axis(levels, np.maximum(before, 0)[:, np.newaxis], 1)[:, 0], 0.0)
-    count = np.take_along_axis(levels, place[:, np.newaxis], axis=1)[:, 0] - count_before
-    end = bounds[place]
+    # A bucket's lower bound is that of the last present bucket before it, which may differ from step to step.
+    present_buckets = np.where(present, np.arange(size)[np.newaxis, :, np.newaxis], -1)
+    previous_present = np.full_like(present_buckets, -1)
+    previous_present[:, 1:] = np.maximum.accumulate(present_buckets, axis=1)[:, :-1]
+    previous_bucket = np.take_along_axis(previous_present, bucket[:, np.newaxis], axis=1)[:, 0]
+    has_before = previous_bucket >= 0
+    start = np.where(has_before, bounds[previous_bucket], 0.0)
+    count_before = np.where(
+        has_before, np.take_along_axis(monotonic_counts, np.maximum(previous_bucket, 0)[:, np.newaxis], 1)[:, 0], 0.0
+    )
+    count = np.take_along_axis(monotonic_counts, bucket[:, np.newaxis], axis=1)[:, 0] - count_before
+    end = bounds[bucket]
     inside = start + (end - start) * ((rank - count_before) / count)
     inside = np.where(~has_before & (end <= 0), end, inside)
-    return np.where(place == size - 1, start, inside)
+    return np.where(bucket == size - 1, start, inside)
 
 
 def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:
@@ -290,24 +297,26 @@ def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Float
     total = counts[:, -1]
     ranks = [np.minimum(_ranks(value, bounds, counts, present), total) for value in (lower, upper)]
     result = np.where(lower >= upper, 0.0, (ranks[1] - ranks[0]) / total)
-    is_known = present[:, -1] & bool(np.isposinf(bounds[-1])) & (total != 0) & ~np.isnan(lower) & ~np.isnan(upper)
-    return np.where(is_known, result, np.nan)
+    is_defined = present[:, -1] & bool(np.isposinf(bounds[-1])) & (total != 0) & ~np.isnan(lower) & ~np.isnan(upper)
+    return np.where(is_defined, result, np.nan)
 
 
 def _ranks(value: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:
     """Estimate how many observations of each classic histogram are below ``value``, at each step."""
     shape = counts[:, 0].shape
-    start, before, result = np.full(shape, np.nan), np.zeros(shape), counts[:, -1].copy()
-    is_open = np.ones(shape, dtype=np.bool_)
-    for place, end in enumerate(bounds.tolist()):
-        there, count = present[:, place] & is_open, counts[:, place]
-        start = np.where(there & np.isnan(start), 0.0 if end > 0 else -np.inf, start)
-        is_before = there & (start >= value)
-        is_inside = there & ~is_before & (end > value)
-        part = before + (count - before) * (value - start) / (end - start)
-        result = np.where(is_before, before, np.where(is_inside, np.where(np.isneginf(start), count, part), result))
-        is_open &= ~(is_before | is_inside)
-        start, before = np.where(there, end, start), np.where(there, count, before)
+    start, count_before, result = np.full(shape, np.nan), np.zeros(shape), counts[:, -1].copy()
+    is_pending = np.ones(shape, dtype=np.bool_)
+    for bucket, end in enumerate(bounds.tolist()):
+        is_present, count = present[:, bucket] & is_pending, counts[:, bucket]
+        start = np.where(is_present & np.isnan(start), 0.0 if end > 0 else -np.inf, start)
+        is_before = is_present & (start >= value)
+        is_inside = is_present & ~is_before & (end > value)
+        interpolated = count_before + (count - count_before) * (value - start) / (end - start)
+        result = np.where(
+            is_before, count_before, np.where(is_inside, np.where(np.isneginf(start), count, interpolated), result)
+        )
+        is_pending &= ~(is_before | is_inside)
+        start, count_before = np.where(is_present, end, start), np.where(is_present, count, count_before)
     return result
 
 

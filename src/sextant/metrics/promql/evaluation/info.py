@@ -28,13 +28,13 @@ class InfoSelector:
 
     @classmethod
     def of(cls, matchers: Iterable[Matcher] | None) -> "InfoSelector":
-        given = tuple(matchers or ())
-        names = tuple(matcher for matcher in given if matcher.name == NAME)
+        all_matchers = tuple(matchers or ())
+        names = tuple(matcher for matcher in all_matchers if matcher.name == NAME)
         if not names:
             names = (_DEFAULT,)
         elif all(matcher.op in (MatchOp.NOT_EQUAL, MatchOp.NOT_REGEX) for matcher in names):
             names = (Matcher(NAME, MatchOp.REGEX, ".+_info"), *names)
-        return cls(names, tuple(matcher for matcher in given if matcher.name != NAME))
+        return cls(names, tuple(matcher for matcher in all_matchers if matcher.name != NAME))
 
     @property
     def label_names(self) -> frozenset[str]:
@@ -58,19 +58,21 @@ def enriched(frame: Frame, selector: InfoSelector, select: Callable[[tuple[Match
     """
     is_info = [all(matcher.matches(metric_name(labels)) for matcher in selector.names) for labels in frame.labels]
     identities = [_identity(labels) for labels in frame.labels]
-    wanted = {identity for identity, skip in zip(identities, is_info, strict=True) if not skip and any(identity)}
-    newest = _Newest()
-    for matchers in _identity_matchers(wanted):
-        newest.add(select((*matchers, *selector.labels, *selector.names)))
-    result = _Rows(frame)
+    needed_identities = {
+        identity for identity, skip in zip(identities, is_info, strict=True) if not skip and any(identity)
+    }
+    info_series = _InfoSeries()
+    for matchers in _identity_matchers(needed_identities):
+        info_series.add(select((*matchers, *selector.labels, *selector.names)))
+    result = _FrameBuilder(frame)
     for row, labels in enumerate(frame.labels):
         columns = np.flatnonzero(frame.present[row]).tolist()
         if is_info[row]:
             result.add(row, columns, labels)
             continue
-        for infos, same in newest.split(identities[row], columns):
+        for infos, steps in info_series.split(identities[row], columns):
             if infos or selector.may_be_missing:
-                result.add(row, same, _with_infos(labels, infos, selector.label_names))
+                result.add(row, steps, _with_infos(labels, infos, selector.label_names))
     return result.frame()
 
 
@@ -79,19 +81,19 @@ def _identity(labels: Labels) -> _Identity:
     return tuple(values.get(name, "") for name in IDENTIFYING)
 
 
-def _identity_matchers(wanted: set[_Identity]) -> list[tuple[Matcher, ...]]:
-    """Return the matcher sets that select the info series for the identifying label values in ``wanted``.
+def _identity_matchers(needed_identities: set[_Identity]) -> list[tuple[Matcher, ...]]:
+    """Return the matcher sets that select the info series for the identifying label values in ``needed_identities``.
 
     There is one set for each combination of present and absent identifying labels.
     """
     by_pattern: defaultdict[tuple[bool, ...], list[_Identity]] = defaultdict(list)
-    for identity in sorted(wanted):
+    for identity in sorted(needed_identities):
         by_pattern[tuple(map(bool, identity))].append(identity)
-    found: list[tuple[Matcher, ...]] = []
+    matcher_sets: list[tuple[Matcher, ...]] = []
     for identities in by_pattern.values():
         columns = zip(IDENTIFYING, zip(*identities, strict=True), strict=True)
-        found.append(tuple(_any_of(name, sorted(set(values))) for name, values in columns))
-    return found
+        matcher_sets.append(tuple(_any_of(name, sorted(set(values))) for name, values in columns))
+    return matcher_sets
 
 
 def _any_of(name: str, values: list[str]) -> Matcher:
@@ -100,7 +102,7 @@ def _any_of(name: str, values: list[str]) -> Matcher:
     return Matcher(name, MatchOp.REGEX, "|".join(map(re.escape, values)))
 
 
-class _Newest:
+class _InfoSeries:
     """Info series by identifying labels. Among several of one metric, the one with the newest sample wins."""
 
     def __init__(self) -> None:
@@ -119,29 +121,29 @@ class _Newest:
         ``identity`` holds the values of the identifying labels to look up. Return pairs of the info series' label sets
         and their steps.
         """
-        found: defaultdict[tuple[Labels, ...], list[int]] = defaultdict(list)
+        steps_by_infos: defaultdict[tuple[Labels, ...], list[int]] = defaultdict(list)
         series = self._series.get(identity, []) if any(identity) else []
         for column in columns:
-            found[self._at(series, column)].append(column)
-        return found.items()
+            steps_by_infos[self._newest_at(series, column)].append(column)
+        return steps_by_infos.items()
 
-    def _at(self, series: list[tuple[Labels, Floats, Floats]], column: int) -> tuple[Labels, ...]:
-        best: dict[str, tuple[int, Labels]] = {}
+    def _newest_at(self, series: list[tuple[Labels, Floats, Floats]], column: int) -> tuple[Labels, ...]:
+        newest: dict[str, tuple[int, Labels]] = {}
         for labels, present, times in series:
             if not present[column]:
                 continue
             name, time = metric_name(labels), int(times[column])
-            known = best.get(name)
-            if known is not None and known[0] == time:
-                existing = f"existing {labels_text(known[1])} @ {time}, new {labels_text(labels)} @ {time}"
+            previous = newest.get(name)
+            if previous is not None and previous[0] == time:
+                existing = f"existing {labels_text(previous[1])} @ {time}, new {labels_text(labels)} @ {time}"
                 raise QueryError(f"found duplicate series for info metric: {existing}")
-            if known is None or known[0] < time:
-                best[name] = (time, labels)
-        return tuple(labels for _, labels in best.values())
+            if previous is None or previous[0] < time:
+                newest[name] = (time, labels)
+        return tuple(labels for _, labels in newest.values())
 
 
 def _with_infos(labels: Labels, infos: tuple[Labels, ...], names: frozenset[str]) -> Labels:
-    own = dict(labels)
+    series_labels = dict(labels)
     added: dict[str, str] = {}
     for info in infos:
         for name, value in info:
@@ -149,12 +151,12 @@ def _with_infos(labels: Labels, infos: tuple[Labels, ...], names: frozenset[str]
                 continue
             if added.get(name, value) != value:
                 raise QueryError(f"conflicting label: {name}")
-            if name not in own:
+            if name not in series_labels:
                 added[name] = value
-    return labels_of({**own, **added}) if added else labels
+    return labels_of({**series_labels, **added}) if added else labels
 
 
-class _Rows:
+class _FrameBuilder:
     """Builds a frame in which one output series may receive samples from several input series."""
 
     def __init__(self, source: Frame) -> None:
@@ -172,14 +174,14 @@ class _Rows:
         shape = (len(self._rows), source.values.shape[1])
         values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
         histograms: Objects | None = None if source.histograms is None else np.full(shape, None, dtype=object)
-        given = None if source.histograms is None else histograms_of(source)
+        source_histograms = None if source.histograms is None else histograms_of(source)
         drops = np.zeros(len(self._rows), dtype=np.bool_)
         for target, row, columns in self._cells:
             if present[target, columns].any():
                 raise QueryError("vector cannot contain metrics with the same labelset")
             present[target, columns] = True
             values[target, columns] = source.values[row, columns]
-            if histograms is not None and given is not None:
-                histograms[target, columns] = given[row, columns]
+            if histograms is not None and source_histograms is not None:
+                histograms[target, columns] = source_histograms[row, columns]
             drops[target] |= drops_of(source)[row]
         return Frame(list(self._rows), values, present, histograms, drops)

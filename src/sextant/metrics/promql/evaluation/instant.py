@@ -116,7 +116,7 @@ def sorted_by_value(frame: Frame, *, is_descending: bool) -> Frame:
 
 def absent(frames: Sequence[Frame], count: int) -> NDArray[np.bool_]:
     """Return a mask of the ``count`` query steps at which no series of ``frames`` has a sample, for ``absent``."""
-    found = np.zeros(count, dtype=np.bool_)
+    has_sample = np.zeros(count, dtype=np.bool_)
     for frame in frames:
-        found |= frame.present.any(axis=0)
-    return ~found
+        has_sample |= frame.present.any(axis=0)
+    return ~has_sample

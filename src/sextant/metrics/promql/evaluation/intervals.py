@@ -31,26 +31,28 @@ def evaluate_in_intervals(
         TooManySamplesError: the result has more samples than the query may hold.
 
     """
-    given = [SparseFrame.of(operand) if isinstance(operand, Frame) else operand for operand in operands]
-    vectors = [operand for operand in given if isinstance(operand, SparseFrame)]
+    sparse_operands = [SparseFrame.of(operand) if isinstance(operand, Frame) else operand for operand in operands]
+    vectors = [operand for operand in sparse_operands if isinstance(operand, SparseFrame)]
     count, limit = vectors[0].count, guard.limits.max_samples
     run_ends = np.cumsum([len(vector.offsets) for vector in vectors])
     scalars: list[Floats] = []
     parts: list[SparseFrame] = []
-    held = 0
-    for first, end, chosen in sparse.partition(sparse.concatenated_runs(vectors), 0, count, limit, max_steps):
+    sample_count = 0
+    for first, end, run_indexes in sparse.partition(sparse.concatenated_runs(vectors), 0, count, limit, max_steps):
         guard.check()
-        shares = np.split(chosen, chosen.searchsorted(run_ends[:-1]))
+        runs_by_vector = np.split(run_indexes, run_indexes.searchsorted(run_ends[:-1]))
         frames = (
-            vector.between(first, end, share - (run_end - len(vector.offsets)))
-            for vector, share, run_end in zip(vectors, shares, run_ends, strict=True)
+            vector.between(first, end, vector_runs - (run_end - len(vector.offsets)))
+            for vector, vector_runs, run_end in zip(vectors, runs_by_vector, run_ends, strict=True)
         )
-        dense = [next(frames) if isinstance(operand, SparseFrame) else operand[first:end] for operand in given]
-        found = evaluate(dense, slice(first, end))
-        if isinstance(found, Frame):
-            parts.append(SparseFrame.of(found, first, count))
-            held += len(parts[-1].values)
-            guard.expect(held)
+        dense = [
+            next(frames) if isinstance(operand, SparseFrame) else operand[first:end] for operand in sparse_operands
+        ]
+        result = evaluate(dense, slice(first, end))
+        if isinstance(result, Frame):
+            parts.append(SparseFrame.of(result, first, count))
+            sample_count += len(parts[-1].values)
+            guard.expect(sample_count)
         else:
-            scalars.append(found)
+            scalars.append(result)
     return np.concatenate(scalars) if scalars else sparse.compact(sparse.united(parts), limit)

@@ -51,9 +51,9 @@ def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Fra
         QueryError: a label name is invalid, or the result has duplicate label sets.
 
     """
-    wrong = next((source for source in sources if not is_label_name(source)), None)
-    if wrong is not None:
-        raise QueryError(f"invalid source label name in label_join(): {wrong}")
+    invalid_name = next((source for source in sources if not is_label_name(source)), None)
+    if invalid_name is not None:
+        raise QueryError(f"invalid source label name in label_join(): {invalid_name}")
     if not is_label_name(target):
         raise QueryError(f"invalid destination label name in label_join(): {target}")
     labels: list[Labels] = []
@@ -72,9 +72,9 @@ def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> 
     """
 
     def compare(left: int, right: int) -> int:
-        one, other = dict(frame.labels[left]), dict(frame.labels[right])
+        left_labels, right_labels = dict(frame.labels[left]), dict(frame.labels[right])
         for name in names:
-            values = one.get(name, ""), other.get(name, "")
+            values = left_labels.get(name, ""), right_labels.get(name, "")
             if values[0] != values[1]:
                 return -1 if is_before(*values) else 1
         return -1 if frame.labels[left] < frame.labels[right] else 1
@@ -85,14 +85,14 @@ def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> 
 
 def is_before(left: str, right: str) -> bool:
     """Whether ``left`` precedes ``right`` in natural sort order."""
-    ours, theirs = _CHUNK.findall(left), _CHUNK.findall(right)
-    for one, other in zip(ours, theirs, strict=False):
-        is_number = one.isdecimal() and other.isdecimal()
-        if is_number and int(one) != int(other):
-            return int(one) < int(other)
-        if not is_number and one != other:
-            return bool(one < other)
-    return bool(ours) and len(ours) <= len(theirs)
+    left_chunks, right_chunks = _CHUNK.findall(left), _CHUNK.findall(right)
+    for left_chunk, right_chunk in zip(left_chunks, right_chunks, strict=False):
+        is_number = left_chunk.isdecimal() and right_chunk.isdecimal()
+        if is_number and int(left_chunk) != int(right_chunk):
+            return int(left_chunk) < int(right_chunk)
+        if not is_number and left_chunk != right_chunk:
+            return bool(left_chunk < right_chunk)
+    return bool(left_chunks) and len(left_chunks) <= len(right_chunks)
 
 
 def labels_of_matchers(matchers: tuple[Matcher, ...]) -> Labels:

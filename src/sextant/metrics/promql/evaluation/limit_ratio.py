@@ -30,23 +30,23 @@ def limit_ratio(node: Aggregation, frame: Frame, ratio: Floats, notes: Annotatio
     if np.isnan(ratio).any():
         raise QueryError("Ratio value is NaN")
     assert node.parameter is not None
-    for limit, found in ((1.0, float(ratio.max())), (-1.0, float(ratio.min()))):
-        if found * limit > 1:
-            got = f"got {format_general(found)}, capping to {format_general(limit)}"
+    for limit, extreme in ((1.0, float(ratio.max())), (-1.0, float(ratio.min()))):
+        if extreme * limit > 1:
+            got = f"got {format_general(extreme)}, capping to {format_general(limit)}"
             notes.warn(f"ratio value should be between -1 and 1, {got}", node.parameter.span)
     ratio = np.clip(ratio, -1.0, 1.0)
     offsets = np.array([[hash_labels(labels) / float(_MASK)] for labels in frame.labels]).reshape(-1, 1)
     is_chosen = np.where(ratio >= 0, offsets < ratio, offsets >= 1.0 + ratio)
-    kept = frame.present & is_chosen
-    return Frame(frame.labels, frame.values, kept, frame.histograms, frame.drops_name).without_empty_rows()
+    present = frame.present & is_chosen
+    return Frame(frame.labels, frame.values, present, frame.histograms, frame.drops_name).without_empty_rows()
 
 
 def hash_labels(labels: Labels) -> int:
     """Return Prometheus' hash of a label set."""
-    return xxh64(b"".join(_sized(text) for pair in labels for text in pair))
+    return xxh64(b"".join(_length_prefixed(text) for pair in labels for text in pair))
 
 
-def _sized(text: str) -> bytes:
+def _length_prefixed(text: str) -> bytes:
     data = text.encode("utf-8", "replace")
     size = len(data)
     return (bytes((size,)) if size < 255 else b"\xff" + size.to_bytes(3, "little")) + data

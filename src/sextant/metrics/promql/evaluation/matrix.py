@@ -20,7 +20,7 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 
-class _Raw(NamedTuple):
+class _RawSamples(NamedTuple):
     """The samples of some series, one series after another."""
 
     labels: list[Labels]
@@ -47,14 +47,14 @@ def sparse_samples_in(
     """
     parts = [_of_series([], windows, notes)]
     for samples in batches:
-        slow = list(samples.mixed)
+        per_sample_series = list(samples.mixed)
         for block in samples.blocks:
             if windows.extension or block.table is not None:
-                slow += series_of(block)
+                per_sample_series += series_of(block)
             else:
                 parts.append(_of_block(block))
-        if slow:
-            parts.append(_of_series(slow, windows, notes))
+        if per_sample_series:
+            parts.append(_of_series(per_sample_series, windows, notes))
         guard.expect(sum(len(part.times) for part in parts))
     times = np.unique(np.concatenate([part.times for part in parts]))
     frames = [
@@ -66,34 +66,34 @@ def sparse_samples_in(
     return united(frames), times
 
 
-def _of_block(block: Block) -> _Raw:
+def _of_block(block: Block) -> _RawSamples:
     is_sample = block.is_sample
     times = np.broadcast_to(block.times, is_sample.shape)[is_sample]
-    return _Raw(block.labels, is_sample.sum(axis=1), times, block.values[is_sample], None)
+    return _RawSamples(block.labels, is_sample.sum(axis=1), times, block.values[is_sample], None)
 
 
-def _of_series(all_series: list[MixedSeries], windows: Range, notes: Annotations) -> _Raw:
+def _of_series(all_series: list[MixedSeries], windows: Range, notes: Annotations) -> _RawSamples:
     (end,) = windows.moments.tolist()
     before = windows.lookback if windows.extension else 0
-    behind = windows.lookback if windows.extension == "smoothed" else 0
+    after = windows.lookback if windows.extension == "smoothed" else 0
     start = end - windows.length
     labels: list[Labels] = []
     counts: list[int] = []
-    found: list[tuple[int, Sample]] = []
+    all_points: list[tuple[int, Sample]] = []
     for series in all_series:
-        window = window_of(series, start - before, end + behind, windows.span, notes)
+        window = window_of(series, start - before, end + after, windows.span, notes)
         window.start, window.end = start, end
         window.lookback, window.extension = windows.lookback, windows.extension
         if points := _points(window, windows):
             labels.append(series.labels)
             counts.append(len(points))
-            found += points
-    histograms = [value if isinstance(value, Histogram) else None for _, value in found]
-    return _Raw(
+            all_points += points
+    histograms = [value if isinstance(value, Histogram) else None for _, value in all_points]
+    return _RawSamples(
         labels,
         np.array(counts, np.int64),
-        np.array([time for time, _ in found], np.int64),
-        np.array([0.0 if isinstance(value, Histogram) else value for _, value in found]),
+        np.array([time for time, _ in all_points], np.int64),
+        np.array([0.0 if isinstance(value, Histogram) else value for _, value in all_points]),
         np.array(histograms, object) if any(histograms) else None,
     )
 

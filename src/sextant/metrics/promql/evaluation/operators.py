@@ -111,29 +111,29 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
 
     Only the last annotation of each step is kept.
     """
-    both = left.present & right.present
+    both_present = left.present & right.present
     outcome = of_floats(op, left.values, right.values)
     if left.histograms is None and right.histograms is None:
         if op in TRIMS:
-            notes = dict.fromkeys(np.flatnonzero(both.any(axis=0)).tolist(), incompatible(op, 0.0, 0.0))
-            return Outcome(outcome.values, outcome.kept, None, notes, both)
-        return Outcome(outcome.values, outcome.kept & both, None)
-    values, kept = outcome.values.copy(), outcome.kept & both
+            notes = dict.fromkeys(np.flatnonzero(both_present.any(axis=0)).tolist(), incompatible(op, 0.0, 0.0))
+            return Outcome(outcome.values, outcome.kept, None, notes, both_present)
+        return Outcome(outcome.values, outcome.kept & both_present, None)
+    values, is_kept = outcome.values.copy(), outcome.kept & both_present
     histograms: Objects = np.full(values.shape, None, dtype=object)
     last_notes: dict[int, Note] = {}
-    failed = np.zeros(kept.shape, dtype=np.bool_)
-    is_special = both & (left.has_histogram | right.has_histogram)
-    for row, column in np.argwhere(is_special | (both if op in TRIMS else is_special)).tolist():
-        found, note = of_samples(op, left.sample(row, column), right.sample(row, column))
+    failed = np.zeros(is_kept.shape, dtype=np.bool_)
+    has_histogram = both_present & (left.has_histogram | right.has_histogram)
+    for row, column in np.argwhere(has_histogram | (both_present if op in TRIMS else has_histogram)).tolist():
+        result, note = of_samples(op, left.sample(row, column), right.sample(row, column))
         if note is not None:
             last_notes[column] = note
-            failed[row, column] = found is None
-        kept[row, column] = found is not None
-        if isinstance(found, Histogram):
-            histograms[row, column] = found
-        elif found is not None:
-            values[row, column] = found
-    return Outcome(values, kept, histograms, last_notes, failed)
+            failed[row, column] = result is None
+        is_kept[row, column] = result is not None
+        if isinstance(result, Histogram):
+            histograms[row, column] = result
+        elif result is not None:
+            values[row, column] = result
+    return Outcome(values, is_kept, histograms, last_notes, failed)
 
 
 @dataclass(slots=True)
@@ -148,8 +148,8 @@ class Operand:
     def has_histogram(self) -> Bools:
         if self.histograms is None:
             return np.zeros(self.present.shape, dtype=np.bool_)
-        found: Bools = self.histograms != None  # noqa: E711 - by element
-        return found
+        mask: Bools = self.histograms != None  # noqa: E711 - by element
+        return mask
 
     def sample(self, row: int, column: int) -> float | Histogram:
         histogram = None if self.histograms is None else self.histograms[row, column]

@@ -49,7 +49,7 @@ TIME_DEPENDENT: Final = frozenset(
     ]
 )
 """Functions that depend on when they are evaluated, even if their arguments do not."""
-_OWN_TIMES: Final = ("start", "end", "range", "step")
+_QUERY_TIME_FUNCTIONS: Final = ("start", "end", "range", "step")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Times:
 def depends_on_times(expr: Expr) -> bool:
     """Whether ``resolved`` may give different results for different start, end or step times."""
     for node in walk(expr):
-        if isinstance(node, Call) and node.function.name in _OWN_TIMES:
+        if isinstance(node, Call) and node.function.name in _QUERY_TIME_FUNCTIONS:
             return True
         durations: list[Duration | None] = [node.range] if isinstance(node, MatrixSelector | Subquery) else []
         if isinstance(node, VectorSelector | Subquery):
@@ -85,9 +85,9 @@ def resolved(expr: Expr, times: Times) -> Expr:
     """
     match expr:
         case Binary():
-            return _chain(expr, times)
-        case Call(function=function) if function.name in _OWN_TIMES:
-            return NumberLiteral(_own_time(function.name, times), expr.span)
+            return _resolved_chain(expr, times)
+        case Call(function=function) if function.name in _QUERY_TIME_FUNCTIONS:
+            return NumberLiteral(_query_time(function.name, times), expr.span)
         case Call(arguments=arguments):
             return replace(expr, arguments=tuple(resolved(unwrap(argument), times) for argument in arguments))
         case Aggregation(expr=inner, parameter=parameter):
@@ -105,7 +105,7 @@ def resolved(expr: Expr, times: Times) -> Expr:
     return expr
 
 
-def _chain(expr: Binary, times: Times) -> Expr:
+def _resolved_chain(expr: Binary, times: Times) -> Expr:
     first, operations = left_chain(expr)
     result = resolved(first, times)
     for operation in operations:
@@ -119,7 +119,7 @@ def _subquery(expr: Subquery, times: Times) -> Subquery:
     return replace(expr, expr=resolved(expr.expr, times), range=length, step=step, shift=_shift(expr.shift, times))
 
 
-def _own_time(name: str, times: Times) -> float:
+def _query_time(name: str, times: Times) -> float:
     if name == "range":
         return (times.end - times.start) / 1000
     if name == "step":
@@ -192,12 +192,12 @@ class StepInvariance:
         self._known: dict[int, tuple[Expr, bool]] = {}
 
     def is_constant(self, expr: Expr) -> bool:
-        known = self._known.get(id(expr))
-        if known is None:
-            known = self._known[id(expr)] = (expr, self._decide(expr))
-        return known[1]
+        cached = self._known.get(id(expr))
+        if cached is None:
+            cached = self._known[id(expr)] = (expr, self._is_step_invariant(expr))
+        return cached[1]
 
-    def _decide(self, expr: Expr) -> bool:
+    def _is_step_invariant(self, expr: Expr) -> bool:
         match expr:
             case (
                 VectorSelector(shift=shift)
@@ -228,16 +228,16 @@ class StepInvariance:
 
 def common_shift(expr: Expr) -> TimeShift | None:
     """Return the ``@`` and ``offset`` shared by all selectors. Return None if they differ or there is no selector."""
-    found: dict[tuple[bool, int], TimeShift] = {}
-    if not _collect_shifts(expr, (), found) or len(found) != 1:
+    shifts: dict[tuple[bool, int], TimeShift] = {}
+    if not _collect_shifts(expr, (), shifts) or len(shifts) != 1:
         return None
-    return next(iter(found.values()))
+    return next(iter(shifts.values()))
 
 
-def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[bool, int], TimeShift]) -> bool:
-    """Add the effective ``@`` and ``offset`` modifiers of an expression's selectors to ``found``.
+def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], shifts: dict[tuple[bool, int], TimeShift]) -> bool:
+    """Add the effective ``@`` and ``offset`` modifiers of an expression's selectors to ``shifts``.
 
-    ``outer`` holds the modifiers of the enclosing subqueries. ``found`` is keyed by effective time, so that equivalent
+    ``outer`` holds the modifiers of the enclosing subqueries. ``shifts`` is keyed by effective time, so that equivalent
     modifiers share an entry. Return False if part of the expression has no selector.
     """
     if isinstance(expr, VectorSelector):
@@ -247,7 +247,7 @@ def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[
                 break
             at, offset = shift.at, _known(offset) + _known(shift.offset)
         time = _known(offset) if at is None else int(at) - _known(offset)
-        found.setdefault((at is None, time), TimeShift(at, offset))
+        shifts.setdefault((at is None, time), TimeShift(at, offset))
         return True
     if isinstance(expr, Subquery):
         outer = (*outer, expr.shift)
@@ -255,7 +255,7 @@ def _collect_shifts(expr: Expr, outer: tuple[TimeShift, ...], found: dict[tuple[
     if isinstance(expr, Call) and expr.function.name == "info":
         parts = parts[:1]
     parts = tuple(part for part in parts if value_type(part) in (ValueType.VECTOR, ValueType.MATRIX))
-    return bool(parts) and all(_collect_shifts(part, outer, found) for part in parts)
+    return bool(parts) and all(_collect_shifts(part, outer, shifts) for part in parts)
 
 
 def _known(duration: Duration) -> int:

@@ -51,7 +51,7 @@ _OF_TIMESTAMPS: Final = (
 _PICKING: Final = ("first_over_time", "last_over_time")
 
 _FEW_SERIES: Final = 4
-_AT_ONCE: Final = 1 << 17
+_BATCH_VALUES: Final = 1 << 17
 """Number of values processed per batch."""
 
 
@@ -108,25 +108,25 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
 
     Annotations are added to ``notes``.
     """
-    slow = list(samples.mixed)
+    per_sample_series = list(samples.mixed)
     frames: list[Frame] = []
     for block in samples.blocks:
         windows.check()
         if block.table is not None:
-            frames += _of_histograms(name, block, windows, notes, slow)
+            frames += _of_histograms(name, block, windows, notes, per_sample_series)
             continue
         is_small = len(windows.moments) == 1 and block.values.size <= FEW_SAMPLES and not _is_exact(name, block)
         if windows.extension or name not in COLUMN_FUNCTIONS or is_small:
-            slow += series_of(block)
+            per_sample_series += series_of(block)
             continue
         is_finite = np.logical_and.reduce(np.isfinite(block.values), axis=1)
-        fast = block if is_finite.all() else rows_of(block, np.flatnonzero(is_finite))
-        if fast.labels:
-            frames.append(_by_column(name, fast, windows, notes))
-        if fast is not block:
-            slow += series_of(rows_of(block, np.flatnonzero(~is_finite)))
-    if slow:
-        frames.append(_by_sample(name, slow, windows, notes))
+        finite_block = block if is_finite.all() else rows_of(block, np.flatnonzero(is_finite))
+        if finite_block.labels:
+            frames.append(_apply_vectorized(name, finite_block, windows, notes))
+        if finite_block is not block:
+            per_sample_series += series_of(rows_of(block, np.flatnonzero(~is_finite)))
+    if per_sample_series:
+        frames.append(_apply_per_window(name, per_sample_series, windows, notes))
     return stacked(frames, len(windows.moments)).without_empty_rows()
 
 
@@ -137,38 +137,42 @@ def _is_exact(name: str, block: Block) -> bool:
     return name == "irate" or not ((block.values[:, 1:] < block.values[:, :-1]) & block.is_sample[:, 1:]).any()
 
 
-def _by_column(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
+def _apply_vectorized(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
     """Apply a vectorized function to a few series at a time, so that intermediate arrays fit the CPU cache."""
     shape = (len(block.labels), len(windows.moments))
     values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
-    rows = max(_AT_ONCE // max(shape[1], block.values.shape[1]), 1)
-    for start in range(0, shape[0], rows):
-        chosen = slice(start, start + rows)
+    batch_size = max(_BATCH_VALUES // max(shape[1], block.values.shape[1]), 1)
+    for start in range(0, shape[0], batch_size):
+        batch = slice(start, start + batch_size)
         columns = ColumnWindows.of(
-            block if shape[0] <= rows else part_of(block, chosen), windows.moments, windows.length, windows.times
+            block if shape[0] <= batch_size else part_of(block, batch), windows.moments, windows.length, windows.times
         )
-        values[chosen], present[chosen] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
+        values[batch], present[batch] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
     if name == "quantile_over_time":
         check_quantile(windows.parameters[0][present.any(axis=0)], windows.parameter_spans[0], notes)
     return Frame(block.labels, values, present, None, block.drops_name)
 
 
-def _of_histograms(name: str, block: Block, windows: Range, notes: Annotations, slow: list[MixedSeries]) -> list[Frame]:
-    """Evaluate a function on a block of native histograms, or add its series to ``slow`` if that is not vectorized."""
+def _of_histograms(
+    name: str, block: Block, windows: Range, notes: Annotations, per_sample_series: list[MixedSeries]
+) -> list[Frame]:
+    """Evaluate a vectorized function on a block of native histograms, or add its series to ``per_sample_series``."""
     if windows.extension or name not in ("rate", "increase", *_OF_TIMESTAMPS, *_PICKING):
-        slow += series_of(block)
+        per_sample_series += series_of(block)
         return []
     if name not in ("rate", "increase"):
-        frame = _by_column(name, block, windows, notes)
+        frame = _apply_vectorized(name, block, windows, notes)
         return [frame_of(block, frame.values, frame.present) if name in _PICKING else frame]
     block = with_own_table(block)
     assert block.table is not None
-    is_odd = irregular_rows(block.table) | (block.table.hints == CounterResetHint.GAUGE)
-    if is_odd.any():
-        has_odd = np.logical_or.reduceat(is_odd, block.table_starts)
-        slow += series_of(rows_of(block, has_odd.nonzero()[0]))
+    is_irregular = irregular_rows(block.table) | (block.table.hints == CounterResetHint.GAUGE)
+    if is_irregular.any():
+        has_irregular = np.logical_or.reduceat(is_irregular, block.table_starts)
+        per_sample_series += series_of(rows_of(block, has_irregular.nonzero()[0]))
         return (
-            [] if has_odd.all() else _of_histograms(name, rows_of(block, (~has_odd).nonzero()[0]), windows, notes, slow)
+            []
+            if has_irregular.all()
+            else _of_histograms(name, rows_of(block, (~has_irregular).nonzero()[0]), windows, notes, per_sample_series)
         )
     columns = ColumnWindows.of(block, windows.moments, windows.length, windows.times)
     present, table = increases(columns, block.table, windows.length / 1000 if name == "rate" else 1.0)
@@ -177,22 +181,24 @@ def _of_histograms(name: str, block: Block, windows: Range, notes: Annotations, 
     return [Frame(block.labels, np.zeros(present.shape), present, HistogramCells(index, (table,)), block.drops_name)]
 
 
-def _quick_histograms(name: str, series: MixedSeries, windows: Range) -> tuple[dict[int, Histogram], Sequence[int]]:
+def _vectorized_histogram_rates(
+    name: str, series: MixedSeries, windows: Range
+) -> tuple[dict[int, Histogram], Sequence[int]]:
     """Compute ``rate`` or ``increase`` of a native histogram series in vectorized form where possible.
 
     Return the results by window index, and the indexes of the windows that must be evaluated one by one.
     """
-    every = range(len(windows.moments))
+    all_windows = range(len(windows.moments))
     if name not in ("rate", "increase") or windows.extension:
-        return {}, every
+        return {}, all_windows
     table = Table.of(series)
     if table is None:
-        return {}, every
-    found, has_reset = table.increases(windows.moments, windows.length, is_rate=name == "rate")
-    return found, np.flatnonzero(has_reset).tolist()
+        return {}, all_windows
+    results, has_reset = table.increases(windows.moments, windows.length, is_rate=name == "rate")
+    return results, np.flatnonzero(has_reset).tolist()
 
 
-def _by_sample(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:
+def _apply_per_window(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:
     shape = (len(series), len(windows.moments))
     values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
     histograms: Objects = np.full(shape, None, dtype=object)
@@ -200,17 +206,17 @@ def _by_sample(name: str, series: list[MixedSeries], windows: Range, notes: Anno
     if windows.extension and name in EXTENDED:
         function = EXTENDED[name]
     before = windows.lookback if windows.extension else 0
-    behind = windows.lookback if windows.extension == "smoothed" else 0
+    after = windows.lookback if windows.extension == "smoothed" else 0
     moments, times = windows.moments.tolist(), windows.times.tolist()
-    for row, one in enumerate(series):
+    for row, timeseries in enumerate(series):
         windows.check()
-        quick, columns = _quick_histograms(name, one, windows)
-        for column, histogram in quick.items():
+        vectorized, columns = _vectorized_histogram_rates(name, timeseries, windows)
+        for column, histogram in vectorized.items():
             present[row, column], histograms[row, column] = True, histogram
         for column in columns:
             moment = moments[column]
             start = moment - windows.length
-            window = window_of(one, start - before, moment + behind, windows.span, notes)
+            window = window_of(timeseries, start - before, moment + after, windows.span, notes)
             if not window.floats.values and not window.histograms.values:
                 continue
             window = replace(
@@ -223,13 +229,13 @@ def _by_sample(name: str, series: list[MixedSeries], windows: Range, notes: Anno
                 parameters=tuple(float(values[column]) for values in windows.parameters),
                 parameter_spans=windows.parameter_spans,
             )
-            found = function(window)
-            if found is None:
+            result = function(window)
+            if result is None:
                 continue
             present[row, column] = True
-            if isinstance(found, Histogram):
-                histograms[row, column] = found
+            if isinstance(result, Histogram):
+                histograms[row, column] = result
             else:
-                values[row, column] = found
+                values[row, column] = result
     drops = np.fromiter((timeseries.drops_name for timeseries in series), np.bool_, len(series))
     return Frame([timeseries.labels for timeseries in series], values, present, histograms, drops)

@@ -92,12 +92,12 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
     histograms: Objects = np.full(shape, None, dtype=object)
     times, starts = np.zeros(shape, dtype=np.int64), np.zeros(shape, dtype=np.int64)
     stale_bits = np.float64(STALE).tobytes()
-    for row, one in enumerate(series):
+    for row, timeseries in enumerate(series):
         for column, moment in enumerate(moments.tolist()):
-            index = bisect_right(one.times, moment) - 1
-            if index < 0 or one.times[index] <= moment - lookback:
+            index = bisect_right(timeseries.times, moment) - 1
+            if index < 0 or timeseries.times[index] <= moment - lookback:
                 continue
-            value = one.values[index]
+            value = timeseries.values[index]
             if isinstance(value, Histogram):
                 histograms[row, column] = value
             elif np.float64(value).tobytes() == stale_bits:
@@ -105,8 +105,8 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
             else:
                 values[row, column] = value
             present[row, column] = True
-            times[row, column] = one.times[index]
-            starts[row, column] = one.start_times[index] if one.start_times else 0
+            times[row, column] = timeseries.times[index]
+            starts[row, column] = timeseries.start_times[index] if timeseries.start_times else 0
     return Lookup(Frame([timeseries.labels for timeseries in series], values, present, histograms), times, starts)
 
 
@@ -123,14 +123,14 @@ def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span,
     for row, series in enumerate(rows):
         for column, moment in enumerate(moments.tolist()):
             window = window_of(series, moment - lookback, moment + lookback, span, notes)
-            found = _smoothed_at(window, moment)
-            if found is None:
+            value = _smoothed_at(window, moment)
+            if value is None:
                 continue
             present[row, column] = True
-            if isinstance(found, Histogram):
-                histograms[row, column] = found
+            if isinstance(value, Histogram):
+                histograms[row, column] = value
             else:
-                values[row, column] = found
+                values[row, column] = value
     return Frame([series.labels for series in rows], values, present, histograms).without_empty_rows()
 
 
@@ -146,18 +146,18 @@ def _smoothed_at(window: Window, moment: int) -> float | Histogram | None:
         return None
     if index == len(points.times):
         last = points.values[-1]
-        return _forgetful(last) if isinstance(last, Histogram) else last
+        return _without_reset_hint(last) if isinstance(last, Histogram) else last
     if not window.histograms.values:
         return float_between(window.floats, index, moment)
-    around = window.histograms.values[index - 1 : index + 1]
-    if is_custom(around[0]) != is_custom(around[1]):
+    neighbours = window.histograms.values[index - 1 : index + 1]
+    if is_custom(neighbours[0]) != is_custom(neighbours[1]):
         window.warn(mixed_schemas(window.metric))
         return None
-    is_counter = any(histogram.reset_hint is not CounterResetHint.GAUGE for histogram in around)
+    is_counter = any(histogram.reset_hint is not CounterResetHint.GAUGE for histogram in neighbours)
     return histogram_between(window, index, moment, is_counter=is_counter)
 
 
-def _forgetful(histogram: Histogram) -> Histogram:
+def _without_reset_hint(histogram: Histogram) -> Histogram:
     return Histogram(
         histogram.schema,
         histogram.count,

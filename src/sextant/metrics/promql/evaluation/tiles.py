@@ -55,23 +55,23 @@ def evaluate_in_tiles(
     """
     count = len(windows.moments)
     max_cells = min(MAX_TILE, guard.limits.max_samples)
-    whole: list[Frame] = []
+    undivided: list[Frame] = []
     parts: list[SparseFrame] = []
-    held = cells = 0
+    sample_count = cells = 0
     for batch in batches:
         for samples, steps in _tiles(batch, windows, max_cells):
             guard.check()
             frame = evaluate(samples, steps)
-            held += int(np.count_nonzero(frame.present))
-            guard.expect(held)
+            sample_count += int(np.count_nonzero(frame.present))
+            guard.expect(sample_count)
             cells += frame.present.size
-            if steps.stop - steps.start == count and not parts and cells <= _dense_limit(held, guard):
-                whole.append(frame)
+            if steps.stop - steps.start == count and not parts and cells <= _dense_limit(sample_count, guard):
+                undivided.append(frame)
             else:
                 parts.append(SparseFrame.of(frame, steps.start, count))
     if not parts:
-        return stacked(whole, count)
-    return sparse.compact(sparse.united([*map(SparseFrame.of, whole), *parts]), guard.limits.max_samples)
+        return stacked(undivided, count)
+    return sparse.compact(sparse.united([*map(SparseFrame.of, undivided), *parts]), guard.limits.max_samples)
 
 
 def _dense_limit(samples: int, guard: Guard) -> int:
@@ -86,23 +86,23 @@ def _tiles(samples: Samples, windows: Windows, max_cells: int) -> Iterator[tuple
     if count == 1 or _is_proportionate(samples.series_count * count, samples.count, max_cells):
         yield samples, slice(0, count)
         return
-    whole: list[Block] = []
+    undivided: list[Block] = []
     divided: list[tuple[Block, Runs]] = []
-    room = max_cells
+    cells_left = max_cells
     for block in samples.blocks:
         runs, cells = _runs_of(block, windows), len(block.labels) * count
-        if cells <= min(sparse.MAX_CELLS_PER_SAMPLE * int((runs.ends - runs.firsts).sum()), room):
-            whole.append(block)
-            room -= cells
+        if cells <= min(sparse.MAX_CELLS_PER_SAMPLE * int((runs.ends - runs.firsts).sum()), cells_left):
+            undivided.append(block)
+            cells_left -= cells
         else:
             divided.append((block, runs))
-    if whole:
-        yield Samples(whole, [], 0), slice(0, count)
+    if undivided:
+        yield Samples(undivided, [], 0), slice(0, count)
     for block, runs in divided:
-        for rows, steps in _divided(runs, max_cells):
+        for rows, steps in _tiles_of_runs(runs, max_cells):
             yield Samples([_visible(block, rows, windows, steps)], [], 0), steps
     if samples.mixed:
-        for rows, steps in _divided(_mixed_runs(samples.mixed, windows), max_cells):
+        for rows, steps in _tiles_of_runs(_mixed_runs(samples.mixed, windows), max_cells):
             yield Samples([], [samples.mixed[row] for row in rows.tolist()], 0), steps
 
 
@@ -123,13 +123,13 @@ def _mixed_runs(mixed: list[MixedSeries], windows: Windows) -> Runs:
     return windows.runs(times, np.array([len(series.times) for series in mixed]))
 
 
-def _divided(runs: Runs, max_cells: int) -> Iterator[tuple[Ints, slice]]:
+def _tiles_of_runs(runs: Runs, max_cells: int) -> Iterator[tuple[Ints, slice]]:
     """Yield tiles that cover all ``runs``, as the indexes of their series and a slice of the steps."""
     if not len(runs.rows):
         return
-    for first, end, chosen in sparse.partition(runs, int(runs.firsts.min()), int(runs.ends.max()), max_cells):
-        if len(chosen):
-            rows = runs.rows[chosen]
+    for first, end, run_indexes in sparse.partition(runs, int(runs.firsts.min()), int(runs.ends.max()), max_cells):
+        if len(run_indexes):
+            rows = runs.rows[run_indexes]
             yield rows[run_starts(rows)], slice(first, end)
 
 
@@ -143,8 +143,10 @@ def _visible(block: Block, rows: Ints, windows: Windows, steps: slice) -> Block:
         return rows_of(replace(block, times=block.times[:, columns], values=block.values[:, columns]), rows)
     times = block.times[rows]
     firsts, ends = (np.count_nonzero(times <= bound, axis=1) for bound in bounds)
-    places = ranges(rows * times.shape[1] + firsts, ends - firsts)
+    flat_indexes = ranges(rows * times.shape[1] + firsts, ends - firsts)
     labels = [block.labels[row] for row in rows.tolist()]
     drops = None if block.drops_name is None else block.drops_name[rows]
-    visible = padded(labels, ends - firsts, block.times.reshape(-1)[places], block.values.reshape(-1)[places], drops)
+    visible = padded(
+        labels, ends - firsts, block.times.reshape(-1)[flat_indexes], block.values.reshape(-1)[flat_indexes], drops
+    )
     return replace(visible, table=block.table)

@@ -45,19 +45,19 @@ def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -
             return merged((left if left.labels else right).without_empty_rows())
         return left.without_empty_rows() if op == "unless" else empty_frame(left.values.shape[1])
     count = left.values.shape[1]
-    known: dict[Labels, int] = {}
+    match_groups: dict[Labels, int] = {}
     key = match_key(matching)
-    left_ids, _ = grouped(left.labels, key, known)
-    right_ids, _ = grouped(right.labels, key, known)
+    left_ids, _ = grouped(left.labels, key, match_groups)
+    right_ids, _ = grouped(right.labels, key, match_groups)
     if op == "or":
-        present = _any_present(left, left_ids, len(known))
-        rest = Frame(
+        present = _any_present(left, left_ids, len(match_groups))
+        unmatched_right = Frame(
             right.labels, right.values, right.present & ~present[right_ids], right.histograms, right.drops_name
         )
-        return merged(stacked([left.without_empty_rows(), rest.without_empty_rows()], count))
-    found = _any_present(right, right_ids, len(known))[left_ids]
-    kept = left.present & (found if op == "and" else ~found)
-    return Frame(left.labels, left.values, kept, left.histograms, left.drops_name).without_empty_rows()
+        return merged(stacked([left.without_empty_rows(), unmatched_right.without_empty_rows()], count))
+    has_match = _any_present(right, right_ids, len(match_groups))[left_ids]
+    is_kept = left.present & (has_match if op == "and" else ~has_match)
+    return Frame(left.labels, left.values, is_kept, left.histograms, left.drops_name).without_empty_rows()
 
 
 def _is_distinct(ids: Ints) -> bool:
@@ -65,12 +65,12 @@ def _is_distinct(ids: Ints) -> bool:
 
 
 def _any_present(frame: Frame, ids: Ints, count: int) -> Bools:
-    found = np.zeros((count, frame.values.shape[1]), dtype=np.bool_)
+    present = np.zeros((count, frame.values.shape[1]), dtype=np.bool_)
     if _is_distinct(ids):
-        found[ids] = frame.present
+        present[ids] = frame.present
     else:
-        np.logical_or.at(found, ids, frame.present)
-    return found
+        np.logical_or.at(present, ids, frame.present)
+    return present
 
 
 def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, removes_names_late: bool) -> Frame:
@@ -100,7 +100,7 @@ class VectorOperation:
         fills = (self._matching.fill_left, self._matching.fill_right)
         self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
         self._last_notes: dict[int, Note] = {}
-        self._served: Bools = np.zeros((0, 0), dtype=np.bool_)
+        self._is_matched: Bools = np.zeros((0, 0), dtype=np.bool_)
         """A mask by match group and step of where a matched pair had a defined result, and so needs no fill value."""
 
     def evaluate(self, left: Frame, right: Frame) -> Frame:
@@ -112,129 +112,137 @@ class VectorOperation:
         """
         if not (left.labels and right.labels) and self._fill_many is None and self._fill_one is None:
             return empty_frame(left.values.shape[1])
-        many, one = (right, left) if self._is_swapped else (left, right)
-        many, one = self._with_both(many, one)
-        known: dict[Labels, int] = {}
+        many_side, one_side = (right, left) if self._is_swapped else (left, right)
+        many_side, one_side = self._mask_one_sided_steps(many_side, one_side)
+        match_groups: dict[Labels, int] = {}
         key = match_key(self._matching)
-        many_ids, _ = grouped(many.labels, key, known)
-        one_ids, _ = grouped(one.labels, key, known)
-        self._check_one(one, one_ids, len(known))
-        one, one_ids = self._merged_one(one, one_ids)
+        many_ids, _ = grouped(many_side.labels, key, match_groups)
+        one_ids, _ = grouped(one_side.labels, key, match_groups)
+        self._check_one_side(one_side, one_ids, len(match_groups))
+        one_side, one_ids = self._merge_one_side(one_side, one_ids)
         count = left.values.shape[1]
-        self._served = np.zeros((len(known), count), dtype=np.bool_)
-        frames = [self._matched(many, one, many_ids, one_ids)]
+        self._is_matched = np.zeros((len(match_groups), count), dtype=np.bool_)
+        frames = [self._matched(many_side, one_side, many_ids, one_ids)]
         if self._fill_one is not None:
-            is_alone = ~_any_present(one, one_ids, len(known))[many_ids]
-            frames.append(self._filled(many, many_ids, is_alone, is_one_missing=True))
+            is_unmatched = ~_any_present(one_side, one_ids, len(match_groups))[many_ids]
+            frames.append(self._filled(many_side, many_ids, is_unmatched, is_one_missing=True))
         if self._fill_many is not None:
-            frames.append(self._filled(one, one_ids, ~self._served[one_ids], is_one_missing=False))
-        _tell(self._last_notes, self._notes, self._node)
+            frames.append(self._filled(one_side, one_ids, ~self._is_matched[one_ids], is_one_missing=False))
+        _add_annotations(self._last_notes, self._notes, self._node)
         return merged(stacked(frames, count).without_empty_rows())
 
-    def _with_both(self, many: Frame, one: Frame) -> tuple[Frame, Frame]:
+    def _mask_one_sided_steps(self, many_side: Frame, one_side: Frame) -> tuple[Frame, Frame]:
         """Mask out, in both operands, the steps at which either has no sample, unless a fill value is set.
 
         Such steps can produce neither matches nor errors.
         """
         if self._fill_many is not None or self._fill_one is not None:
-            return many, one
-        if many.present.all() and one.present.all():
-            return many, one
-        is_used = many.present.any(axis=0) & one.present.any(axis=0)
+            return many_side, one_side
+        if many_side.present.all() and one_side.present.all():
+            return many_side, one_side
+        is_used = many_side.present.any(axis=0) & one_side.present.any(axis=0)
         if is_used.all():
-            return many, one
+            return many_side, one_side
         return (
-            Frame(many.labels, many.values, many.present & is_used, many.histograms, many.drops_name),
-            Frame(one.labels, one.values, one.present & is_used, one.histograms, one.drops_name),
+            Frame(
+                many_side.labels,
+                many_side.values,
+                many_side.present & is_used,
+                many_side.histograms,
+                many_side.drops_name,
+            ),
+            Frame(
+                one_side.labels, one_side.values, one_side.present & is_used, one_side.histograms, one_side.drops_name
+            ),
         )
 
-    def _check_one(self, one: Frame, ids: Ints, count: int) -> None:
+    def _check_one_side(self, one_side: Frame, ids: Ints, count: int) -> None:
         if _is_distinct(ids):
             return
-        counts = np.zeros((count, one.values.shape[1]), dtype=np.int64)
-        np.add.at(counts, ids, one.present)
-        wrong = np.argwhere(counts > 1)
-        if not len(wrong):
+        counts = np.zeros((count, one_side.values.shape[1]), dtype=np.int64)
+        np.add.at(counts, ids, one_side.present)
+        duplicates = np.argwhere(counts > 1)
+        if not len(duplicates):
             return
-        group, column = wrong[np.argmin(wrong[:, 1])].tolist()
-        rows = [row for row in np.flatnonzero(ids == group).tolist() if one.present[row, column]]
-        series = sorted(labels_text(one.labels[row]) for row in rows[:2])
+        group, column = duplicates[np.argmin(duplicates[:, 1])].tolist()
+        rows = [row for row in np.flatnonzero(ids == group).tolist() if one_side.present[row, column]]
+        series = sorted(labels_text(one_side.labels[row]) for row in rows[:2])
         side = "left" if self._is_swapped else "right"
-        matched = labels_text(match_key(self._matching)(one.labels[rows[0]]))
+        matched = labels_text(match_key(self._matching)(one_side.labels[rows[0]]))
         raise QueryError(
             f"found duplicate series for the match group {matched} on the {side} hand-side of the operation: "
             f"[{', '.join(series)}];many-to-many matching not allowed: matching labels must be unique on one side"
         )
 
-    def _merged_one(self, one: Frame, ids: Ints) -> tuple[Frame, Ints]:
+    def _merge_one_side(self, one_side: Frame, ids: Ints) -> tuple[Frame, Ints]:
         """Merge the series of a vector match's "one" side that do not overlap in time and give the same result labels.
 
         ``ids`` is the match group of each series. Return the merged series and their match groups.
         """
         if _is_distinct(ids):
-            return one, ids
+            return one_side, ids
         included, key = keeping(self._matching.include), match_key(self._matching)
         stand_ins = [
             (("", str(group)), *sorted({*included(labels), *key(labels)}))
-            for group, labels in zip(ids.tolist(), one.labels, strict=True)
+            for group, labels in zip(ids.tolist(), one_side.labels, strict=True)
         ]
-        frame = merged(Frame(stand_ins, one.values, one.present, one.histograms))
+        frame = merged(Frame(stand_ins, one_side.values, one_side.present, one_side.histograms))
         new_ids = np.fromiter((int(labels[0][1]) for labels in frame.labels), np.int64, len(frame.labels))
         frame.labels = [labels[1:] for labels in frame.labels]
         return frame, new_ids
 
-    def _matched(self, many: Frame, one: Frame, many_ids: Ints, one_ids: Ints) -> Frame:
+    def _matched(self, many_side: Frame, one_side: Frame, many_ids: Ints, one_ids: Ints) -> Frame:
         by_id: defaultdict[int, list[int]] = defaultdict(list)
         for row, group in enumerate(one_ids.tolist()):
             by_id[group].append(row)
-        rows = [(row, other) for row, group in enumerate(many_ids.tolist()) for other in by_id.get(group, ())]
+        rows = [(row, one_row) for row, group in enumerate(many_ids.tolist()) for one_row in by_id.get(group, ())]
         if not rows:
-            return empty_frame(many.values.shape[1])
+            return empty_frame(many_side.values.shape[1])
         pairs = np.array(rows, dtype=np.int64)
-        operands = [_operand(many, pairs[:, 0]), _operand(one, pairs[:, 1])]
-        labels = [self._result_labels(many.labels[row], one.labels[other]) for row, other in rows]
-        return self._operated(operands, labels, many_ids[pairs[:, 0]])
+        operands = [_operand(many_side, pairs[:, 0]), _operand(one_side, pairs[:, 1])]
+        labels = [self._result_labels(many_side.labels[row], one_side.labels[one_row]) for row, one_row in rows]
+        return self._apply_operator(operands, labels, many_ids[pairs[:, 0]])
 
-    def _operated(self, operands: list[Operand], labels: list[Labels], ids: Ints) -> Frame:
+    def _apply_operator(self, operands: list[Operand], labels: list[Labels], ids: Ints) -> Frame:
         left, right = operands[::-1] if self._is_swapped else operands
         outcome = of_operands(self._node.op, left, right)
         self._last_notes.update(outcome.notes)
         defined = left.present & right.present
         if outcome.failed is not None:
             defined &= ~outcome.failed
-        self._check_many(ids, defined, labels)
+        self._check_many_side(ids, defined, labels)
         if self._fill_many is not None:
-            np.logical_or.at(self._served, ids, defined)
+            np.logical_or.at(self._is_matched, ids, defined)
         drops = np.full(len(labels), self._node.is_bool)
         if not self._node.is_bool:
             return Frame(labels, outcome.values, outcome.kept, outcome.histograms, drops)
         return Frame(labels, outcome.kept.astype(np.float64), defined, None, drops)
 
-    def _check_many(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
+    def _check_many_side(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
         """Raise ``QueryError`` if a vector match would produce duplicate result series at some step.
 
         For each matched pair, ``ids`` is its match group, ``present`` the mask of its steps, and ``labels`` its result
         labels.
         """
         if self._matching.card is Cardinality.ONE_TO_ONE:
-            if _has_double(ids, present):
+            if _has_duplicates(ids, present):
                 raise QueryError(_MANY_MATCHES)
             return
-        known: dict[tuple[int, Labels], int] = {}
-        keys = (known.setdefault(key, len(known)) for key in zip(ids.tolist(), labels, strict=True))
-        if _has_double(np.fromiter(keys, np.int64, len(labels)), present):
+        result_ids: dict[tuple[int, Labels], int] = {}
+        keys = (result_ids.setdefault(key, len(result_ids)) for key in zip(ids.tolist(), labels, strict=True))
+        if _has_duplicates(np.fromiter(keys, np.int64, len(labels)), present):
             raise QueryError(_SAME_RESULT)
 
-    def _filled(self, frame: Frame, ids: Ints, is_alone: Bools, *, is_one_missing: bool) -> Frame:
+    def _filled(self, frame: Frame, ids: Ints, is_unmatched: Bools, *, is_one_missing: bool) -> Frame:
         """Return the results for the unmatched series of one operand, using the fill value for the missing operand.
 
-        ``is_alone`` masks the unmatched samples, and ``ids`` is each series' match group. ``is_one_missing`` tells
+        ``is_unmatched`` masks the unmatched samples, and ``ids`` is each series' match group. ``is_one_missing`` tells
         whether the missing operand is the "one" side.
         """
-        present = frame.present & is_alone
-        side = Operand(frame.values, present, _objects(frame))
+        present = frame.present & is_unmatched
+        side = Operand(frame.values, present, _histogram_objects(frame))
         fill = self._fill_one if is_one_missing else self._fill_many
-        other = Operand(np.full(frame.values.shape, fill), present)
+        fill_operand = Operand(np.full(frame.values.shape, fill), present)
         key = match_key(self._matching)
         labels = [
             self._result_labels(labels, key(labels)) if is_one_missing else self._result_labels(key(labels), labels)
@@ -242,25 +250,25 @@ class VectorOperation:
         ]
         if not present.any():
             return empty_frame(frame.values.shape[1])
-        return self._operated([side, other] if is_one_missing else [other, side], labels, ids)
+        return self._apply_operator([side, fill_operand] if is_one_missing else [fill_operand, side], labels, ids)
 
-    def _result_labels(self, many: Labels, one: Labels) -> Labels:
+    def _result_labels(self, many_labels: Labels, one_labels: Labels) -> Labels:
         matching = self._matching
         drops_now = self._node.is_bool and not self._removes_names_late
-        labels = without_reserved(many) if drops_now or self._node.op in CHANGES_MEANING else many
+        labels = without_reserved(many_labels) if drops_now or self._node.op in CHANGES_MEANING else many_labels
         if matching.card is Cardinality.ONE_TO_ONE:
-            chosen = frozenset(matching.labels)
-            return tuple(pair for pair in labels if (pair[0] in chosen) == matching.is_on)
+            matching_names = frozenset(matching.labels)
+            return tuple(pair for pair in labels if (pair[0] in matching_names) == matching.is_on)
         if not matching.include:
             return labels
         values = dict(labels)
-        given = dict(one)
+        one_values = dict(one_labels)
         for name in matching.include:
-            values[name] = given.get(name, "")
+            values[name] = one_values.get(name, "")
         return labels_of(values)
 
 
-def _objects(frame: Frame) -> Objects | None:
+def _histogram_objects(frame: Frame) -> Objects | None:
     return None if frame.histograms is None else histograms_of(frame)
 
 
@@ -271,7 +279,7 @@ def _operand(frame: Frame, rows: Ints) -> Operand:
     return Operand(frame.values[rows], frame.present[rows], histograms)
 
 
-def _has_double(ids: Ints, present: Bools) -> bool:
+def _has_duplicates(ids: Ints, present: Bools) -> bool:
     """Whether two series of the same match group have a sample at the same step.
 
     ``ids`` is the group of each series, and ``present`` the mask of samples by series and step.
@@ -288,8 +296,8 @@ def labels_text(labels: Labels) -> str:
     return "{" + ", ".join(f"{label_text(name)}={quote(value)}" for name, value in labels) + "}"
 
 
-def _tell(found: Mapping[int, Note], notes: Annotations, node: Binary) -> None:
-    for note in found.values():
+def _add_annotations(notes_by_step: Mapping[int, Note], notes: Annotations, node: Binary) -> None:
+    for note in notes_by_step.values():
         (notes.warn if note.is_warning else notes.info)(note.text, node.span)
 
 
@@ -303,11 +311,11 @@ def operate_with_scalar(
     if node.op in ARITHMETIC and frame.histograms is None and not removes_names_late:
         values = ARITHMETIC[node.op](scalar, frame.values) if is_left else ARITHMETIC[node.op](frame.values, scalar)
         return merged(Frame(without_names(frame.labels), values, frame.present).without_empty_rows())
-    side = Operand(frame.values, frame.present, _objects(frame))
+    side = Operand(frame.values, frame.present, _histogram_objects(frame))
     number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
     outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))
-    _tell(outcome.notes, notes, node)
-    changes = node.op in CHANGES_MEANING or node.is_bool
+    _add_annotations(outcome.notes, notes, node)
+    drops_name = node.op in CHANGES_MEANING or node.is_bool
     values, present, histograms = outcome.values, outcome.kept, outcome.histograms
     if node.is_bool:
         is_refused = frame.is_histogram
@@ -316,11 +324,11 @@ def operate_with_scalar(
         values = frame.values
     labels = frame.labels
     drops = drops_of(frame)
-    if changes:
+    if drops_name:
         labels = labels if removes_names_late else list(map(without_reserved, labels))
         drops = np.ones_like(drops)
     result = Frame(labels, values, present, histograms, drops).without_empty_rows()
-    return result if removes_names_late or not changes else merged(result)
+    return result if removes_names_late or not drops_name else merged(result)
 
 
 def metric_name(labels: Labels) -> str:
