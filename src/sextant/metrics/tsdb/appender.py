@@ -21,16 +21,16 @@ def append(writer: Writer, samples: Sequence[Sample]) -> list[tuple[Sample, Refu
     ]
     if invalid:
         writer.refused[Refusal.HISTOGRAM] += len(invalid)
-        wrong = {id(sample) for sample, _ in invalid}
-        return invalid + append(writer, [sample for sample in samples if id(sample) not in wrong])
+        invalid_ids = {id(sample) for sample, _ in invalid}
+        return invalid + append(writer, [sample for sample in samples if id(sample) not in invalid_ids])
     if not samples:
         return []
-    numbers = {labels: number for number, labels in enumerate(dict.fromkeys(sample.labels for sample in samples))}
-    refs = writer.register(list(numbers))[[numbers[sample.labels] for sample in samples]]
-    histograms = {at: sample.value for at, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
+    series_indexes = {labels: index for index, labels in enumerate(dict.fromkeys(sample.labels for sample in samples))}
+    refs = writer.register(list(series_indexes))[[series_indexes[sample.labels] for sample in samples]]
+    histograms = {index: sample.value for index, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
     values = [ABSENT if isinstance(sample.value, Histogram) else sample.value for sample in samples]
     refusals = writer.add_samples(refs, [sample.time for sample in samples], values, histograms)
     for sample in samples:
         if sample.exemplars:
             writer.add_exemplars(sample.labels, sample.exemplars)
-    return [(samples[at], reason) for at, reason in sorted(refusals.items())]
+    return [(samples[index], reason) for index, reason in sorted(refusals.items())]

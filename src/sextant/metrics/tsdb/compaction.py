@@ -53,19 +53,19 @@ class Compactor:
         self.blocks = Blocks(directory / "blocks", options, report)
         self.importer = Importer(directory, self.blocks, report, self._now)
         self.logs = directory / "log"
-        self._keepsakes = directory / "keepsakes"
+        self._checkpoint_path = directory / "keepsakes"
         self.problem = ""
         """The error that prevents flushing heads to blocks, or an empty string."""
         self._options = options
         self._writer = writer
         self._report = report
-        self._busy = asyncio.Lock()
+        self._maintenance_lock = asyncio.Lock()
         self._clock: Clock
-        self._closing: list[WalWriter] = []
-        self._watched: Head | None = None
-        self._begun = 0.0
-        self._settled = 0
-        self._turned_at = NEVER
+        self._sealed_wals: list[WalWriter] = []
+        self._churn_head: Head | None = None
+        self._churn_head_since = 0.0
+        self._initial_series = 0
+        self._head_started_at = NEVER
         """The highest sample timestamp at the time the head was started, from which the head's age is measured.
 
         Late samples therefore do not make the head older.
@@ -80,58 +80,58 @@ class Compactor:
         self._clock = clock
         make_dir(self.logs)
         await asyncio.to_thread(self.blocks.open)
-        left = sorted(path for path in self.logs.glob("*.log") if path.stem.isdecimal())
-        self._number = int(left[-1].stem) if left else 0
+        wal_paths = sorted(path for path in self.logs.glob("*.log") if path.stem.isdecimal())
+        self._wal_number = int(wal_paths[-1].stem) if wal_paths else 0
         if self.blocks.last_time is not None:
             self._writer.newest = max(self._writer.newest, self.blocks.last_time)
-        self._writer.begin(self._next_log())
+        self._writer.begin(self._next_wal_path())
         fsync_dir(self.logs)
-        return left
+        return wal_paths
 
     def load_checkpoint(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
         try:
-            return checkpoint.load(self._keepsakes)
+            return checkpoint.load(self._checkpoint_path)
         except CorruptionError as exc:
-            self._report(Corruption(str(self._keepsakes), 0, self._keepsakes.stat().st_size, str(exc)))
+            self._report(Corruption(str(self._checkpoint_path), 0, self._checkpoint_path.stat().st_size, str(exc)))
             return [], {}
 
     async def replay(self, path: Path) -> ReplayResult:
         """Replay an existing WAL file into a head, and make that head queryable."""
-        found = await asyncio.to_thread(replay, path)
-        for damage in found.damages:
+        replayed = await asyncio.to_thread(replay, path)
+        for damage in replayed.damages:
             self._report(damage)
-        is_damaged = any(damage.reason != TORN for damage in found.damages)
-        older = SealedHead(found.head, path, is_damaged)
-        self.older = tuple(sorted((*self.older, older), key=lambda one: one.log.name, reverse=True))
-        self._writer.newest = max(self._writer.newest, found.head.last_time)
-        return found
+        is_damaged = any(damage.reason != TORN for damage in replayed.damages)
+        sealed = SealedHead(replayed.head, path, is_damaged)
+        self.older = tuple(sorted((*self.older, sealed), key=lambda sealed_head: sealed_head.log.name, reverse=True))
+        self._writer.newest = max(self._writer.newest, replayed.head.last_time)
+        return replayed
 
     async def take_over(self) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]]:
         """Import a Prometheus data directory as blocks, newest first, and move its files aside.
 
         Return the exemplars and the metric metadata found in its WAL.
         """
-        async with self._busy:
+        async with self._maintenance_lock:
             await asyncio.to_thread(self.importer.run)
         if self.blocks.last_time is not None:
             self._writer.newest = max(self._writer.newest, self.blocks.last_time)
-        found = self.importer.exemplars, self.importer.metadata
+        imported = self.importer.exemplars, self.importer.metadata
         self.importer.exemplars, self.importer.metadata = [], {}
-        return found
+        return imported
 
     async def run_once(self, *, is_forced: bool = False) -> None:
         """Run the maintenance that is due. ``is_forced`` flushes the head regardless of its age."""
-        async with self._busy:
+        async with self._maintenance_lock:
             newest = min(self._writer.newest, self._now())
             await self._apply_retention(newest)  # first, since it makes room
-            if self._is_due() or (is_forced and not self._writer.head.is_empty):
+            if self._is_flush_due() or (is_forced and not self._writer.head.is_empty):
                 self.turn()
                 await asyncio.to_thread(fsync_dir, self.logs)
-                await asyncio.to_thread(self._sync_closing)
+                await asyncio.to_thread(self._sync_sealed_wals)
             try:
-                await self._write_heads()
+                await self._flush_sealed_heads()
             finally:
-                self._hold_back()
+                self._apply_backpressure()
             await asyncio.to_thread(self.importer.run_backfill, is_forced=is_forced)
             await self._apply_retention(newest)
             while newest != NEVER and await asyncio.to_thread(self.blocks.compact, self._now(), newest):
@@ -146,16 +146,16 @@ class Compactor:
         log = self._writer.log
         if log is None:
             return
-        before = self.older
-        # a reader must find the head at one place at least
-        self.older = (SealedHead(self._writer.head, log.path), *before)
+        previously_sealed = self.older
+        # The head is listed as sealed before it is replaced, so that a concurrent query cannot miss it.
+        self.older = (SealedHead(self._writer.head, log.path), *previously_sealed)
         try:
-            self._writer.begin(self._next_log())
+            self._writer.begin(self._next_wal_path())
         except OSError:
-            self.older = before
+            self.older = previously_sealed
             raise
-        self._closing.append(log)
-        self._turned_at = min(self._writer.newest, self._now())
+        self._sealed_wals.append(log)
+        self._head_started_at = min(self._writer.newest, self._now())
 
     async def follow_clock(self) -> bool:
         """Resume ingestion at the clock's time if that was set back, and return whether it was.
@@ -163,18 +163,18 @@ class Compactor:
         Samples with later timestamps are kept, as either time may be the wrong one. They are sealed in a head of their
         own, so they do not make new samples out of order.
         """
-        async with self._busy:
+        async with self._maintenance_lock:
             if not 0 < self._options.max_ahead < self._writer.newest - (now := self._now()):
                 return False
             self.turn()
             self._writer.newest = now
             await asyncio.to_thread(fsync_dir, self.logs)
-            await asyncio.to_thread(self._sync_closing)
+            await asyncio.to_thread(self._sync_sealed_wals)
             return True
 
-    def _sync_closing(self) -> None:
+    def _sync_sealed_wals(self) -> None:
         """Sync the WAL files of sealed heads, since flushing those may be slow or fail for lack of space."""
-        for log in self._closing:
+        for log in self._sealed_wals:
             if not log.is_broken:
                 log.sync()
 
@@ -183,84 +183,84 @@ class Compactor:
 
         All sealed heads are flushed first, and no block is written meanwhile.
         """
-        async with self._busy:
-            await self._write_heads()
+        async with self._maintenance_lock:
+            await self._flush_sealed_heads()
             delete()
 
     async def clean(self) -> None:
-        async with self._busy:
+        async with self._maintenance_lock:
             await asyncio.to_thread(self.blocks.clean, self._now())
 
     async def snapshot(self, target: Path) -> None:
-        async with self._busy:
+        async with self._maintenance_lock:
             await asyncio.to_thread(self.blocks.link, target / "blocks")
 
     async def close(self) -> None:
         """Abort running maintenance and sync the WAL."""
         self.blocks.is_stopping = True
-        async with self._busy:
+        async with self._maintenance_lock:
             log = self._writer.log
-            for wal in [*self._closing, *([log] if log else [])]:
+            for wal in [*self._sealed_wals, *([log] if log else [])]:
                 await asyncio.to_thread(wal.sync)
                 wal.close()
-            self._closing.clear()
+            self._sealed_wals.clear()
 
-    async def _write_heads(self) -> None:
+    async def _flush_sealed_heads(self) -> None:
         """Flush all sealed heads to blocks, oldest first.
 
         Raises:
             OSError: writing failed; the heads stay in memory and in the WAL.
 
         """
-        for older in reversed(self.older):
+        for sealed in reversed(self.older):
             try:
-                await asyncio.to_thread(self.blocks.write_head, older.head, self._now())
+                await asyncio.to_thread(self.blocks.write_head, sealed.head, self._now())
             except OSError as exc:
                 self.problem = f"the head cannot be written to a block: {exc}"
                 raise
             self.problem = ""
             exemplars, metadata = self._writer.exemplars.all(), dict(self._writer.metadata)
-            await asyncio.to_thread(checkpoint.save, self._keepsakes, exemplars, metadata)
-            self.older = tuple(wal for wal in self.older if wal is not older)
-            self._drop_log(older)
+            await asyncio.to_thread(checkpoint.save, self._checkpoint_path, exemplars, metadata)
+            self.older = tuple(sealed_head for sealed_head in self.older if sealed_head is not sealed)
+            self._drop_wal(sealed)
 
-    def _drop_log(self, older: SealedHead) -> None:
-        for log in [wal for wal in self._closing if wal.path == older.log]:
+    def _drop_wal(self, sealed: SealedHead) -> None:
+        for log in [wal for wal in self._sealed_wals if wal.path == sealed.log]:
             log.close()
-            self._closing.remove(log)
-        if older.is_damaged:
-            older.log.replace(older.log.with_suffix(".damaged"))
+            self._sealed_wals.remove(log)
+        if sealed.is_damaged:
+            sealed.log.replace(sealed.log.with_suffix(".damaged"))
         else:
-            older.log.unlink()
+            sealed.log.unlink()
 
     def _has_churned(self) -> bool:
         """Whether series churn is high: most of the head's series appeared after it was started."""
         head, now = self._writer.head, self._clock.monotonic()
-        if head is not self._watched:
-            self._watched, self._begun, self._settled = head, now, 0
-        if now - self._begun < SETTLED_SECONDS:
-            self._settled = head.index.count
-        return head.index.count > 2 * self._settled + CHURN_SERIES
+        if head is not self._churn_head:
+            self._churn_head, self._churn_head_since, self._initial_series = head, now, 0
+        if now - self._churn_head_since < SETTLED_SECONDS:
+            self._initial_series = head.index.count
+        return head.index.count > 2 * self._initial_series + CHURN_SERIES
 
-    def _is_due(self) -> bool:
+    def _is_flush_due(self) -> bool:
         head = self._writer.head
         span = self._options.min_block_duration // SPARE_PARTS
         log = self._writer.log
         return not head.is_empty and (
             head.size > self._options.head_bytes
-            or head.last_time - max(head.first_time, self._turned_at) >= max(span, MINUTE)
+            or head.last_time - max(head.first_time, self._head_started_at) >= max(span, MINUTE)
             or (log is not None and log.is_broken)
             or self._has_churned()
         )
 
-    def _hold_back(self) -> None:
+    def _apply_backpressure(self) -> None:
         """Apply backpressure: stop ingestion while too much data is waiting to be flushed."""
-        waiting = sum(older.head.size for older in self.older)
+        waiting = sum(sealed.head.size for sealed in self.older)
         self._writer.is_held = waiting > MAX_WAITING * self._options.head_bytes
 
-    def _next_log(self) -> Path:
-        self._number += 1
-        return self.logs / f"{self._number:08}.log"
+    def _next_wal_path(self) -> Path:
+        self._wal_number += 1
+        return self.logs / f"{self._wal_number:08}.log"
 
     def _now(self) -> int:
         return int(self._clock.now() * 1000)

@@ -28,34 +28,34 @@ class ReadOnlyStorage(Querier):
         self._report = report
         self.blocks = _open_blocks(directory / "blocks", report)
         self.heads = _read_logs(directory, report)
-        self._foreign = {path: _Foreign(path, report) for path in prometheus_blocks(directory)}
+        self._prometheus_blocks = {path: _PrometheusBlock(path, report) for path in prometheus_blocks(directory)}
 
     @property
     def metas(self) -> list[BlockMeta]:
         """The metadata of all blocks, in time order."""
-        found = [block.meta for block in self.blocks] + [block.meta for block in self._foreign.values()]
-        return sorted(found, key=lambda meta: (meta.start, meta.end, meta.ulid))
+        metas = [block.meta for block in self.blocks] + [block.meta for block in self._prometheus_blocks.values()]
+        return sorted(metas, key=lambda meta: (meta.start, meta.end, meta.ulid))
 
     def sizes(self) -> dict[str, int]:
         """Return the size of each block in bytes, by ULID."""
         sizes = {block.meta.ulid: block.size for block in self.blocks}
-        for path, one in self._foreign.items():
-            sizes[one.meta.ulid] = sum(file.stat().st_size for file in path.rglob("*") if file.is_file())
+        for path, prometheus_block in self._prometheus_blocks.items():
+            sizes[prometheus_block.meta.ulid] = sum(file.stat().st_size for file in path.rglob("*") if file.is_file())
         return sizes
 
     def of_block(self, ulid: str) -> list[Source]:
         """Return the readers for the block with this ULID, or an empty list if there is no such block."""
-        found: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
-        for foreign in self._foreign.values():
-            found += foreign.heads() if foreign.meta.ulid == ulid else []
-        return found
+        sources: list[Source] = [block for block in self.blocks if block.meta.ulid == ulid]
+        for prometheus_block in self._prometheus_blocks.values():
+            sources += prometheus_block.heads() if prometheus_block.meta.ulid == ulid else []
+        return sources
 
     def sources(self, start: int, end: int) -> list[Source]:
-        found: list[Source] = [*self.heads, *self.blocks]
-        for block in self._foreign.values():
+        sources: list[Source] = [*self.heads, *self.blocks]
+        for block in self._prometheus_blocks.values():
             if block.meta.start <= end and block.meta.end > start:
-                found += block.heads()
-        return [source for source in found if source.first_time <= end and source.last_time >= start]
+                sources += block.heads()
+        return [source for source in sources if source.first_time <= end and source.last_time >= start]
 
     @property
     def last_time(self) -> int | None:
@@ -64,7 +64,7 @@ class ReadOnlyStorage(Querier):
         return max(times, default=None)
 
 
-class _Foreign:
+class _PrometheusBlock:
     """A Prometheus block that is loaded on demand."""
 
     def __init__(self, path: Path, report: Callable[[Corruption], None]) -> None:
@@ -98,12 +98,12 @@ def _read_logs(directory: Path, report: Callable[[Corruption], None]) -> list[He
     heads = []
     for path in sorted((directory / "log").glob("*.log"), reverse=True):
         with contextlib.suppress(FileNotFoundError):
-            found = replay(path)
-            for damage in found.damages:
+            replayed = replay(path)
+            for damage in replayed.damages:
                 # a server may just be writing the end
                 if damage.reason != TORN:
                     report(damage)
-            heads.append(found.head)
+            heads.append(replayed.head)
     if has_prometheus_log(directory):
         heads.append(read_log(directory, report).head)
     return [head for head in heads if not head.is_empty]

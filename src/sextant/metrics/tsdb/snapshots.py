@@ -29,11 +29,11 @@ def convert_snapshot(source: Path, target: Path, now: int) -> None:
     unfinished = source / "converted"
     try:
         make_dir(unfinished)
-        view = ReadOnlyStorage(source, _refuse)
-        first_starts = ((meta.start - meta.start % BLOCK_MILLISECONDS, meta.end) for meta in view.metas)
-        for start in sorted({start for span in first_starts for start in range(*span, BLOCK_MILLISECONDS)}):
+        storage = ReadOnlyStorage(source, _refuse)
+        aligned_ranges = ((meta.start - meta.start % BLOCK_MILLISECONDS, meta.end) for meta in storage.metas)
+        for start in sorted({start for span in aligned_ranges for start in range(*span, BLOCK_MILLISECONDS)}):
             end = start + BLOCK_MILLISECONDS
-            write_prometheus_block(unfinished / new_ulid(now), view.sources(start, end - 1), start, end)
+            write_prometheus_block(unfinished / new_ulid(now), storage.sources(start, end - 1), start, end)
         unfinished.rename(target)
         fsync_dir(target.parent)
     finally:

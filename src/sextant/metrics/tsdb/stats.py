@@ -12,8 +12,8 @@ class StorageStats:
 
     series: int
     """The number of series in memory."""
-    pages: int
-    """Column blocks and sample runs in memory, the counterpart of Prometheus' head chunks."""
+    head_chunks: int
+    """The counterpart of Prometheus' head chunks: the number of column blocks and sample buffer runs in memory."""
     first_time: int
     """The oldest sample timestamp in memory, or 0 if there are no samples."""
     last_time: int

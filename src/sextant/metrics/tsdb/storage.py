@@ -53,14 +53,14 @@ class Storage(Querier):
         self.exemplars = Exemplars(self.options.max_exemplars)
         self.damages: list[Corruption] = []
         """Corrupt regions that were found. All other data is served."""
-        earlier = LastSampleLookup(lambda since: self.sources(since, self._writer.newest))
-        self._writer = Writer(self.options, self.exemplars, earlier)
+        last_samples = LastSampleLookup(lambda since: self.sources(since, self._writer.newest))
+        self._writer = Writer(self.options, self.exemplars, last_samples)
         self._compactor = Compactor(directory, self.options, self._writer, self._report)
         self._lock = LockFile(directory / "lock")
         self._logger = logging.getLogger(__name__)
         self._replayed = asyncio.Event()
         self._is_open = False
-        self._has_taken_over = False
+        self._has_imported = False
         self._logs_found = self._logs_read = 0
         self._last_failure = ""
         self._failed_compactions = 0
@@ -77,14 +77,14 @@ class Storage(Querier):
             self._lock.acquire("metrics storage")
         try:
             await asyncio.to_thread(remove_unfinished, self.directory / "snapshots")
-            left = await self._compactor.open(host.clock)
+            wal_paths = await self._compactor.open(host.clock)
         except BaseException:
             self._lock.release()
             raise
         self._is_open = True
-        host.spawn(self._replay(left, host), name="replay of the log")
-        host.spawn(self._sync_always(host), name="log of samples")
-        host.spawn(self._maintain_always(host), name="block maintenance")
+        host.spawn(self._replay(wal_paths, host), name="replay of the log")
+        host.spawn(self._sync_loop(host), name="log of samples")
+        host.spawn(self._maintenance_loop(host), name="block maintenance")
         while not self._replayed.is_set():
             try:
                 await asyncio.wait_for(self._replayed.wait(), START_SECONDS)
@@ -113,21 +113,21 @@ class Storage(Querier):
 
     async def _replay(self, logs: Sequence[Path], host: Host) -> None:
         self._logs_found = len(logs)
-        exemplars, kept = self._compactor.load_checkpoint()
+        exemplars, checkpoint_metadata = self._compactor.load_checkpoint()
         metadata: dict[str, Metadata] = {}
-        # the newest first: it is asked for most
+        # Newest first, as recent samples are queried most.
         for path in reversed(logs):
-            found = await self._compactor.replay(path)
+            replayed = await self._compactor.replay(path)
             self._logs_read += 1
-            exemplars += found.exemplars
-            metadata = found.metadata | metadata
-        self._remember(exemplars, kept | metadata)
+            exemplars += replayed.exemplars
+            metadata = replayed.metadata | metadata
+        self._restore(exemplars, checkpoint_metadata | metadata)
         is_importing = self._announce_import()
-        await self._do(self._take_over)
-        while self._is_open and not self._has_taken_over:
+        await self._run_step(self._import_prometheus)
+        while self._is_open and not self._has_imported:
             await host.clock.sleep(MAINTENANCE_SECONDS)
-            await self._do(self._take_over)
-        if is_importing and self._has_taken_over:
+            await self._run_step(self._import_prometheus)
+        if is_importing and self._has_imported:
             aside = self.directory / ASIDE
             if self.damages:
                 self._logger.warning("Prometheus' data is converted, apart from the damage above; keep %s", aside)
@@ -152,18 +152,18 @@ class Storage(Querier):
             )
         return True
 
-    async def _take_over(self) -> None:
+    async def _import_prometheus(self) -> None:
         """Import Prometheus' data from the directory, if there is any."""
         if self._is_open:
-            self._remember(*await self._compactor.take_over())
-            self._has_taken_over = True
+            self._restore(*await self._compactor.take_over())
+            self._has_imported = True
 
-    def _remember(self, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
-        self.exemplars.add(sorted(exemplars, key=lambda one: one[1].time))
-        for metric, described in metadata.items():
-            self._writer.metadata.setdefault(metric, described)
+    def _restore(self, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
+        self.exemplars.add(sorted(exemplars, key=lambda entry: entry[1].time))
+        for metric, metric_metadata in metadata.items():
+            self._writer.metadata.setdefault(metric, metric_metadata)
 
-    async def _sync_always(self, host: Host) -> None:
+    async def _sync_loop(self, host: Host) -> None:
         while self._is_open:
             await host.clock.sleep(SYNC_SECONDS)
             log = self._writer.log
@@ -171,15 +171,15 @@ class Storage(Querier):
                 try:
                     await asyncio.to_thread(log.sync)
                 except OSError as exc:
-                    # what is in memory goes to a block instead
-                    self._logger.error("samples may not be durable: %s", exc)  # noqa: TRY400 - the place is known
+                    # The WAL is now marked as broken, so the next maintenance flushes the head to a block.
+                    self._logger.error("samples may not be durable: %s", exc)  # noqa: TRY400 - a traceback adds nothing
 
-    async def _maintain_always(self, host: Host) -> None:
+    async def _maintenance_loop(self, host: Host) -> None:
         await self._replayed.wait()
         problem = ""
         while self._is_open:
-            await self._do(self._follow_clock)
-            await self._do(self._compactor.run_once)
+            await self._run_step(self._follow_clock)
+            await self._run_step(self._compactor.run_once)
             self.selections.expire([*self._heads(), *self._compactor.blocks.all], host.clock.monotonic())
             if self.problem != problem:
                 problem = self.problem
@@ -190,7 +190,7 @@ class Storage(Querier):
         if await self._compactor.follow_clock():
             self._logger.warning("the clock is behind the newest sample: new samples may interleave with stored ones")
 
-    async def _do(self, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_step(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run a maintenance step that is retried later on failure, such as a full disk.
 
         Repeated errors are logged once.
@@ -202,7 +202,7 @@ class Storage(Querier):
         except OSError as exc:
             self._failed_compactions += 1
             if str(exc) != self._last_failure:
-                self._logger.error("%s: %s", self.directory, exc)  # noqa: TRY400 - the place is known
+                self._logger.error("%s: %s", self.directory, exc)  # noqa: TRY400 - a traceback adds nothing
             self._last_failure = str(exc)
 
     def _report(self, damage: Corruption) -> None:
@@ -226,7 +226,7 @@ class Storage(Querier):
     def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
         refs = self._writer.register_keys(samples.keys, samples.labels_of)
         refusals = self._writer.add_samples(refs, samples.times, samples.values, {})
-        return [(samples.sample(place), reason) for place, reason in refusals.items()]
+        return [(samples.sample(index), reason) for index, reason in refusals.items()]
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._writer.set_metadata(metric, metadata)
@@ -246,7 +246,7 @@ class Storage(Querier):
         sources: list[Source] = [*self._heads(), *self._compactor.blocks.all]
         return [source for source in sources if source.first_time <= end and source.last_time >= start]
 
-    # what is there
+    # status
 
     def blocks(self) -> list[BlockMeta]:
         """Return the metadata of all blocks, in time order."""
@@ -268,7 +268,7 @@ class Storage(Querier):
         blocks = self._compactor.blocks
         return StorageStats(
             series=max(head.index.count for head in heads),
-            pages=sum(len(head.panels) + len(head.loose.times()) for head in heads),
+            head_chunks=sum(len(head.column_blocks) + len(head.loose.times()) for head in heads),
             first_time=min(times, default=0),
             last_time=max(times, default=0),
             oldest_time=min([*times, *(block.first_time for block in blocks.all)], default=0),
@@ -286,7 +286,7 @@ class Storage(Querier):
         )
 
     def _heads(self) -> list[Head]:
-        return [self._writer.head, *(older.head for older in self._compactor.older)]
+        return [self._writer.head, *(sealed.head for sealed in self._compactor.older)]
 
     # administration
 

@@ -55,9 +55,9 @@ class Writer:
         """The error of the last WAL write, or an empty string."""
         self.is_held = False
         """Whether samples are being rejected for lack of disk space."""
-        self._earlier = earlier
+        self._last_sample_lookup = earlier
         self._log: WalWriter | None = None
-        self._waiting: list[bytes] = []
+        self._pending_records: list[bytes] = []
         self._refs_by_key: dict[bytes, int] = {}
 
     @property
@@ -72,11 +72,11 @@ class Writer:
 
         """
         log = WalWriter(path)
-        before = self.head, self._log
-        self.head, self._log, self._waiting = Head(), log, []
+        previous = self.head, self._log
+        self.head, self._log, self._pending_records = Head(), log, []
         self._refs_by_key = {}
-        self._earlier.forget()
-        return before
+        self._last_sample_lookup.forget()
+        return previous
 
     # series
 
@@ -91,10 +91,10 @@ class Writer:
         """
         index = self.head.index
         if index.count + len(series) > self.options.max_series:
-            new = int((index.find(series) == UNKNOWN).sum())
-            if index.count + new > self.options.max_series:
-                raise LimitError(f"{new} new series exceed the limit of {self.options.max_series} series")
-        return self._defined(*index.resolve(series, keeps_objects=keeps_objects))
+            new_count = int((index.find(series) == UNKNOWN).sum())
+            if index.count + new_count > self.options.max_series:
+                raise LimitError(f"{new_count} new series exceed the limit of {self.options.max_series} series")
+        return self._log_new_series(*index.resolve(series, keeps_objects=keeps_objects))
 
     def register_keys(self, keys: Sequence[bytes], labels_of: Callable[[bytes], Labels]) -> Refs:
         """Return the head references of series given by keys, which may repeat. Equal series must have equal keys.
@@ -105,13 +105,13 @@ class Writer:
             LimitError: the series limit would be exceeded.
 
         """
-        known = self._refs_by_key
-        refs: Refs = np.fromiter(map(known.get, keys, repeat(UNKNOWN)), np.int32, len(keys))
+        refs_by_key = self._refs_by_key
+        refs: Refs = np.fromiter(map(refs_by_key.get, keys, repeat(UNKNOWN)), np.int32, len(keys))
         missing = np.flatnonzero(refs == UNKNOWN).tolist()
         if missing:
-            new = dict.fromkeys(keys[place] for place in missing)
-            known.update(zip(new, self.register([labels_of(key) for key in new]).tolist(), strict=True))
-            refs[missing] = [known[keys[place]] for place in missing]
+            new_keys = dict.fromkeys(keys[index] for index in missing)
+            refs_by_key.update(zip(new_keys, self.register([labels_of(key) for key in new_keys]).tolist(), strict=True))
+            refs[missing] = [refs_by_key[keys[index]] for index in missing]
         return refs
 
     def move(self, before: Head, refs: Refs, series: Sequence[Labels]) -> Refs:
@@ -119,26 +119,28 @@ class Writer:
 
         ``refs`` are their references in ``before``, and ``series`` their labels.
         """
-        return self._defined(*self.head.index.adopt(before.index, refs, series))
+        return self._log_new_series(*self.head.index.adopt(before.index, refs, series))
 
-    def _defined(self, refs: Refs, addition: NewSeries | None) -> Refs:
+    def _log_new_series(self, refs: Refs, addition: NewSeries | None) -> Refs:
         if addition is not None:
-            self._waiting.append(records.series_record(addition))
+            self._pending_records.append(records.series_record(addition))
         return refs
 
-    def add_panel(self, refs: Refs) -> ColumnBlock:
-        panel = self.head.add_panel(refs)
-        self._waiting.append(records.panel_record(panel.number, refs, is_new=True))
-        return panel
+    def add_column_block(self, refs: Refs) -> ColumnBlock:
+        column_block = self.head.add_column_block(refs)
+        self._pending_records.append(records.column_block_record(column_block.number, refs, is_new=True))
+        return column_block
 
-    def add_columns(self, panel: ColumnBlock, refs: Refs) -> None:
-        self.head.add_columns(panel, refs)
-        self._waiting.append(records.panel_record(panel.number, refs, is_new=False))
+    def add_columns(self, column_block: ColumnBlock, refs: Refs) -> None:
+        self.head.add_columns(column_block, refs)
+        self._pending_records.append(records.column_block_record(column_block.number, refs, is_new=False))
 
     # samples
 
-    def add_row(self, panel: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        """Append one scrape to the WAL and to ``panel``, the target's sample matrix in the head.
+    def add_row(
+        self, column_block: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]
+    ) -> None:
+        """Append one scrape to the WAL and to the target's column block in the head.
 
         ``time`` must be later than all its other rows.
 
@@ -147,10 +149,14 @@ class Writer:
 
         """
         if histograms:
-            histograms = self.head.last_histograms.with_hints(panel.refs, histograms)
-        self._write(records.row_record(panel.number, panel.count, time, values, panel.key_row(), histograms))
-        self.head.add_row(panel, time, values, histograms)
-        self._count(len(values), time)
+            histograms = self.head.last_histograms.with_hints(column_block.refs, histograms)
+        self._write(
+            records.row_record(
+                column_block.number, column_block.count, time, values, column_block.key_row(), histograms
+            )
+        )
+        self.head.add_row(column_block, time, values, histograms)
+        self._record_appended(len(values), time)
 
     def add_samples(
         self,
@@ -170,24 +176,24 @@ class Writer:
         if not len(refs):
             return {}
         samples = _Samples(refs, np.asarray(times, np.int64), np.asarray(values, np.float64))
-        least = self._least_time()
-        last_times, last_values = self._predecessors(samples, max(int(samples.times.min()), least))
-        is_taken = (samples.times > last_times) & (samples.times >= least)
+        min_valid_time = self._min_valid_time()
+        last_times, last_values = self._predecessors(samples, max(int(samples.times.min()), min_valid_time))
+        is_accepted = (samples.times > last_times) & (samples.times >= min_valid_time)
         refusals: dict[int, Refusal] = {}
         late: list[int] = []
-        if not is_taken.all():
+        if not is_accepted.all():
             is_repeated = (samples.times == last_times) & (samples.values.view(np.int64) == last_values.view(np.int64))
             is_repeated[list(histograms)] = False
-            irregular = refs[~(is_taken | is_repeated)]
-            if len(irregular):
-                places = np.flatnonzero(np.isin(refs, irregular))
-                is_taken[places] = False
-                in_order, late, refusals = self._check_each(samples, histograms, places, last_times, last_values)
-                is_taken[in_order + late] = True
+            irregular_refs = refs[~(is_accepted | is_repeated)]
+            if len(irregular_refs):
+                indexes = np.flatnonzero(np.isin(refs, irregular_refs))
+                is_accepted[indexes] = False
+                in_order, late, refusals = self._check_each(samples, histograms, indexes, last_times, last_values)
+                is_accepted[in_order + late] = True
         for reason in refusals.values():
             self.refused[reason] += 1
-        if is_taken.any():
-            self._add_taken(samples, histograms, np.flatnonzero(is_taken), late)
+        if is_accepted.any():
+            self._append_accepted(samples, histograms, np.flatnonzero(is_accepted), late)
         return refusals
 
     def _predecessors(self, samples: _Samples, since: int) -> tuple[Times, Values]:
@@ -207,33 +213,33 @@ class Writer:
         self,
         samples: _Samples,
         histograms: Mapping[int, Histogram],
-        places: NDArray[np.intp],
+        indexes: NDArray[np.intp],
         last_times: Times,
         last_values: Values,
     ) -> tuple[list[int], list[int], dict[int, Refusal]]:
-        """Check the samples at ``places``, which are all samples of their series, one after another.
+        """Check the samples at ``indexes``, which are all samples of their series, one after another.
 
         Return the indexes of those accepted in order, of those accepted out of order, and of those rejected.
         """
-        least = self._least_time()
+        min_valid_time = self._min_valid_time()
         newest: dict[int, tuple[int, float]] = {}
         in_order: list[int] = []
         late: list[int] = []
         refusals: dict[int, Refusal] = {}
         columns = (*samples, last_times, last_values)
-        rows = zip(places.tolist(), *(column[places].tolist() for column in columns), strict=True)
-        for place, ref, time, value, stored_time, stored_value in rows:
-            last, last_value = newest.setdefault(ref, (stored_time, stored_value))
-            if time > last and time >= least:
+        rows = zip(indexes.tolist(), *(column[indexes].tolist() for column in columns), strict=True)
+        for index, ref, time, value, stored_time, stored_value in rows:
+            last_time, last_value = newest.setdefault(ref, (stored_time, stored_value))
+            if time > last_time and time >= min_valid_time:
                 newest[ref] = time, value
-                in_order.append(place)
-            elif time == last:
-                if not self._is_repeated(ref, value, last_value, histograms.get(place)):
-                    refusals[place] = Refusal.DUPLICATE
-            elif (reason := self._too_late(time)) is not None:
-                refusals[place] = reason
+                in_order.append(index)
+            elif time == last_time:
+                if not self._is_repeated(ref, value, last_value, histograms.get(index)):
+                    refusals[index] = Refusal.DUPLICATE
+            elif (reason := self._late_refusal(time)) is not None:
+                refusals[index] = reason
             else:
-                late.append(place)
+                late.append(index)
         return in_order, late, refusals
 
     def _newest(self, refs: Refs, since: int) -> tuple[Times, Values]:
@@ -242,51 +248,55 @@ class Writer:
         Older heads and blocks are searched only from ``since`` on.
         """
         times, values = self.head.newest(refs)
-        new = np.flatnonzero(times == NEVER)
-        if len(new):
-            earlier = self._earlier.last_samples(self.head, refs[new], since, self.newest)
-            for at, (time, value, histogram) in earlier.items():
-                times[new[at]], values[new[at]] = time, value
+        not_in_head = np.flatnonzero(times == NEVER)
+        if len(not_in_head):
+            earlier = self._last_sample_lookup.last_samples(self.head, refs[not_in_head], since, self.newest)
+            for index, (time, value, histogram) in earlier.items():
+                times[not_in_head[index]], values[not_in_head[index]] = time, value
                 if histogram is not None:
-                    self.head.last_histograms.remember(int(refs[new[at]]), histogram)
+                    self.head.last_histograms.remember(int(refs[not_in_head[index]]), histogram)
         return times, values
 
-    def _add_taken(
-        self, samples: _Samples, histograms: Mapping[int, Histogram], taken: NDArray[np.intp], late: Sequence[int]
+    def _append_accepted(
+        self, samples: _Samples, histograms: Mapping[int, Histogram], accepted: NDArray[np.intp], late: Sequence[int]
     ) -> None:
-        """Append the samples at the ascending indexes ``taken``. Those at ``late`` are out of order."""
-        refs, times, values = samples.refs[taken], samples.times[taken], samples.values[taken]
-        kept = (
-            {new: histograms[old] for new, old in enumerate(taken.tolist()) if old in histograms} if histograms else {}
+        """Append the samples at the ascending indexes ``accepted``. Those at ``late`` are out of order."""
+        refs, times, values = samples.refs[accepted], samples.times[accepted], samples.values[accepted]
+        accepted_histograms = (
+            {new: histograms[old] for new, old in enumerate(accepted.tolist()) if old in histograms}
+            if histograms
+            else {}
         )
-        self.head.last_histograms.forget(np.delete(refs, list(kept)) if kept else refs)
-        if kept:
-            values[list(kept)] = ABSENT
-            kept = self.head.last_histograms.with_hints(refs, kept, set(np.searchsorted(taken, late).tolist()))
-        self._write(records.samples_record(refs, times, values, kept))
-        self.head.add_loose(refs, times, values, kept)
-        self._count(len(taken), int(times.max()))
+        self.head.last_histograms.forget(np.delete(refs, list(accepted_histograms)) if accepted_histograms else refs)
+        if accepted_histograms:
+            values[list(accepted_histograms)] = ABSENT
+            accepted_histograms = self.head.last_histograms.with_hints(
+                refs, accepted_histograms, set(np.searchsorted(accepted, late).tolist())
+            )
+        self._write(records.samples_record(refs, times, values, accepted_histograms))
+        self.head.add_loose(refs, times, values, accepted_histograms)
+        self._record_appended(len(accepted), int(times.max()))
 
     def _is_repeated(self, ref: int, value: float, last_value: float, histogram: Histogram | None) -> bool:
         if histogram is None:
             return value == last_value or (value != value and last_value != last_value)  # noqa: PLR0124 - NaN
         return self.head.last_histograms.is_last(ref, histogram)
 
-    def _least_time(self) -> int:
+    def _min_valid_time(self) -> int:
         """Return the minimum valid timestamp for an in-order sample."""
         return self.newest - self.options.min_block_duration // 2 if self.newest != NEVER else NEVER
 
-    def _too_late(self, time: int) -> Refusal | None:
+    def _late_refusal(self, time: int) -> Refusal | None:
         window = self.options.out_of_order_window
         if window > 0:
             return None if time >= self.newest - window else Refusal.TOO_OLD
-        return Refusal.OUT_OF_BOUNDS if time < self._least_time() else Refusal.OUT_OF_ORDER
+        return Refusal.OUT_OF_BOUNDS if time < self._min_valid_time() else Refusal.OUT_OF_ORDER
 
-    def _count(self, samples: int, newest: int) -> None:
+    def _record_appended(self, samples: int, newest: int) -> None:
         self.accepted += samples
         self.newest = max(self.newest, newest)
 
-    # the rest
+    # deletions, exemplars and metadata
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
         """Delete the head's existing samples of the series ``refs`` from ``start`` to ``end``.
@@ -295,9 +305,9 @@ class Writer:
         """
         ends = np.minimum(self.head.newest(refs)[0], end)
         for last in np.unique(ends[ends >= start]).tolist():
-            chosen = refs[ends == last]
-            self._write(records.deletion_record(chosen, start, last))
-            self.head.delete(chosen, start, last)
+            deleted_refs = refs[ends == last]
+            self._write(records.deletion_record(deleted_refs, start, last))
+            self.head.delete(deleted_refs, start, last)
 
     def add_exemplars(self, series: Labels, exemplars: Sequence[Exemplar]) -> None:
         new = self.exemplars.new_ones(series, exemplars)
@@ -310,20 +320,20 @@ class Writer:
             len(self.metadata) >= MAX_METADATA and metric not in self.metadata
         ):
             return
-        self._waiting.append(records.metadata_record(metric, metadata))
+        self._pending_records.append(records.metadata_record(metric, metadata))
         self.metadata[metric] = metadata
 
     def _write(self, record: bytes) -> None:
         try:
-            self._check_room()
+            self._check_backpressure()
             if self._log is not None:
-                self._log.append([*self._waiting, record])
+                self._log.append([*self._pending_records, record])
         except OSError as exc:
             self.problem = f"samples cannot be taken in: {exc}"
             raise
         self.problem = ""
-        self._waiting.clear()
+        self._pending_records.clear()
 
-    def _check_room(self) -> None:
+    def _check_backpressure(self) -> None:
         if self.is_held:
             raise OSError(errno.ENOSPC, "too many samples wait to be written to blocks")

@@ -63,7 +63,7 @@ def _storage_lines(storage: Storage) -> Iterator[str]:
     yield from _family("remote_storage_samples_in_total", "Samples offered to remote write.", stats.samples)
     for name, text, value in (
         ("head_series", "Series in memory.", stats.series),
-        ("head_chunks", "Pages in memory.", stats.pages),
+        ("head_chunks", "Column blocks and sample runs in memory.", stats.head_chunks),
         ("head_min_time_seconds", "The oldest sample in memory.", stats.first_time / 1000),
         ("head_max_time_seconds", "The newest sample in memory.", stats.last_time / 1000),
         ("lowest_timestamp_seconds", "The oldest sample.", stats.oldest_time / 1000),

@@ -93,7 +93,7 @@ class Status:
         head = {
             "numSeries": found.series,
             "numLabelPairs": found.label_pairs,
-            "chunkCount": stats.pages,
+            "chunkCount": stats.head_chunks,
             "minTime": stats.first_time,
             "maxTime": stats.last_time,
         }

@@ -173,9 +173,9 @@ async def test_samples_are_on_the_disk_within_two_seconds(open_storage):
     async with open_storage(clock=clock) as storage:
         storage.target(()).write(row(0, layout("a")))
         log = storage._writer.log
-        assert log._synced < log.size
+        assert log._synced_size < log.size
         await clock.advance(2)
-        await until(lambda: log._synced >= log.size)
+        await until(lambda: log._synced_size >= log.size)
 
 
 @pytest.fixture
@@ -283,9 +283,9 @@ async def test_a_head_that_does_not_fit_leaves_no_blocks_and_a_durable_log(stora
         target.write(row(number, layout("a")))
     with pytest.raises(OSError, match="full"):
         await storage.write_blocks()
-    async with storage._compactor._busy:
+    async with storage._compactor._maintenance_lock:
         assert not list(storage.directory.glob("blocks/*"))
-    assert log._synced == log.size
+    assert log._synced_size == log.size
 
 
 async def test_a_deletion_without_an_end_spares_later_samples(open_storage):

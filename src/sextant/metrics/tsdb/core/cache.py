@@ -13,7 +13,7 @@ class GenerationalCache(Generic[_V]):
     """
 
     def __init__(self, weight: int) -> None:
-        self._capacity = self._room = weight
+        self._capacity = self._free_weight = weight
         self._young: dict[Hashable, tuple[_V, int]] = {}
         self._old: dict[Hashable, tuple[_V, int]] = {}
 
@@ -32,16 +32,16 @@ class GenerationalCache(Generic[_V]):
     def put(self, key: Hashable, value: _V, weight: int) -> None:
         """Add or replace an entry, unless it is heavier than a whole generation."""
         replaced = self._young.pop(key, None)
-        self._room += replaced[1] if replaced else 0
+        self._free_weight += replaced[1] if replaced else 0
         if weight <= self._capacity:
-            if weight > self._room:
+            if weight > self._free_weight:
                 self.age()
-            self._room -= weight
+            self._free_weight -= weight
             self._young[key] = value, weight
 
     def age(self) -> None:
         """Drop the entries that were not used since the previous call."""
-        self._old, self._young, self._room = self._young, {}, self._capacity
+        self._old, self._young, self._free_weight = self._young, {}, self._capacity
 
     def discard(self, is_obsolete: Callable[[_V], bool]) -> None:
         for generation in (self._young, self._old):

@@ -34,28 +34,28 @@ def cardinality(shapes: Iterable[ShapeView], symbols: SymbolTable, limit: int) -
 
     ``shapes`` are its index tables, one per set of label names.
     """
-    series = 0
+    series_count = 0
     by_pair: dict[str, Counter[int]] = {}
     for shape in shapes:
         rows, _ = shape.view()
-        series += len(rows)
-        for place, name in enumerate(shape.names):
-            values, counts = np.unique(rows[:, place], return_counts=True)
+        series_count += len(rows)
+        for column, name in enumerate(shape.names):
+            values, counts = np.unique(rows[:, column], return_counts=True)
             by_pair.setdefault(name, Counter()).update(dict(zip(values.tolist(), counts.tolist(), strict=True)))
-    sizes = {
+    bytes_by_label = {
         name: sum(len(symbols.text(value).encode()) * count for value, count in values.items())
         for name, values in by_pair.items()
     }
     pairs: Counter[tuple[str, int]] = Counter()
-    for name, found in by_pair.items():
-        pairs.update({(name, value): count for value, count in found.most_common(limit)})
+    for name, value_counts in by_pair.items():
+        pairs.update({(name, value): count for value, count in value_counts.most_common(limit)})
     metrics = by_pair.get(NAME, Counter()).most_common(limit)
     return Cardinality(
-        series,
+        series_count,
         sum(map(len, by_pair.values())),
         [(symbols.text(value), count) for value, count in metrics],
         _largest({name: len(values) for name, values in by_pair.items()}, limit),
-        _largest(sizes, limit),
+        _largest(bytes_by_label, limit),
         [(f"{name}={symbols.text(value)}", count) for (name, value), count in pairs.most_common(limit)],
     )
 

@@ -10,7 +10,7 @@ from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 def continues(before: Histogram, after: Histogram) -> bool:
     """Whether two consecutive histograms have the same bucket layout and no counter reset between them."""
-    if _form(before) != _form(after) or after.reset_hint is CounterResetHint.RESET:
+    if _layout(before) != _layout(after) or after.reset_hint is CounterResetHint.RESET:
         return False
     return after.reset_hint is CounterResetHint.GAUGE or not (
         after.count < before.count
@@ -26,13 +26,13 @@ def rechecked(histograms: Mapping[int, Histogram]) -> dict[int, Histogram]:
     A hint refers to the histogram written before, which changes after an out-of-order sample, a deletion or a merge.
     """
     checked = dict(sorted(histograms.items()))
-    for (_, before), (at, after) in pairwise(list(checked.items())):
+    for (_, before), (time_index, after) in pairwise(list(checked.items())):
         if after.reset_hint is CounterResetHint.NO_RESET and not continues(before, after):
-            checked[at] = replace(after, reset_hint=CounterResetHint.UNKNOWN)
+            checked[time_index] = replace(after, reset_hint=CounterResetHint.UNKNOWN)
     return checked
 
 
-def _form(histogram: Histogram) -> tuple[object, ...]:
+def _layout(histogram: Histogram) -> tuple[object, ...]:
     is_gauge = histogram.reset_hint is CounterResetHint.GAUGE
     return histogram.schema, histogram.zero_threshold, histogram.custom_values, is_gauge
 
@@ -64,16 +64,16 @@ class LastHistograms:
 
         The out-of-order histograms at the indexes in ``late`` are left unchanged.
         """
-        settled = {}
-        for place, histogram in histograms.items():
-            if place in late:
-                settled[place] = histogram
+        hinted = {}
+        for index, histogram in histograms.items():
+            if index in late:
+                hinted[index] = histogram
                 continue
-            ref = int(refs[place])
+            ref = int(refs[index])
             if histogram.reset_hint is not CounterResetHint.GAUGE:
-                before = self._last.get(ref)
-                is_next = before is not None and continues(before, histogram)
-                hint = CounterResetHint.NO_RESET if is_next else CounterResetHint.UNKNOWN
-                histogram = replace(histogram, reset_hint=hint)  # noqa: PLW2901 - the same, better known
-            settled[place] = self._last[ref] = histogram
-        return settled
+                previous = self._last.get(ref)
+                is_continuation = previous is not None and continues(previous, histogram)
+                hint = CounterResetHint.NO_RESET if is_continuation else CounterResetHint.UNKNOWN
+                histogram = replace(histogram, reset_hint=hint)  # noqa: PLW2901 - the same histogram with its hint
+            hinted[index] = self._last[ref] = histogram
+        return hinted

@@ -6,8 +6,8 @@ from typing import Final
 
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
-_LEAST_SCHEMA: Final = -4
-_GREATEST_SCHEMA: Final = 52
+_MIN_SCHEMA: Final = -4
+_MAX_SCHEMA: Final = 52
 
 
 def is_valid(histogram: Histogram) -> bool:
@@ -17,8 +17,13 @@ def is_valid(histogram: Histogram) -> bool:
         return False
     bounds = histogram.custom_values
     if histogram.schema != CUSTOM_BUCKETS:
-        return _LEAST_SCHEMA <= histogram.schema <= _GREATEST_SCHEMA and not bounds
-    is_plain = not (histogram.zero_count or histogram.zero_threshold or histogram.negative)
+        return _MIN_SCHEMA <= histogram.schema <= _MAX_SCHEMA and not bounds
+    has_only_positive_buckets = not (histogram.zero_count or histogram.zero_threshold or histogram.negative)
     is_ascending = all(lower < upper for lower, upper in pairwise(bounds))
     is_finite = not any(math.isnan(bound) or bound == math.inf for bound in bounds)
-    return is_plain and is_ascending and is_finite and all(0 <= bucket <= len(bounds) for bucket in histogram.positive)
+    return (
+        has_only_positive_buckets
+        and is_ascending
+        and is_finite
+        and all(0 <= bucket <= len(bounds) for bucket in histogram.positive)
+    )

@@ -24,7 +24,7 @@ MAX_LABELS: Final = 1 << 16
 class MergedGroup:
     """Series merged from several heads and blocks that share their timestamps.
 
-    ``numbers`` holds their IDs in the ``MergedSeriesSet``.
+    ``numbers`` holds their IDs in the ``MergedSeriesSet``. ``values`` has the shape (series, timestamps).
     """
 
     numbers: NDArray[np.intp]
@@ -40,7 +40,7 @@ class MergedSeriesSet:
     """
 
     def __init__(self, sources: Sequence[Source], matcher_sets: Sequence[Sequence[Matcher]] = ((),)) -> None:
-        selected = [(source, _selected(source, matcher_sets)) for source in sources]
+        selected = [(source, _select_any(source, matcher_sets)) for source in sources]
         self.sources = [source for source, refs in selected if len(refs)]
         self.refs = [refs for _, refs in selected if len(refs)]
         self.count = 0
@@ -48,19 +48,20 @@ class MergedSeriesSet:
         """The ID of each series of ``refs``."""
         if not self.sources:
             return
-        prints = np.concatenate(
+        all_fingerprints = np.concatenate(
             [fingerprints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)]
         )
-        _, first, numbers = np.unique(prints, return_index=True, return_inverse=True)
-        # numbered as they come: neighbours in a scrape stay neighbours
-        order = np.argsort(first)
+        _, first_indexes, series_ids = np.unique(all_fingerprints, return_index=True, return_inverse=True)
+        # IDs follow the order of first appearance, so series that are adjacent in a scrape stay adjacent.
+        order = np.argsort(first_indexes)
         rank = np.empty_like(order)
         rank[order] = np.arange(len(order))
         ends = np.cumsum([len(refs) for refs in self.refs])
-        self.count = len(first)
-        self.numbers = np.split(rank[numbers], ends[:-1])
-        self._source_of = np.searchsorted(ends, first[order], side="right")
-        self._place_of = first[order] - np.append(0, ends)[self._source_of]
+        self.count = len(first_indexes)
+        self.numbers = np.split(rank[series_ids], ends[:-1])
+        # By series ID: the newest source that has the series, and its index in that source's ``refs``.
+        self._source_of = np.searchsorted(ends, first_indexes[order], side="right")
+        self._index_in_source = first_indexes[order] - np.append(0, ends)[self._source_of]
 
     def origins(self, numbers: NDArray[np.intp]) -> Iterator[tuple[Source, NDArray[np.intp], Refs]]:
         """Locate the labels of the merged series with the IDs ``numbers``.
@@ -69,15 +70,15 @@ class MergedSeriesSet:
         references in it.
         """
         source_of = self._source_of[numbers]
-        for number in np.unique(source_of).tolist():
-            at = np.flatnonzero(source_of == number)
-            yield self.sources[number], at, self.refs[number][self._place_of[numbers[at]]]
+        for source_index in np.unique(source_of).tolist():
+            indexes = np.flatnonzero(source_of == source_index)
+            yield self.sources[source_index], indexes, self.refs[source_index][self._index_in_source[numbers[indexes]]]
 
     def labels(self, numbers: NDArray[np.intp]) -> list[Labels]:
         labels: list[Labels] = [()] * len(numbers)
-        for source, places, refs in self.origins(numbers):
-            for place, found in zip(places.tolist(), source.labels(refs), strict=True):
-                labels[place] = found
+        for source, indexes, refs in self.origins(numbers):
+            for index, series_labels in zip(indexes.tolist(), source.labels(refs), strict=True):
+                labels[index] = series_labels
         return labels
 
     def read(self, start: int, end: int, wanted: NDArray[np.intp] | None = None) -> Iterator[MergedGroup]:
@@ -86,71 +87,77 @@ class MergedSeriesSet:
         For equal timestamps, the sample of the newer head or block wins.
         """
         parts: list[_Part] = []
-        for source, refs, numbers in zip(self.sources, self.refs, self.numbers, strict=True):
+        for source, refs, series_ids in zip(self.sources, self.refs, self.numbers, strict=True):
             if wanted is not None:
-                is_wanted = np.isin(numbers, wanted)
-                refs, numbers = refs[is_wanted], numbers[is_wanted]  # noqa: PLW2901 - fewer of the same
+                is_wanted = np.isin(series_ids, wanted)
+                refs, series_ids = refs[is_wanted], series_ids[is_wanted]  # noqa: PLW2901 - narrowed to the wanted series
             for piece in source.pieces(refs, start, end):
-                mine = numbers[piece.members]
-                order = np.argsort(mine, kind="stable")
-                parts.append(_Part(piece, mine[order], order))
+                piece_ids = series_ids[piece.members]
+                order = np.argsort(piece_ids, kind="stable")
+                parts.append(_Part(piece, piece_ids[order], order))
         if not parts:
             return
-        for alike, numbers in _alike(parts, self.count):
-            step = max(1, MAX_SAMPLES // sum(len(part.piece.times) for part in alike))
-            for at in range(0, len(numbers), step):
-                joined = _join(alike, numbers[at : at + step])
-                if len(joined.numbers):
-                    yield joined
+        for group_parts, series_ids in _group_by_parts(parts, self.count):
+            batch_size = max(1, MAX_SAMPLES // sum(len(part.piece.times) for part in group_parts))
+            for offset in range(0, len(series_ids), batch_size):
+                group = _read_group(group_parts, series_ids[offset : offset + batch_size])
+                if len(group.numbers):
+                    yield group
 
 
 def answer(sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
-    found = MergedSeriesSet(sources, [matchers])
-    # all at once is quicker than group by group; of very many a query holds only those that it works on
-    known = found.labels(np.arange(found.count)) if 0 < found.count <= MAX_LABELS else None
-    for joined in found.read(start, end):
-        numbers = joined.numbers
-        labels = found.labels(numbers) if known is None else [known[number] for number in numbers.tolist()]
-        yield SeriesGroup(labels, joined.times, joined.values, joined.histograms)
+    merged = MergedSeriesSet(sources, [matchers])
+    # Building all labels at once is faster. Above MAX_LABELS they are built per group, to bound memory.
+    all_labels = merged.labels(np.arange(merged.count)) if 0 < merged.count <= MAX_LABELS else None
+    for group in merged.read(start, end):
+        series_ids = group.numbers
+        labels = (
+            merged.labels(series_ids)
+            if all_labels is None
+            else [all_labels[series_id] for series_id in series_ids.tolist()]
+        )
+        yield SeriesGroup(labels, group.times, group.values, group.histograms)
 
 
 def in_order(
-    found: MergedSeriesSet, start: int, end: int, part_series: int = 4096
+    merged: MergedSeriesSet, start: int, end: int, part_series: int = 4096
 ) -> Iterator[tuple[Labels, list[tuple[int, float | Histogram]]]]:
-    """Yield each series of ``found`` with its samples in a time range, sorted by labels.
+    """Yield each series of ``merged`` with its samples in a time range, sorted by labels.
 
     ``part_series`` series are read at a time. Series without samples in the range are omitted.
     """
-    everyone = np.arange(found.count)
-    labels = found.labels(everyone) if found.count else []
-    order = sorted(everyone.tolist(), key=labels.__getitem__)
-    for at in range(0, len(order), part_series):
-        numbers = order[at : at + part_series]
+    all_ids = np.arange(merged.count)
+    labels = merged.labels(all_ids) if merged.count else []
+    order = sorted(all_ids.tolist(), key=labels.__getitem__)
+    for offset in range(0, len(order), part_series):
+        series_ids = order[offset : offset + part_series]
         samples: dict[int, list[tuple[int, float | Histogram]]] = {}
-        for joined in found.read(start, end, np.array(numbers, np.intp)):
-            times = joined.times.tolist()
-            is_present = ~is_absent(joined.values)
-            for row, number in enumerate(joined.numbers.tolist()):
-                values: dict[int, float | Histogram] = dict(enumerate(joined.values[row].tolist()))
-                histograms = joined.histograms.get(row, {})
+        for group in merged.read(start, end, np.array(series_ids, np.intp)):
+            times = group.times.tolist()
+            is_present = ~is_absent(group.values)
+            for row, series_id in enumerate(group.numbers.tolist()):
+                values: dict[int, float | Histogram] = dict(enumerate(group.values[row].tolist()))
+                histograms = group.histograms.get(row, {})
                 present = sorted({*np.flatnonzero(is_present[row]).tolist(), *histograms})
-                samples[number] = [(times[place], histograms.get(place, values[place])) for place in present]
-        for number in numbers:
-            if samples.get(number):
-                yield labels[number], samples[number]
+                samples[series_id] = [
+                    (times[time_index], histograms.get(time_index, values[time_index])) for time_index in present
+                ]
+        for series_id in series_ids:
+            if samples.get(series_id):
+                yield labels[series_id], samples[series_id]
 
 
-def _selected(source: Source, matcher_sets: Sequence[Sequence[Matcher]]) -> Refs:
-    found = [source.select(matchers) for matchers in matcher_sets]
-    return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
+def _select_any(source: Source, matcher_sets: Sequence[Sequence[Matcher]]) -> Refs:
+    selections = [source.select(matchers) for matchers in matcher_sets]
+    return selections[0] if len(selections) == 1 else np.unique(np.concatenate(selections))
 
 
 def fingerprints_of(source: Source, refs: Refs) -> NDArray[np.uint64]:
     """Return a 64-bit fingerprint of each series' labels, which is the same in every source."""
     result = np.zeros(len(refs), np.uint64)
     hashes = source.symbols.hashes()
-    for names, places, rows in source.rows(refs):
-        result[places] = fingerprints(names, rows, hashes)
+    for names, indexes, rows in source.rows(refs):
+        result[indexes] = fingerprints(names, rows, hashes)
     return result
 
 
@@ -162,91 +169,97 @@ class _Part:
     numbers: NDArray[np.intp]
     order: NDArray[np.intp]
 
-    def read(self, numbers: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        is_whole = len(numbers) == len(self.numbers)
-        return self.piece.read(self.order if is_whole else self.order[np.searchsorted(self.numbers, numbers)])
+    def read(self, series_ids: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        is_whole = len(series_ids) == len(self.numbers)
+        return self.piece.read(self.order if is_whole else self.order[np.searchsorted(self.numbers, series_ids)])
 
 
-def _alike(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], NDArray[np.intp]]]:
+def _group_by_parts(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_Part], NDArray[np.intp]]]:
     """Group the merged series that have samples in the same ``parts``, so that they can be read together.
 
     A part is a set of series with shared timestamps in one head or block, and ``count`` is the number of merged series.
     Yield each group's parts and series IDs.
     """
-    numbers = np.concatenate([part.numbers for part in parts])
-    places = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
-    signs = np.zeros(count, np.uint64)
-    np.add.at(signs, numbers, mix(places.astype(np.uint64) + np.uint64(1)))
-    _, kinds = np.unique(signs, return_inverse=True)
+    series_ids = np.concatenate([part.numbers for part in parts])
+    part_indexes = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
+    # The sum of the hashes of a series' parts identifies that set of parts.
+    part_set_hashes = np.zeros(count, np.uint64)
+    np.add.at(part_set_hashes, series_ids, mix(part_indexes.astype(np.uint64) + np.uint64(1)))
+    _, group_of = np.unique(part_set_hashes, return_inverse=True)
     parts_of: dict[int, list[_Part]] = {}
-    for key in np.unique(kinds[numbers] * len(parts) + places).tolist():
-        kind, place = divmod(key, len(parts))
-        parts_of.setdefault(kind, []).append(parts[place])
-    order = np.argsort(kinds, kind="stable")
-    edges = np.searchsorted(kinds[order], np.arange(kinds.max() + 2)).tolist()
-    for kind, alike in parts_of.items():
-        yield alike, order[edges[kind] : edges[kind + 1]]
+    for key in np.unique(group_of[series_ids] * len(parts) + part_indexes).tolist():
+        group, part_index = divmod(key, len(parts))
+        parts_of.setdefault(group, []).append(parts[part_index])
+    order = np.argsort(group_of, kind="stable")
+    edges = np.searchsorted(group_of[order], np.arange(group_of.max() + 2)).tolist()
+    for group, group_parts in parts_of.items():
+        yield group_parts, order[edges[group] : edges[group + 1]]
 
 
-def _join(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
-    """Read the series with the IDs ``numbers`` from all parts, given newest first, and merge them into one group."""
+def _read_group(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> MergedGroup:
+    """Read the series with the IDs ``series_ids`` from all parts, given newest first, and merge them into one group."""
     if len(parts) == 1:
-        return _without_empty(MergedGroup(numbers, parts[0].piece.times, *parts[0].read(numbers)))
-    in_order = sorted(parts, key=lambda part: int(part.piece.times[0]))
-    times = np.concatenate([part.piece.times for part in in_order])
+        return _without_empty(MergedGroup(series_ids, parts[0].piece.times, *parts[0].read(series_ids)))
+    sorted_parts = sorted(parts, key=lambda part: int(part.piece.times[0]))
+    times = np.concatenate([part.piece.times for part in sorted_parts])
     if (times[1:] <= times[:-1]).any():
-        return _without_empty(_merge(parts[::-1], numbers))
-    read = [part.read(numbers) for part in in_order]
-    values = np.concatenate([found for found, _ in read], axis=1)
+        return _without_empty(_merge_overlapping(parts[::-1], series_ids))
+    part_samples = [part.read(series_ids) for part in sorted_parts]
+    values = np.concatenate([part_values for part_values, _ in part_samples], axis=1)
     histograms: dict[int, dict[int, Histogram]] = {}
-    first = 0
-    for part, (_, found) in zip(in_order, read, strict=True):
-        for series, by_time in found.items():
-            _extend(histograms.setdefault(series, {}), {first + place: value for place, value in by_time.items()})
-        first += len(part.piece.times)
-    return _without_empty(MergedGroup(numbers, times, values, histograms))
+    time_offset = 0
+    for part, (_, part_histograms) in zip(sorted_parts, part_samples, strict=True):
+        for row, by_time in part_histograms.items():
+            _extend_histograms(
+                histograms.setdefault(row, {}),
+                {time_offset + time_index: value for time_index, value in by_time.items()},
+            )
+        time_offset += len(part.piece.times)
+    return _without_empty(MergedGroup(series_ids, times, values, histograms))
 
 
-def _extend(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
+def _extend_histograms(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
     """Append later histograms to a series, rechecking the reset hint at the boundary."""
-    seam = (next(reversed(histograms)), min(later)) if histograms and later else ()
+    boundary = (next(reversed(histograms)), min(later)) if histograms and later else ()
     histograms.update(sorted(later.items()))
-    histograms.update(rechecked({at: histograms[at] for at in seam}))
+    histograms.update(rechecked({time_index: histograms[time_index] for time_index in boundary}))
 
 
-def _merge(parts: Sequence[_Part], numbers: NDArray[np.intp]) -> MergedGroup:
-    """Merge the samples of the series with the IDs ``numbers`` from ``parts`` that overlap in time.
+def _merge_overlapping(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> MergedGroup:
+    """Merge the samples of the series with the IDs ``series_ids`` from ``parts`` that overlap in time.
 
     For equal timestamps, the part that is later in the list wins.
     """
     times = np.unique(np.concatenate([part.piece.times for part in parts]))
-    values = np.full((len(numbers), len(times)), ABSENT)
+    values = np.full((len(series_ids), len(times)), ABSENT)
     histograms: dict[int, dict[int, Histogram]] = {}
     for part in parts:
-        found, found_histograms = part.read(numbers)
-        at = np.searchsorted(times, part.piece.times)
-        is_given = ~is_absent(found)
-        for series, by_time in histograms.items():
-            for place in at[is_given[series]].tolist():
-                by_time.pop(place, None)
-        values[:, at] = np.where(is_given, found, values[:, at])
-        for series, by_place in found_histograms.items():
-            for place, histogram in by_place.items():
-                histograms.setdefault(series, {})[int(at[place])] = histogram
-                values[series, at[place]] = ABSENT
-    return MergedGroup(numbers, times, values, {series: rechecked(found) for series, found in histograms.items()})
+        part_values, part_histograms = part.read(series_ids)
+        time_indexes = np.searchsorted(times, part.piece.times)
+        is_present = ~is_absent(part_values)
+        for row, by_time in histograms.items():
+            for time_index in time_indexes[is_present[row]].tolist():
+                by_time.pop(time_index, None)
+        values[:, time_indexes] = np.where(is_present, part_values, values[:, time_indexes])
+        for row, by_part_time in part_histograms.items():
+            for time_index, histogram in by_part_time.items():
+                histograms.setdefault(row, {})[int(time_indexes[time_index])] = histogram
+                values[row, time_indexes[time_index]] = ABSENT
+    return MergedGroup(
+        series_ids, times, values, {row: rechecked(series_histograms) for row, series_histograms in histograms.items()}
+    )
 
 
-def _without_empty(joined: MergedGroup) -> MergedGroup:
+def _without_empty(group: MergedGroup) -> MergedGroup:
     """Remove the series that have no samples from a merged group."""
-    suspects = np.flatnonzero(is_absent(np.ascontiguousarray(joined.values[:, 0])))
-    if not len(suspects):
-        return joined
-    suspects = suspects[is_absent(joined.values[suspects]).all(axis=1)]
-    empty = [place for place in suspects.tolist() if not joined.histograms.get(place)]
-    if not empty:
-        return joined
-    kept = np.delete(np.arange(len(joined.numbers)), empty)
-    renumbered = {old: new for new, old in enumerate(kept.tolist())}
-    histograms = {renumbered[series]: found for series, found in joined.histograms.items() if found}
-    return MergedGroup(joined.numbers[kept], joined.times, joined.values[kept], histograms)
+    candidate_rows = np.flatnonzero(is_absent(np.ascontiguousarray(group.values[:, 0])))
+    if not len(candidate_rows):
+        return group
+    candidate_rows = candidate_rows[is_absent(group.values[candidate_rows]).all(axis=1)]
+    empty_rows = [row for row in candidate_rows.tolist() if not group.histograms.get(row)]
+    if not empty_rows:
+        return group
+    kept_rows = np.delete(np.arange(len(group.numbers)), empty_rows)
+    renumbered = {old: new for new, old in enumerate(kept_rows.tolist())}
+    histograms = {renumbered[row]: by_time for row, by_time in group.histograms.items() if by_time}
+    return MergedGroup(group.numbers[kept_rows], group.times, group.values[kept_rows], histograms)

@@ -37,58 +37,60 @@ class MatcherCache:
 
     def __init__(self, symbols: SymbolTable) -> None:
         self._symbols = symbols
-        self._known = GenerationalCache[NDArray[np.uint8]](MAX_VERDICTS // 2)
+        self._verdicts_by_matcher = GenerationalCache[NDArray[np.uint8]](MAX_VERDICTS // 2)
 
     def column(self, matcher: Matcher, column: Ids) -> NDArray[np.bool_]:
         """Return a mask of the symbols in ``column`` that satisfy ``matcher``."""
         if matcher.op in (MatchOp.EQUAL, MatchOp.NOT_EQUAL):
-            return _among(column, [matcher.value], self._symbols, is_wanted=matcher.op is MatchOp.EQUAL)
-        texts = alternatives(matcher.value)
-        if texts is not None:
-            return _among(column, texts, self._symbols, is_wanted=matcher.op is MatchOp.REGEX)
+            return _equals_any(column, [matcher.value], self._symbols, is_wanted=matcher.op is MatchOp.EQUAL)
+        literals = alternatives(matcher.value)
+        if literals is not None:
+            return _equals_any(column, literals, self._symbols, is_wanted=matcher.op is MatchOp.REGEX)
         verdicts = self._verdicts(matcher)
-        unknown = np.zeros(len(verdicts), np.bool_)
-        unknown[column] = True
-        unknown &= verdicts == _UNKNOWN
-        decide = _decider(matcher)
-        for number in np.flatnonzero(unknown).tolist():
-            verdicts[number] = _YES if decide(self._symbols.text(number)) else _NO
+        is_undecided = np.zeros(len(verdicts), np.bool_)
+        is_undecided[column] = True
+        is_undecided &= verdicts == _UNKNOWN
+        matches = _predicate(matcher)
+        for symbol_id in np.flatnonzero(is_undecided).tolist():
+            verdicts[symbol_id] = _YES if matches(self._symbols.text(symbol_id)) else _NO
         result: NDArray[np.bool_] = verdicts[column] == _YES
         return result
 
     def _verdicts(self, matcher: Matcher) -> NDArray[np.uint8]:
-        verdicts = self._known.get(matcher)
+        """Return the cached result of a matcher for each symbol ID: ``_YES``, ``_NO`` or ``_UNKNOWN``."""
+        verdicts = self._verdicts_by_matcher.get(matcher)
         count = len(self._symbols)
         if verdicts is None:
             verdicts = np.zeros(count, np.uint8)
         elif len(verdicts) < count:
             verdicts = np.concatenate((verdicts, np.zeros(count - len(verdicts), np.uint8)))
-        self._known.put(matcher, verdicts, 1)
+        self._verdicts_by_matcher.put(matcher, verdicts, 1)
         return verdicts
 
 
-def _decider(matcher: Matcher) -> Callable[[str], bool]:
-    simple = prefix(matcher.value)
-    if simple is None:
+def _predicate(matcher: Matcher) -> Callable[[str], bool]:
+    prefix_match = prefix(matcher.value)
+    if prefix_match is None:
         return matcher.matches
-    beginning, length = simple
+    literal_prefix, min_length = prefix_match
     is_wanted = matcher.op is MatchOp.REGEX
-    return lambda text: (len(text) >= length and text.startswith(beginning)) == is_wanted
+    return lambda text: (len(text) >= min_length and text.startswith(literal_prefix)) == is_wanted
 
 
-def _among(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_wanted: bool) -> NDArray[np.bool_]:
-    numbers = [number for number in map(symbols.find, texts) if number is not None]
-    found: NDArray[np.bool_]
-    if len(numbers) == 1:
-        found = column == numbers[0] if is_wanted else column != numbers[0]
-    elif len(numbers) < 8:
-        found = np.zeros(len(column), np.bool_)
-        for number in numbers:
-            found |= column == number
-        found = found if is_wanted else ~found
+def _equals_any(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_wanted: bool) -> NDArray[np.bool_]:
+    """Return a mask of the symbols in ``column`` that are one of ``texts``, inverted unless ``is_wanted``."""
+    symbol_ids = [symbol_id for symbol_id in map(symbols.find, texts) if symbol_id is not None]
+    mask: NDArray[np.bool_]
+    if len(symbol_ids) == 1:
+        mask = column == symbol_ids[0] if is_wanted else column != symbol_ids[0]
+    elif len(symbol_ids) < 8:
+        mask = np.zeros(len(column), np.bool_)
+        for symbol_id in symbol_ids:
+            mask |= column == symbol_id
+        mask = mask if is_wanted else ~mask
     else:
-        found = np.isin(column, np.array(numbers, np.uint32), invert=not is_wanted)
-    return found
+        mask = np.isin(column, np.array(symbol_ids, np.uint32), invert=not is_wanted)
+    return mask
 
 
 def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
@@ -96,10 +98,10 @@ def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequen
 
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
-    found = [refs for shape in shapes if len(refs := _select_in(shape, verdicts, matchers))]
-    if not found:
+    refs_by_shape = [refs for shape in shapes if len(refs := _matching_refs(shape, verdicts, matchers))]
+    if not refs_by_shape:
         return np.zeros(0, np.int32)
-    return np.sort(np.concatenate(found)) if len(found) > 1 else np.sort(found[0])
+    return np.sort(np.concatenate(refs_by_shape)) if len(refs_by_shape) > 1 else np.sort(refs_by_shape[0])
 
 
 def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> set[str]:
@@ -107,11 +109,11 @@ def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: S
 
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
-    found: set[str] = set()
+    names: set[str] = set()
     for shape in shapes:
-        if len(_places_in(shape, verdicts, matchers)):
-            found.update(shape.names)
-    return found
+        if len(_matching_rows(shape, verdicts, matchers)):
+            names.update(shape.names)
+    return names
 
 
 def label_values(
@@ -121,35 +123,35 @@ def label_values(
 
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
-    found = [np.zeros(0, np.uint32)]
+    value_ids = [np.zeros(0, np.uint32)]
     for shape in shapes:
         if name in shape.names:
-            places = _places_in(shape, verdicts, matchers)
-            found.append(np.unique(shape.view()[0][places, shape.names.index(name)]))
-    return np.unique(np.concatenate(found))
+            rows = _matching_rows(shape, verdicts, matchers)
+            value_ids.append(np.unique(shape.view()[0][rows, shape.names.index(name)]))
+    return np.unique(np.concatenate(value_ids))
 
 
-def _select_in(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
-    return shape.view()[1][_places_in(shape, verdicts, matchers)]
+def _matching_refs(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
+    return shape.view()[1][_matching_rows(shape, verdicts, matchers)]
 
 
-def _places_in(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> NDArray[np.intp]:
+def _matching_rows(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> NDArray[np.intp]:
     rows, _ = shape.view()
-    nothing: NDArray[np.intp] = np.zeros(0, np.intp)
-    left: NDArray[np.intp] | None = None
+    no_rows: NDArray[np.intp] = np.zeros(0, np.intp)
+    candidates: NDArray[np.intp] | None = None
     for matcher in sorted(matchers, key=_cost):
         if matcher.name not in shape.names:
             if matcher.matches(""):
                 continue
-            return nothing
+            return no_rows
         column = rows[:, shape.names.index(matcher.name)]
-        if left is None:
-            left = np.flatnonzero(verdicts.column(matcher, column))
+        if candidates is None:
+            candidates = np.flatnonzero(verdicts.column(matcher, column))
         else:
-            left = left[verdicts.column(matcher, column[left])]
-        if not len(left):
-            return nothing
-    return np.arange(len(rows)) if left is None else left
+            candidates = candidates[verdicts.column(matcher, column[candidates])]
+        if not len(candidates):
+            return no_rows
+    return np.arange(len(rows)) if candidates is None else candidates
 
 
 def _cost(matcher: Matcher) -> int:

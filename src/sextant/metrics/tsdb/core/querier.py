@@ -29,26 +29,26 @@ class Querier(ABC):
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
         """Return the series that match any matcher set and may have samples in the range, without reading samples."""
-        found: set[Labels] = set()
+        label_sets: set[Labels] = set()
         for source in self.sources(start, end):
             for matchers in matcher_sets or [()]:
                 refs = source.select(matchers)
                 members = [refs[piece.members] for piece in source.pieces(refs, start, end)]
                 if members:
-                    found.update(source.labels(np.unique(np.concatenate(members))))
-        return sorted(found)[: limit or None]
+                    label_sets.update(source.labels(np.unique(np.concatenate(members))))
+        return sorted(label_sets)[: limit or None]
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         sources = self.sources(start, end)
-        found = [source.label_names(matchers) for source in sources for matchers in matcher_sets or [()]]
-        return sorted(set().union(*found))[: limit or None]
+        name_sets = [source.label_names(matchers) for source in sources for matchers in matcher_sets or [()]]
+        return sorted(set().union(*name_sets))[: limit or None]
 
     def label_values(
         self, name: str, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0
     ) -> list[str]:
         sources = self.sources(start, end)
-        found = [source.label_values(name, matchers) for source in sources for matchers in matcher_sets or [()]]
-        return sorted(set().union(*found))[: limit or None]
+        value_sets = [source.label_values(name, matchers) for source in sources for matchers in matcher_sets or [()]]
+        return sorted(set().union(*value_sets))[: limit or None]
 
 
 class CachedQuerier(Querier):

@@ -22,7 +22,10 @@ _MAX_WIDENING: Final = 4
 
 
 class Ragged(NamedTuple):
-    """A ``RaggedGroup`` with the series' IDs in place of their labels."""
+    """A ``RaggedGroup`` with the series' IDs in place of their labels.
+
+    ``numbers`` and ``counts`` have an item per series. ``times`` and ``values`` have one per sample, series by series.
+    """
 
     numbers: Numbers
     counts: Numbers
@@ -40,14 +43,14 @@ class RaggedBuilder:
     """Collects float samples of any series, and sorts them by series and time."""
 
     def __init__(self) -> None:
-        self._numbers: list[Numbers] = []
+        self._series_ids: list[Numbers] = []
         self._times: list[Times] = []
         self._values: list[Values] = []
         self._rows: list[tuple[Numbers, Numbers, Numbers, Times, Values]] = []
 
     def add_matrix(self, numbers: Numbers, times: Times, values: Values) -> None:
         """Add a matrix with a row for each of the series ``numbers``."""
-        self._numbers.append(numbers)
+        self._series_ids.append(numbers)
         self._times.append(times)
         self._values.append(values)
 
@@ -57,40 +60,49 @@ class RaggedBuilder:
 
     def build(self) -> tuple[Ragged, list[int]]:
         """Return the series that have samples, and the IDs of those left out for having two for a timestamp."""
-        numbers, times, values = self._by_series()
+        series_ids, times, values = self._by_series()
         is_missing = is_absent(values)
         if is_missing.any():
             is_present = ~is_missing
-            numbers, times, values = numbers[is_present], times[is_present], values[is_present]
-        starts = run_starts(numbers)
-        found = Ragged(numbers[starts], run_lengths(starts, len(numbers)), times, values)
-        is_same_series = numbers[1:] == numbers[:-1]
+            series_ids, times, values = series_ids[is_present], times[is_present], values[is_present]
+        starts = run_starts(series_ids)
+        ragged = Ragged(series_ids[starts], run_lengths(starts, len(series_ids)), times, values)
+        is_same_series = series_ids[1:] == series_ids[:-1]
         if not (is_same_series & (times[1:] <= times[:-1])).any():
-            return found, []
-        order = np.lexsort((times, numbers))
-        found = found._replace(times=times[order], values=values[order])
-        repeated = np.unique(numbers[1:][is_same_series & (found.times[1:] == found.times[:-1])]).tolist()
-        return found.without(repeated), repeated
+            return ragged, []
+        order = np.lexsort((times, series_ids))
+        ragged = ragged._replace(times=times[order], values=values[order])
+        repeated = np.unique(series_ids[1:][is_same_series & (ragged.times[1:] == ragged.times[:-1])]).tolist()
+        return ragged.without(repeated), repeated
 
     def _by_series(self) -> tuple[Numbers, Times, Values]:
         """Return the series ID, timestamp and value of every sample, sorted by series."""
         parts = []
-        if self._numbers:
-            heights, widths = np.array([list(map(len, self._numbers)), list(map(len, self._times))])
-            counts = widths.repeat(heights)
-            times = np.concatenate(self._times)[ranges((widths.cumsum() - widths).repeat(heights), counts)]
-            parts.append((np.concatenate(self._numbers), counts, times, np.concatenate(self._values, axis=None)))
-        for numbers, firsts, counts, times, values in self._rows:
-            places = ranges(firsts, counts)
-            parts.append((numbers, counts, times[places], values[places]))
+        if self._series_ids:
+            series_counts, time_counts = np.array([list(map(len, self._series_ids)), list(map(len, self._times))])
+            counts = time_counts.repeat(series_counts)
+            times = np.concatenate(self._times)[
+                ranges((time_counts.cumsum() - time_counts).repeat(series_counts), counts)
+            ]
+            parts.append((np.concatenate(self._series_ids), counts, times, np.concatenate(self._values, axis=None)))
+        for series_ids, firsts, counts, times, values in self._rows:
+            sample_indexes = ranges(firsts, counts)
+            parts.append((series_ids, counts, times[sample_indexes], values[sample_indexes]))
         if not parts:
             return np.zeros(0, np.intp), np.zeros(0, np.int64), np.zeros(0)
-        numbers, counts, times, values = parts[0] if len(parts) == 1 else map(np.concatenate, zip(*parts, strict=True))
-        if (numbers[1:] < numbers[:-1]).any():
-            order = numbers.argsort(kind="stable")
-            places = ranges((counts.cumsum() - counts)[order], counts[order])
-            numbers, counts, times, values = numbers[order], counts[order], times[places], values[places]
-        return numbers.repeat(counts), times, values
+        series_ids, counts, times, values = (
+            parts[0] if len(parts) == 1 else map(np.concatenate, zip(*parts, strict=True))
+        )
+        if (series_ids[1:] < series_ids[:-1]).any():
+            order = series_ids.argsort(kind="stable")
+            sample_indexes = ranges((counts.cumsum() - counts)[order], counts[order])
+            series_ids, counts, times, values = (
+                series_ids[order],
+                counts[order],
+                times[sample_indexes],
+                values[sample_indexes],
+            )
+        return series_ids.repeat(counts), times, values
 
 
 class _HistogramSeries(NamedTuple):
@@ -109,21 +121,23 @@ def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -
     samples_of = dict(zip(floats.numbers.tolist(), map(slice, ends - floats.counts, ends), strict=True))
     by_schema: dict[BucketSchema, list[_HistogramSeries]] = {}
     irregular: list[int] = []
-    for number in sorted(histograms.keys() - skipped):
-        fragments = sorted(filter(None, histograms[number]), key=lambda fragment: int(fragment.times[0]))
-        is_regular = len(fragments) == len(histograms[number]) and all(
+    for series_id in sorted(histograms.keys() - skipped):
+        fragments = sorted(filter(None, histograms[series_id]), key=lambda fragment: int(fragment.times[0]))
+        is_regular = len(fragments) == len(histograms[series_id]) and all(
             before.times[-1] < after.times[0] and before.table.schema == after.table.schema
             for before, after in pairwise(fragments)
         )
-        samples = samples_of.get(number, slice(0))
+        samples = samples_of.get(series_id, slice(0))
         stale_times = floats.times[samples]
         if is_regular and len(stale_times):
             is_repeated = np.isin(stale_times, np.concatenate([fragment.times for fragment in fragments]))
             is_regular = bool(is_stale(floats.values[samples]).all() and not is_repeated.any())
         if is_regular:
-            by_schema.setdefault(fragments[0].table.schema, []).append(_HistogramSeries(number, fragments, stale_times))
+            by_schema.setdefault(fragments[0].table.schema, []).append(
+                _HistogramSeries(series_id, fragments, stale_times)
+            )
         else:
-            irregular.append(number)
+            irregular.append(series_id)
     return [
         _histogram_group(part) for series in by_schema.values() for part in _with_similar_buckets(series)
     ], irregular
@@ -131,9 +145,9 @@ def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -
 
 def _with_similar_buckets(series: list[_HistogramSeries]) -> Iterator[list[_HistogramSeries]]:
     """Divide series into parts whose common table would not consist mostly of empty buckets."""
-    tables = [fragment.table for one in series for fragment in one.fragments]
-    united = sum(map(len, tables)) * sum(map(len, united_buckets(tables)))
-    if len(series) == 1 or united <= _MAX_WIDENING * sum(table.numbers.size for table in tables):
+    tables = [fragment.table for member in series for fragment in member.fragments]
+    united_size = sum(map(len, tables)) * sum(map(len, united_buckets(tables)))
+    if len(series) == 1 or united_size <= _MAX_WIDENING * sum(table.numbers.size for table in tables):
         yield series
     else:
         yield from _with_similar_buckets(series[: len(series) // 2])
@@ -141,17 +155,17 @@ def _with_similar_buckets(series: list[_HistogramSeries]) -> Iterator[list[_Hist
 
 
 def _histogram_group(series: list[_HistogramSeries]) -> Ragged:
-    fragments = [fragment for one in series for fragment in one.fragments]
-    counts = np.array([sum(len(fragment.times) for fragment in one.fragments) for one in series])
+    fragments = [fragment for member in series for fragment in member.fragments]
+    counts = np.array([sum(len(fragment.times) for fragment in member.fragments) for member in series])
     table = _rechecked(concatenated([fragment.table for fragment in fragments]), counts.cumsum() - counts)
     times, values = np.concatenate([fragment.times for fragment in fragments]), np.arange(len(table), dtype=np.float64)
-    markers = np.array([len(one.stale_times) for one in series])
-    if markers.any():
+    stale_counts = np.array([len(member.stale_times) for member in series])
+    if stale_counts.any():
         rows = np.arange(len(series))
-        times = np.concatenate([times, *(one.stale_times for one in series)])
-        order = np.lexsort((times, np.concatenate((rows.repeat(counts), rows.repeat(markers)))))
-        times, values = times[order], np.concatenate((values, np.full(markers.sum(), STALE)))[order]
-    return Ragged(np.array([one.number for one in series]), counts + markers, times, values, table)
+        times = np.concatenate([times, *(member.stale_times for member in series)])
+        order = np.lexsort((times, np.concatenate((rows.repeat(counts), rows.repeat(stale_counts)))))
+        times, values = times[order], np.concatenate((values, np.full(stale_counts.sum(), STALE)))[order]
+    return Ragged(np.array([member.number for member in series]), counts + stale_counts, times, values, table)
 
 
 def _rechecked(table: HistogramTable, series_starts: Numbers) -> HistogramTable:

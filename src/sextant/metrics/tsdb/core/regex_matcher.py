@@ -5,7 +5,7 @@ from functools import lru_cache
 from typing import Final
 
 MAX_ALTERNATIVES: Final = 1024
-_ORDINARY: Final = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[.+*?()|\[\]{}^$\\/-])*")
+_LITERAL: Final = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[.+*?()|\[\]{}^$\\/-])*")
 
 
 @lru_cache(maxsize=1024)
@@ -13,19 +13,19 @@ def alternatives(pattern: str) -> tuple[str, ...] | None:
     """Return the literals that a pattern such as ``a|b`` or ``(a|b)`` matches, or None for other patterns."""
     body = pattern[1:-1] if pattern.startswith("(") and pattern.endswith(")") and pattern.count("(") == 1 else pattern
     parts = body.split("|")
-    if len(parts) > MAX_ALTERNATIVES or not all(_ORDINARY.fullmatch(part) for part in parts):
+    if len(parts) > MAX_ALTERNATIVES or not all(_LITERAL.fullmatch(part) for part in parts):
         return None
-    return tuple(_plain(part) for part in parts)
+    return tuple(_unescape(part) for part in parts)
 
 
 @lru_cache(maxsize=1024)
 def prefix(pattern: str) -> tuple[str, int] | None:
     """Return the prefix and minimum length for patterns like ``text.*`` and ``text.+``, or None for others."""
-    if not pattern.endswith((".*", ".+")) or not _ORDINARY.fullmatch(pattern[:-2]):
+    if not pattern.endswith((".*", ".+")) or not _LITERAL.fullmatch(pattern[:-2]):
         return None
-    beginning = _plain(pattern[:-2])
-    return beginning, len(beginning) + pattern.endswith("+")
+    literal = _unescape(pattern[:-2])
+    return literal, len(literal) + pattern.endswith("+")
 
 
-def _plain(part: str) -> str:
+def _unescape(part: str) -> str:
     return re.sub(r"\\(.)", r"\1", part)

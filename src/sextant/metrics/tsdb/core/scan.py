@@ -65,12 +65,12 @@ def _small_matrix(selection: Selection, start: int, end: int) -> SeriesGroup | N
     (cohort,) = selection.cohorts
     all_times: list[Times] = []
     all_values: list[Values] = []
-    room = SMALL_MATRIX // len(cohort.numbers)
+    timestamps_left = SMALL_MATRIX // len(cohort.numbers)
     for reader in cohort.readers:
         times, first = reader.window(start, end)
         if count := len(times):
-            room -= count
-            if room < 0 or reader.has_histograms or (all_times and all_times[-1][-1] >= times[0]):
+            timestamps_left -= count
+            if timestamps_left < 0 or reader.has_histograms or (all_times and all_times[-1][-1] >= times[0]):
                 return None
             all_times.append(times)
             all_values.append(reader.values(first, first + count))
@@ -94,20 +94,21 @@ def _merged_groups(
 class _Buffered:
     """The samples that one head has in its sample buffer, with their position for each merged series."""
 
-    def __init__(self, count: int, numbers: NDArray[np.intp], times: Times, values: Values) -> None:
+    def __init__(self, count: int, series_ids: NDArray[np.intp], times: Times, values: Values) -> None:
         self.times, self.values = times, values
-        starts = run_starts(numbers)
+        starts = run_starts(series_ids)
         self.firsts, self.counts = np.zeros((2, count), np.intp)
-        self.firsts[numbers[starts]], self.counts[numbers[starts]] = starts, run_lengths(starts, len(numbers))
+        self.firsts[series_ids[starts]], self.counts[series_ids[starts]] = starts, run_lengths(starts, len(series_ids))
 
-    def matrix(self, numbers: NDArray[np.intp]) -> tuple[Times, Values] | None:
+    def matrix(self, series_ids: NDArray[np.intp]) -> tuple[Times, Values] | None:
         """Return the samples of some series as a matrix, or None if they do not share their timestamps."""
-        counts = self.counts[numbers]
+        counts = self.counts[series_ids]
         if (counts != counts[0]).any():
             return None
-        places = self.firsts[numbers, np.newaxis] + np.arange(counts[0])
-        times = self.times[places]
-        return (times[0], self.values[places]) if (times == times[0]).all() else None
+        # Shape (series, samples per series).
+        sample_indexes = self.firsts[series_ids, np.newaxis] + np.arange(counts[0])
+        times = self.times[sample_indexes]
+        return (times[0], self.values[sample_indexes]) if (times == times[0]).all() else None
 
 
 class _Scan:
@@ -117,85 +118,87 @@ class _Scan:
         self._selection, self._start, self._end = selection, start, end
         self._buffers: list[_Buffered] = []
         self._buffered_histograms: Fragments = {}
-        self._gathered: list[NDArray[np.intp]] = []
+        self._gathered_ids: list[NDArray[np.intp]] = []
         self._builder = RaggedBuilder()
         self._histograms: Fragments = {}
-        self._size = 0
-        self._irregular: list[NDArray[np.intp]] = []
+        self._gathered_size = 0
+        self._irregular_ids: list[NDArray[np.intp]] = []
 
     def groups(self) -> Iterator[SeriesGroup | RaggedGroup]:
         selection = self._selection
         self._read_buffers()
         for cohort in selection.cohorts:
             if not selection.is_intact and selection.has_tombstone[cohort.numbers].any():
-                self._irregular.append(cohort.numbers)
+                self._irregular_ids.append(cohort.numbers)
             else:
                 yield from self._read(cohort)
         yield from self._ragged_groups()
-        if self._irregular:
-            yield from _merged_groups(selection, self._start, self._end, np.concatenate(self._irregular))
+        if self._irregular_ids:
+            yield from _merged_groups(selection, self._start, self._end, np.concatenate(self._irregular_ids))
 
     def _read_buffers(self) -> None:
         merged = self._selection.merged
-        for source, refs, numbers in reversed(list(zip(merged.sources, merged.refs, merged.numbers, strict=True))):
-            found = source.buffered(refs, self._start, self._end)
-            if found is not None:
-                self._buffers.append(_Buffered(merged.count, numbers[found.members], found.times, found.values))
-                for member, fragment in found.histograms:
-                    self._buffered_histograms.setdefault(int(numbers[member]), []).append(fragment)
+        for source, refs, series_ids in reversed(list(zip(merged.sources, merged.refs, merged.numbers, strict=True))):
+            buffered = source.buffered(refs, self._start, self._end)
+            if buffered is not None:
+                self._buffers.append(
+                    _Buffered(merged.count, series_ids[buffered.members], buffered.times, buffered.values)
+                )
+                for member, fragment in buffered.histograms:
+                    self._buffered_histograms.setdefault(int(series_ids[member]), []).append(fragment)
 
     def _read(self, cohort: Cohort) -> Iterator[SeriesGroup | RaggedGroup]:
         """Yield a cohort's samples as a matrix, or else gather them or set them aside."""
-        numbers, width, has_histograms = cohort.numbers, 0, False
+        series_ids, time_count, has_histograms = cohort.numbers, 0, False
         windows = []
         for reader in cohort.readers:
             times, first = reader.window(self._start, self._end)
             if len(times):
                 windows.append((reader, times, first))
-                width += len(times)
+                time_count += len(times)
                 has_histograms |= reader.has_histograms
-        if len(numbers) > 1 and len(numbers) * width > MAX_SAMPLES:
-            self._irregular.append(numbers)  # to be read a few series at a time
+        if len(series_ids) > 1 and len(series_ids) * time_count > MAX_SAMPLES:
+            self._irregular_ids.append(series_ids)  # to be read a few series at a time
             return
         parts = [(times, reader.values(first, first + len(times))) for reader, times, first in windows]
-        is_large = len(numbers) * width >= MIN_MATRIX or len(self._selection.cohorts) == 1
+        is_large = len(series_ids) * time_count >= MIN_MATRIX or len(self._selection.cohorts) == 1
         if has_histograms:
-            yield from self._gather_histograms(numbers, windows, parts)
-        elif is_large and not self._buffered_histograms and (group := self._matrix(numbers, parts)):
+            yield from self._gather_histograms(series_ids, windows, parts)
+        elif is_large and not self._buffered_histograms and (group := self._matrix(series_ids, parts)):
             yield group
         else:
-            self._gather(numbers, parts)
-            if self._size >= MAX_RAGGED:
+            self._gather(series_ids, parts)
+            if self._gathered_size >= MAX_RAGGED:
                 yield from self._ragged_groups()
 
-    def _gather(self, numbers: NDArray[np.intp], parts: list[tuple[Times, Values]]) -> None:
-        self._gathered.append(numbers)
+    def _gather(self, series_ids: NDArray[np.intp], parts: list[tuple[Times, Values]]) -> None:
+        self._gathered_ids.append(series_ids)
         for times, values in parts:
-            self._builder.add_matrix(numbers, times, values)
-            self._size += values.size
+            self._builder.add_matrix(series_ids, times, values)
+            self._gathered_size += values.size
 
     def _gather_histograms(
         self,
-        numbers: NDArray[np.intp],
+        series_ids: NDArray[np.intp],
         windows: list[tuple[ColumnReader, Times, int]],
         parts: list[tuple[Times, Values]],
     ) -> Iterator[RaggedGroup]:
         """Gather a cohort that has native histograms, which are large, a few series at a time."""
-        step = max(1, _HISTOGRAMS_AT_ONCE // sum(len(times) for times, _ in parts))
-        for start in range(0, len(numbers), step):
-            members = slice(start, start + step)
-            self._gather(numbers[members], [(times, values[members]) for times, values in parts])
+        batch_size = max(1, _HISTOGRAMS_AT_ONCE // sum(len(times) for times, _ in parts))
+        for start in range(0, len(series_ids), batch_size):
+            members = slice(start, start + batch_size)
+            self._gather(series_ids[members], [(times, values[members]) for times, values in parts])
             for reader, times, first in windows:
                 for member, fragment in reader.histograms(members, first, times):
-                    self._histograms.setdefault(int(numbers[member]), []).append(fragment)
-                    self._size += 0 if fragment is None else fragment.table.numbers.size
-            if self._size >= MAX_RAGGED:
+                    self._histograms.setdefault(int(series_ids[member]), []).append(fragment)
+                    self._gathered_size += 0 if fragment is None else fragment.table.numbers.size
+            if self._gathered_size >= MAX_RAGGED:
                 yield from self._ragged_groups()
 
-    def _matrix(self, numbers: NDArray[np.intp], parts: list[tuple[Times, Values]]) -> SeriesGroup | None:
+    def _matrix(self, series_ids: NDArray[np.intp], parts: list[tuple[Times, Values]]) -> SeriesGroup | None:
         """Join a cohort's ``parts`` and buffered samples, or return None if they are not one matrix in time order."""
         for buffer in self._buffers:
-            if (part := buffer.matrix(numbers)) is None:
+            if (part := buffer.matrix(series_ids)) is None:
                 return None
             if len(part[0]):
                 parts = sorted([*parts, part], key=lambda part: int(part[0][0]))
@@ -209,28 +212,32 @@ class _Scan:
             values = np.concatenate([values for _, values in parts], axis=1)
         if np.count_nonzero(is_absent(values[:, 0])):
             is_used = ~is_absent(values).all(axis=1)
-            numbers, values = numbers[is_used], values[is_used]
-        return SeriesGroup(self._selection.labels(numbers), times, values) if len(numbers) else None
+            series_ids, values = series_ids[is_used], values[is_used]
+        return SeriesGroup(self._selection.labels(series_ids), times, values) if len(series_ids) else None
 
     def _ragged_groups(self) -> Iterator[RaggedGroup]:
         """Yield the series that were gathered since the last call."""
-        if not self._gathered:
+        if not self._gathered_ids:
             return
-        builder, histograms, gathered = self._builder, self._histograms, self._gathered
-        self._builder, self._histograms, self._gathered, self._size = RaggedBuilder(), {}, [], 0
+        builder, histograms, gathered = self._builder, self._histograms, self._gathered_ids
+        self._builder, self._histograms, self._gathered_ids, self._gathered_size = RaggedBuilder(), {}, [], 0
         if self._buffers:
-            numbers = np.concatenate(gathered)
+            series_ids = np.concatenate(gathered)
             for buffer in self._buffers:
-                builder.add_rows(numbers, buffer.firsts[numbers], buffer.counts[numbers], buffer.times, buffer.values)
-            for number in self._buffered_histograms.keys() & numbers.tolist() if self._buffered_histograms else ():
-                histograms.setdefault(number, []).extend(self._buffered_histograms[number])
+                builder.add_rows(
+                    series_ids, buffer.firsts[series_ids], buffer.counts[series_ids], buffer.times, buffer.values
+                )
+            for series_id in (
+                self._buffered_histograms.keys() & series_ids.tolist() if self._buffered_histograms else ()
+            ):
+                histograms.setdefault(series_id, []).extend(self._buffered_histograms[series_id])
         floats, irregular = builder.build()
         groups: list[Ragged] = []
         if histograms:
-            groups, others = histogram_groups(histograms, floats, set(irregular))
-            floats, irregular = floats.without(list(histograms)), irregular + others
+            groups, irregular_histograms = histogram_groups(histograms, floats, set(irregular))
+            floats, irregular = floats.without(list(histograms)), irregular + irregular_histograms
         if irregular:
-            self._irregular.append(np.array(irregular, np.intp))
-        for numbers, counts, times, values, table in (floats, *groups):
-            if len(numbers):
-                yield RaggedGroup(self._selection.labels(numbers), counts, times, values, table)
+            self._irregular_ids.append(np.array(irregular, np.intp))
+        for series_ids, counts, times, values, table in (floats, *groups):
+            if len(series_ids):
+                yield RaggedGroup(self._selection.labels(series_ids), counts, times, values, table)

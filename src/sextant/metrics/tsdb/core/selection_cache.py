@@ -53,20 +53,26 @@ class Selection:
         self.has_tombstone = np.zeros(merged.count, np.bool_)
         """A mask of the series that have deleted samples."""
         locations = []
-        for source, refs, numbers in zip(merged.sources, merged.refs, merged.numbers, strict=True):
+        for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
             deletions = source.deletions
             locations.append(source.locate(refs, start, end))
             self._extents[id(source)] = len(refs), len(locations[-1].members), len(deletions)
             for deletion in deletions:
-                self.has_tombstone[numbers[np.isin(refs, deletion.refs)]] = True
+                self.has_tombstone[series_ids[np.isin(refs, deletion.refs)]] = True
         self.is_intact = not self.has_tombstone.any()
         self.cohorts = _cohorts(merged, locations, pages) if merged.count else []
-        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + sum(len(one.readers) for one in self.cohorts)
+        self.weight = (
+            _SELECTION_WEIGHT + sum(map(len, merged.refs)) + sum(len(cohort.readers) for cohort in self.cohorts)
+        )
         self._labels = merged.labels(np.arange(merged.count)) if 0 < merged.count <= MAX_LABELS else None
 
     def labels(self, numbers: NDArray[np.intp]) -> list[Labels]:
-        known = self._labels
-        return self.merged.labels(numbers) if known is None else [known[number] for number in numbers.tolist()]
+        all_labels = self._labels
+        return (
+            self.merged.labels(numbers)
+            if all_labels is None
+            else [all_labels[series_id] for series_id in numbers.tolist()]
+        )
 
     def is_unchanged(self) -> bool:
         """Whether no series, column or tombstone at all was added since ``is_current`` last looked."""
@@ -77,8 +83,8 @@ class Selection:
         versions = [source.version for source in self.sources]
         if versions == self._versions:
             return True
-        for source, before, now in zip(self.sources, self._versions, versions, strict=True):
-            if before != now and len(refs := source.select(self._matchers)):
+        for source, old_version, new_version in zip(self.sources, self._versions, versions, strict=True):
+            if old_version != new_version and len(refs := source.select(self._matchers)):
                 # All three only grow, so equal sizes mean equal contents.
                 extent = len(refs), len(source.locate(refs, self._start, self._end).members), len(source.deletions)
                 if extent != self._extents.get(id(source)):
@@ -89,25 +95,32 @@ class Selection:
 
 def _cohorts(merged: MergedSeriesSet, locations: Sequence[Locations], pages: PageCache) -> list[Cohort]:
     """Group the merged series by the column blocks that they are in, which ``locations`` gives for each source."""
-    signs = np.zeros(merged.count, np.uint64)
-    for place, (numbers, found) in enumerate(zip(merged.numbers, locations, strict=True)):
-        np.add.at(signs, numbers[found.members], mix(found.panels.astype(np.uint64) + np.uint64((place << 32) + 1)))
-    _, firsts, kinds = np.unique(signs, return_index=True, return_inverse=True)
-    kinds = firsts[kinds]  # a cohort is named after its first series, which keeps the order of the series
-    order = kinds.argsort(kind="stable")
-    starts = run_starts(kinds[order]).tolist()
+    # The sum of the hashes of a series' (source, column block) pairs identifies its cohort.
+    cohort_hashes = np.zeros(merged.count, np.uint64)
+    for source_index, (series_ids, location) in enumerate(zip(merged.numbers, locations, strict=True)):
+        np.add.at(
+            cohort_hashes,
+            series_ids[location.members],
+            mix(location.panels.astype(np.uint64) + np.uint64((source_index << 32) + 1)),
+        )
+    _, firsts, cohort_of = np.unique(cohort_hashes, return_index=True, return_inverse=True)
+    cohort_of = firsts[cohort_of]  # a cohort is named after its first series, which keeps the order of the series
+    order = cohort_of.argsort(kind="stable")
+    starts = run_starts(cohort_of[order]).tolist()
     cohorts = {
-        kind: Cohort(order[start:end], [])
-        for kind, start, end in zip(kinds[order[starts]].tolist(), starts, [*starts[1:], len(order)], strict=True)
+        cohort_id: Cohort(order[start:end], [])
+        for cohort_id, start, end in zip(
+            cohort_of[order[starts]].tolist(), starts, [*starts[1:], len(order)], strict=True
+        )
     }
-    for source, numbers, found in reversed(list(zip(merged.sources, merged.numbers, locations, strict=True))):
-        own = numbers[found.members]
-        order = np.lexsort((own, found.panels, kinds[own]))
-        own_kinds, panels = kinds[own[order]], found.panels[order]
-        edges = run_starts((own_kinds << 32) + panels)
-        readers = source.readers(panels[edges], found.columns[order], edges, pages)
-        for kind, reader in zip(own_kinds[edges].tolist(), readers, strict=True):
-            cohorts[kind].readers.append(reader)
+    for source, series_ids, location in reversed(list(zip(merged.sources, merged.numbers, locations, strict=True))):
+        located_ids = series_ids[location.members]
+        order = np.lexsort((located_ids, location.panels, cohort_of[located_ids]))
+        located_cohorts, column_blocks = cohort_of[located_ids[order]], location.panels[order]
+        edges = run_starts((located_cohorts << 32) + column_blocks)
+        readers = source.readers(column_blocks[edges], location.columns[order], edges, pages)
+        for cohort_id, reader in zip(located_cohorts[edges].tolist(), readers, strict=True):
+            cohorts[cohort_id].readers.append(reader)
     return list(cohorts.values())
 
 

@@ -32,8 +32,8 @@ class Piece(Protocol):
     @property
     def times(self) -> Times: ...
 
-    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        """Read the samples of the series at the indexes ``places`` of ``members``. The result has a row per series."""
+    def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        """Read the samples of the series at ``member_indexes`` in ``members``. The result has a row per series."""
         ...
 
 
@@ -43,7 +43,7 @@ class Locations(NamedTuple):
     members: NDArray[np.intp]
     """The index of the series among those requested."""
     panels: NDArray[np.intp]
-    """The number of the column block."""
+    """The number of the column block, which the file format calls a panel."""
     columns: NDArray[np.intp]
 
 
@@ -144,9 +144,9 @@ class Source(Protocol):
         ...
 
     def readers(
-        self, panels: NDArray[np.intp], columns: NDArray[np.intp], starts: NDArray[np.intp], cache: PageCache
+        self, column_blocks: NDArray[np.intp], columns: NDArray[np.intp], starts: NDArray[np.intp], cache: PageCache
     ) -> Sequence[ColumnReader]:
-        """Return a reader for each column block of ``panels``. Its series begin at ``starts`` in ``columns``.
+        """Return a reader for each of ``column_blocks``. Its series begin at ``starts`` in ``columns``.
 
         Readers do not apply tombstones.
         """

@@ -31,8 +31,8 @@ def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) ->
     of each symbol, by ID.
     """
     total = np.zeros(len(rows), np.uint64)
-    for place, name in enumerate(names):
-        total += mix(hashes[rows[:, place]] ^ mix(hashes[name : name + 1] + np.uint64(place)))
+    for column, name in enumerate(names):
+        total += mix(hashes[rows[:, column]] ^ mix(hashes[name : name + 1] + np.uint64(column)))
     return total
 
 
@@ -50,6 +50,7 @@ class Shape:
         self.count = 0
         self._rows: Ids = np.zeros((8, len(names)), np.uint32)
         self._refs: Refs = np.zeros(8, np.int32)
+        # A hash table of row indexes with linear probing. Its size is a power of two, and it is at most half full.
         self._slots: Refs = np.full(16, _EMPTY, np.int32)
         self._factors = np.random.default_rng().integers(1, 1 << 63, len(names), np.uint64) | np.uint64(1)
 
@@ -67,19 +68,19 @@ class Shape:
 
         Return each one's row index in this table, or -1 if it is missing.
         """
-        found: Refs = np.full(len(rows), _EMPTY, np.int32)
+        row_indexes: Refs = np.full(len(rows), _EMPTY, np.int32)
         mask = len(self._slots) - 1
         slots = self._hash(rows) & np.uint64(mask)
-        left = np.arange(len(rows))
-        while len(left):
-            at = self._slots[slots[left]]
-            is_taken = at != _EMPTY
-            left, at = left[is_taken], at[is_taken]
-            is_same = (self._rows[at] == rows[left]).all(axis=1)
-            found[left[is_same]] = at[is_same]
-            left = left[~is_same]
-            slots[left] = (slots[left] + np.uint64(1)) & np.uint64(mask)
-        return found
+        pending = np.arange(len(rows))
+        while len(pending):
+            candidates = self._slots[slots[pending]]
+            is_occupied = candidates != _EMPTY
+            pending, candidates = pending[is_occupied], candidates[is_occupied]
+            is_same = (self._rows[candidates] == rows[pending]).all(axis=1)
+            row_indexes[pending[is_same]] = candidates[is_same]
+            pending = pending[~is_same]
+            slots[pending] = (slots[pending] + np.uint64(1)) & np.uint64(mask)
+        return row_indexes
 
     def add(self, rows: Ids, refs: Refs) -> None:
         """Add series, as rows of label value symbols with their references. The rows must be new and distinct."""
@@ -93,20 +94,24 @@ class Shape:
         self._refs[first:count] = refs
         if count * 2 > len(self._slots):
             self._slots = np.full(1 << (count * 3).bit_length(), _EMPTY, np.int32)
-            self._place(0, count)
+            self._insert_slots(0, count)
         else:
-            self._place(first, count)
+            self._insert_slots(first, count)
         self.count = count
 
-    def _place(self, first: int, end: int) -> None:
+    def _insert_slots(self, first: int, end: int) -> None:
+        """Enter the rows from ``first`` up to ``end`` in the hash table.
+
+        Of several rows that claim one free slot, one wins, and the others probe the next slot.
+        """
         mask = np.uint64(len(self._slots) - 1)
         slots = self._hash(self._rows[first:end]) & mask
-        places: Refs = np.arange(first, end, dtype=np.int32)
-        while len(places):
+        row_indexes: Refs = np.arange(first, end, dtype=np.int32)
+        while len(row_indexes):
             is_free = self._slots[slots] == _EMPTY
-            self._slots[slots[is_free]] = places[is_free]
-            is_left = self._slots[slots] != places
-            places, slots = places[is_left], (slots[is_left] + np.uint64(1)) & mask
+            self._slots[slots[is_free]] = row_indexes[is_free]
+            is_pending = self._slots[slots] != row_indexes
+            row_indexes, slots = row_indexes[is_pending], (slots[is_pending] + np.uint64(1)) & mask
 
     def _hash(self, rows: Ids) -> NDArray[np.uint64]:
         return mix((rows.astype(np.uint64) * self._factors).sum(axis=1, dtype=np.uint64))

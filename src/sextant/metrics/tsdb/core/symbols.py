@@ -72,9 +72,9 @@ class Symbols:
             self._append("")
 
     def _append(self, text: str) -> int:
-        number = len(self._texts)
-        if number == len(self._hashes):
+        symbol_id = len(self._texts)
+        if symbol_id == len(self._hashes):
             self._hashes = np.concatenate((self._hashes, np.zeros_like(self._hashes)))
-        self._hashes[number] = hash_text(text) if text else 0
+        self._hashes[symbol_id] = hash_text(text) if text else 0
         self._texts.append(text)
-        return number
+        return symbol_id

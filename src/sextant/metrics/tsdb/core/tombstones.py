@@ -38,18 +38,24 @@ class MaskedPiece:
     def times(self) -> Times:
         return self.piece.times
 
-    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        values, histograms = self.piece.read(places)
+    def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        values, histograms = self.piece.read(member_indexes)
         values = np.array(values)
-        left = {series: dict(by_time) for series, by_time in histograms.items()}
+        remaining = {row: dict(by_time) for row, by_time in histograms.items()}
         for deletion in self.deletions:
             first = int(np.searchsorted(self.times, deletion.start))
             last = int(np.searchsorted(self.times, deletion.end, side="right"))
-            gone = np.flatnonzero(np.isin(self.refs[places], deletion.refs))
-            values[gone, first:last] = ABSENT
-            for series in set(gone.tolist()) & left.keys():
-                left[series] = rechecked({at: value for at, value in left[series].items() if not first <= at < last})
-        return values, {series: by_time for series, by_time in left.items() if by_time}
+            deleted_rows = np.flatnonzero(np.isin(self.refs[member_indexes], deletion.refs))
+            values[deleted_rows, first:last] = ABSENT
+            for row in set(deleted_rows.tolist()) & remaining.keys():
+                remaining[row] = rechecked(
+                    {
+                        time_index: value
+                        for time_index, value in remaining[row].items()
+                        if not first <= time_index < last
+                    }
+                )
+        return values, {row: by_time for row, by_time in remaining.items() if by_time}
 
 
 def masked(piece: Piece, refs: Refs, deletions: Sequence[Tombstone]) -> Piece:
@@ -59,11 +65,11 @@ def masked(piece: Piece, refs: Refs, deletions: Sequence[Tombstone]) -> Piece:
     """
     if not deletions:
         return piece
-    mine = refs[piece.members]
+    piece_refs = refs[piece.members]
     first, last = int(piece.times[0]), int(piece.times[-1])
-    touching = [
+    overlapping = [
         deletion
         for deletion in deletions
-        if deletion.start <= last and deletion.end >= first and np.isin(mine, deletion.refs).any()
+        if deletion.start <= last and deletion.end >= first and np.isin(piece_refs, deletion.refs).any()
     ]
-    return MaskedPiece(piece, mine, touching) if touching else piece
+    return MaskedPiece(piece, piece_refs, overlapping) if overlapping else piece

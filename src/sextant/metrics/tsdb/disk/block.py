@@ -52,8 +52,8 @@ class BlockSymbols:
         return len(self._hashes)
 
     def find(self, text: str) -> int | None:
-        number = int(np.searchsorted(self._hashes, np.uint64(hash_text(text))))
-        return number if number < len(self) and self.text(number) == text else None
+        symbol_id = int(np.searchsorted(self._hashes, np.uint64(hash_text(text))))
+        return symbol_id if symbol_id < len(self) and self.text(symbol_id) == text else None
 
     def text(self, number: int) -> str:
         start = int(self._ends[number - 1]) if number else 0
@@ -88,8 +88,8 @@ class BlockPiece:
     columns: NDArray[np.intp]
     first: int
 
-    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        return self.block.read(self.rows, self.columns[places], self.first, self.first + len(self.times))
+    def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        return self.block.read(self.rows, self.columns[member_indexes], self.first, self.first + len(self.times))
 
 
 class Block:
@@ -106,13 +106,13 @@ class Block:
         self.size = self._series.size + len(self._samples)
         self.symbols = BlockSymbols(self._series)
         self.count: int = self._series.facts["series"]
-        self._panels = self._series.array("panels", PANEL)
+        self._column_blocks = self._series.array("panels", PANEL)
         self.pages = self._series.array("pages", PAGE)
         self._histograms = self._series.array("histograms", HISTOGRAMS)
-        # columns of a table of structures are copied at each search
-        self._panel_firsts: NDArray[np.uint32] = np.ascontiguousarray(self._panels["first_column"])
+        # Contiguous copies, as numpy would copy a field of a structured array at every search.
+        self._column_block_firsts: NDArray[np.uint32] = np.ascontiguousarray(self._column_blocks["first_column"])
         self._page_firsts: NDArray[np.uint32] = np.ascontiguousarray(self.pages["first_column"])
-        self._known_times: dict[int, Times] = {}
+        self._times_cache: dict[int, Times] = {}
         self._column_ends: NDArray[np.uint32] = self._series.array("column_ends", np.dtype("<u4"))
         self._columns: NDArray[np.uint32] = self._series.array("columns", np.dtype("<u4"))
         self._verdicts = MatcherCache(self.symbols)
@@ -126,28 +126,28 @@ class Block:
     def _shapes(self) -> list[BlockShape]:
         values: Ids = self._series.array("values", np.dtype("<u4"))
         members: Refs = self._series.array("members", np.dtype("<i4"))
-        shapes, at, first = [], 0, 0
+        shapes, value_offset, first_member = [], 0, 0
         for name_ids, count in self._series.facts["shapes"]:
             width = len(name_ids)
-            rows = values[at : at + count * width].reshape(count, width)
+            rows = values[value_offset : value_offset + count * width].reshape(count, width)
             names = tuple(map(self.symbols.text, name_ids))
-            shapes.append(BlockShape(names, tuple(name_ids), rows, members[first : first + count]))
-            at, first = at + count * width, first + count
+            shapes.append(BlockShape(names, tuple(name_ids), rows, members[first_member : first_member + count]))
+            value_offset, first_member = value_offset + count * width, first_member + count
         return shapes
 
     @cached_property
-    def _places(self) -> tuple[Refs, Refs]:
+    def _series_rows(self) -> tuple[Refs, Refs]:
         """The location of each series in the block's index.
 
         It is the number of its table (one per set of label names) and its row there.
         """
         shape_of, row_of = np.zeros(self.count, np.int32), np.zeros(self.count, np.int32)
-        for number, shape in enumerate(self._shapes):
-            shape_of[shape.members] = number
+        for shape_index, shape in enumerate(self._shapes):
+            shape_of[shape.members] = shape_index
             row_of[shape.members] = np.arange(len(shape.members))
         return shape_of, row_of
 
-    # series: see ``pieces.Source``
+    # series: see ``series_set.Source``
 
     def shapes(self) -> Sequence[ShapeView]:
         return self._shapes
@@ -159,24 +159,24 @@ class Block:
         return label_names(self._shapes, self._verdicts, matchers)
 
     def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
-        numbers = label_values(self._shapes, self._verdicts, name, matchers)
-        return set(map(self.symbols.text, numbers.tolist()))
+        symbol_ids = label_values(self._shapes, self._verdicts, name, matchers)
+        return set(map(self.symbols.text, symbol_ids.tolist()))
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
-        shape_of, row_of = self._places
-        numbers = shape_of[refs]
-        for number in np.unique(numbers).tolist():
-            places = np.flatnonzero(numbers == number)
-            shape = self._shapes[number]
-            yield shape.name_ids, places, shape.values[row_of[refs[places]]]
+        shape_of, row_of = self._series_rows
+        shape_indexes = shape_of[refs]
+        for shape_index in np.unique(shape_indexes).tolist():
+            indexes = np.flatnonzero(shape_indexes == shape_index)
+            shape = self._shapes[shape_index]
+            yield shape.name_ids, indexes, shape.values[row_of[refs[indexes]]]
 
     def labels(self, refs: Refs) -> list[Labels]:
         labels: list[Labels] = [()] * len(refs)
-        for names, places, rows in self.rows(refs):
-            texts = list(map(self.symbols.text, names))
-            values = {number: self.symbols.text(number) for number in np.unique(rows).tolist()}
-            for place, row in zip(places.tolist(), rows.tolist(), strict=True):
-                labels[place] = tuple(zip(texts, [values[number] for number in row], strict=True))
+        for names, indexes, rows in self.rows(refs):
+            label_names_of_shape = list(map(self.symbols.text, names))
+            values = {symbol_id: self.symbols.text(symbol_id) for symbol_id in np.unique(rows).tolist()}
+            for index, row in zip(indexes.tolist(), rows.tolist(), strict=True):
+                labels[index] = tuple(zip(label_names_of_shape, [values[symbol_id] for symbol_id in row], strict=True))
         return labels
 
     # samples
@@ -189,44 +189,50 @@ class Block:
         ends = self._column_ends[refs].astype(np.intp)
         counts = ends - np.where(refs > 0, self._column_ends[refs - 1], 0)
         columns = self._columns[ranges(ends - counts, counts)]
-        panels = self._panel_firsts.searchsorted(columns, side="right") - 1
-        return Locations(np.arange(len(refs)).repeat(counts), panels, columns.astype(np.intp))
+        column_blocks = self._column_block_firsts.searchsorted(columns, side="right") - 1
+        return Locations(np.arange(len(refs)).repeat(counts), column_blocks, columns.astype(np.intp))
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:
-        found = self._locations(refs)
-        panels = self._panels[found.panels]
-        is_needed = (panels["first_time"] <= end) & (panels["last_time"] >= start)
-        return Locations(*(part[is_needed] for part in found))
+        locations = self._locations(refs)
+        entries = self._column_blocks[locations.panels]
+        is_needed = (entries["first_time"] <= end) & (entries["last_time"] >= start)
+        return Locations(*(part[is_needed] for part in locations))
 
     def readers(
-        self, panels: NDArray[np.intp], columns: NDArray[np.intp], starts: NDArray[np.intp], cache: PageCache
+        self, column_blocks: NDArray[np.intp], columns: NDArray[np.intp], starts: NDArray[np.intp], cache: PageCache
     ) -> list[ColumnReader]:
         decoded = DecodedPages(self._cache_key, self._page, cache)
-        of_page = self._page_firsts.searchsorted(columns.astype(np.uint32), side="right") - 1
-        entries = self._panels[panels][["first_time", "last_time", "rows", "offset", "size"]].tolist()
-        first_pages, first_columns = self.pages[of_page[starts]].tolist(), columns[starts].tolist()
+        page_indexes = self._page_firsts.searchsorted(columns.astype(np.uint32), side="right") - 1
+        entries = self._column_blocks[column_blocks][["first_time", "last_time", "rows", "offset", "size"]].tolist()
+        first_pages, first_columns = self.pages[page_indexes[starts]].tolist(), columns[starts].tolist()
         histogram_pages = self._histogram_pages(columns)
         readers: list[ColumnReader] = []
-        for number, (start, end) in enumerate(pairwise([*starts.tolist(), len(columns)])):
-            mine = [(at - start, *histogram_pages[at]) for at in range(start, end) if at in histogram_pages]
+        for reader_index, (start, end) in enumerate(pairwise([*starts.tolist(), len(columns)])):
+            reader_histograms = [
+                (index - start, *histogram_pages[index]) for index in range(start, end) if index in histogram_pages
+            ]
             if end - start == 1:  # common with series churn, and worth a path without array operations
-                offset, size, first_column, series, *_ = first_pages[number]
-                row = first_columns[number] - first_column
-                only = [(offset, size, series, slice(row, row + 1))]
-                readers.append(BlockColumnReader(decoded, entries[number], only, None, mine))
+                offset, size, first_column, series_count, *_ = first_pages[reader_index]
+                row = first_columns[reader_index] - first_column
+                single_page = [(offset, size, series_count, slice(row, row + 1))]
+                readers.append(BlockColumnReader(decoded, entries[reader_index], single_page, None, reader_histograms))
             else:
-                found, order = value_pages(self.pages, of_page[start:end], columns[start:end])
-                readers.append(BlockColumnReader(decoded, entries[number], found, order, mine))
+                reader_pages, order = value_pages(self.pages, page_indexes[start:end], columns[start:end])
+                readers.append(
+                    BlockColumnReader(decoded, entries[reader_index], reader_pages, order, reader_histograms)
+                )
         return readers
 
     def _histogram_pages(self, columns: NDArray[np.intp]) -> dict[int, tuple[int, int]]:
         """Return the offset and size of the page of native histograms for the columns that have one, by their index."""
         if not len(self._histograms):
             return {}
-        at = np.searchsorted(self._histograms["column"], columns)
-        at[at == len(self._histograms)] = 0
-        places = np.flatnonzero(self._histograms["column"][at] == columns)
-        return dict(zip(places.tolist(), self._histograms[at[places]][["offset", "size"]].tolist(), strict=True))
+        entry_indexes = np.searchsorted(self._histograms["column"], columns)
+        entry_indexes[entry_indexes == len(self._histograms)] = 0
+        indexes = np.flatnonzero(self._histograms["column"][entry_indexes] == columns)
+        return dict(
+            zip(indexes.tolist(), self._histograms[entry_indexes[indexes]][["offset", "size"]].tolist(), strict=True)
+        )
 
     def has_buffered(self, refs: Refs, start: int) -> bool:  # noqa: ARG002 - the interface of a head
         return False
@@ -237,39 +243,39 @@ class Block:
     def pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
         if not len(refs):
             return
-        found = self._locations(refs)
-        order = np.argsort(found.columns)
-        members, of_panel, columns = (part[order] for part in found)
-        edges = np.flatnonzero(np.append(True, of_panel[1:] != of_panel[:-1]))
-        numbers = of_panel[edges]
-        panels = self._panels[numbers].tolist()
+        locations = self._locations(refs)
+        order = np.argsort(locations.columns)
+        members, column_block_of, columns = (part[order] for part in locations)
+        edges = np.flatnonzero(np.append(True, column_block_of[1:] != column_block_of[:-1]))
+        numbers = column_block_of[edges]
+        entries = self._column_blocks[numbers].tolist()
         begins = edges.tolist()
-        for number, panel, begin, stop in zip(
-            numbers.tolist(), panels, begins, [*begins[1:], len(columns)], strict=True
+        for number, entry, begin, stop in zip(
+            numbers.tolist(), entries, begins, [*begins[1:], len(columns)], strict=True
         ):
-            if panel[_FIRST_TIME] > end or panel[_LAST_TIME] < start:
+            if entry[_FIRST_TIME] > end or entry[_LAST_TIME] < start:
                 continue
-            times = self._times(number, panel)
+            times = self._times(number, entry)
             first, last = 0, len(times)
-            if panel[_FIRST_TIME] < start or panel[_LAST_TIME] > end:
+            if entry[_FIRST_TIME] < start or entry[_LAST_TIME] > end:
                 first, last = int(times.searchsorted(start)), int(times.searchsorted(end, side="right"))
             if first < last:
-                mine = slice(begin, stop)
-                piece = BlockPiece(members[mine], times[first:last], self, panel[_ROWS], columns[mine], first)
+                span = slice(begin, stop)
+                piece = BlockPiece(members[span], times[first:last], self, entry[_ROWS], columns[span], first)
                 yield masked(piece, refs, self.deletions)
 
-    def _times(self, number: int, panel: tuple[int, ...]) -> Times:
+    def _times(self, number: int, entry: tuple[int, ...]) -> Times:
         """Return the timestamps shared by the series of a column block, or an empty array if they are corrupt.
 
-        ``number`` is the column block's index, and ``panel`` its directory entry.
+        ``number`` is the column block's index, and ``entry`` its directory entry.
         """
-        times = self._known_times.get(number)
+        times = self._times_cache.get(number)
         if times is None:
-            page = self._page(panel[_OFFSET], panel[_SIZE])
-            times = np.zeros(0, np.int64) if page is None else pages.decode_times(page, panel[_ROWS])
-            if len(self._known_times) >= MAX_TIMES:
-                self._known_times = {}
-            self._known_times[number] = times
+            page = self._page(entry[_OFFSET], entry[_SIZE])
+            times = np.zeros(0, np.int64) if page is None else pages.decode_times(page, entry[_ROWS])
+            if len(self._times_cache) >= MAX_TIMES:
+                self._times_cache = {}
+            self._times_cache[number] = times
         return times
 
     def read(self, rows: int, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
@@ -277,27 +283,27 @@ class Block:
 
         Corrupt samples read as absent.
         """
-        # mostly the series that are asked for stand side by side, as do their samples then
+        # The loop below needs ascending columns, which is the usual case: each page is then decoded once.
         if len(columns) > 1 and (columns[1:] < columns[:-1]).any():
             order = np.argsort(columns)
             values, histograms = self.read(rows, columns[order], first, last)
-            back = np.argsort(order)
-            return values[back], {int(order[place]): found for place, found in histograms.items()}
-        of_page = self._page_firsts.searchsorted(columns, side="right") - 1
-        begins = [0, *(np.flatnonzero(of_page[1:] != of_page[:-1]) + 1).tolist()]
+            inverse_order = np.argsort(order)
+            return values[inverse_order], {int(order[row]): by_time for row, by_time in histograms.items()}
+        page_indexes = self._page_firsts.searchsorted(columns, side="right") - 1
+        begins = [0, *(np.flatnonzero(page_indexes[1:] != page_indexes[:-1]) + 1).tolist()]
         values = np.empty((len(columns), last - first))
         for begin, end in zip(begins, [*begins[1:], len(columns)], strict=True):
-            offset, size, first_column, count, *_ = self.pages[of_page[begin]].item()
+            offset, size, first_column, count, *_ = self.pages[page_indexes[begin]].item()
             page = self._page(offset, size)
             if page is None:
                 values[begin:end] = ABSENT
                 continue
-            found = pages.decode_values(page, count, rows)
+            page_values = pages.decode_values(page, count, rows)
             low, high = int(columns[begin]) - first_column, int(columns[end - 1]) - first_column + 1
             if high - low == end - begin:
-                values[begin:end] = found[low:high, first:last]
+                values[begin:end] = page_values[low:high, first:last]
             else:
-                values[begin:end] = found[columns[begin:end] - first_column, first:last]
+                values[begin:end] = page_values[columns[begin:end] - first_column, first:last]
         if not len(self._histograms):
             return values, {}
         return values, dict(self._read_histograms(columns, first, last))
@@ -305,12 +311,14 @@ class Block:
     def _read_histograms(
         self, columns: NDArray[np.intp], first: int, last: int
     ) -> Iterator[tuple[int, dict[int, Histogram]]]:
-        for place, (offset, size) in self._histogram_pages(columns).items():
+        for row, (offset, size) in self._histogram_pages(columns).items():
             page = self._page(offset, size)
-            found = pages.decode_histograms(page) if page is not None else {}
-            mine = {time - first: value for time, value in found.items() if first <= time < last}
-            if mine:
-                yield place, mine
+            decoded = pages.decode_histograms(page) if page is not None else {}
+            in_window = {
+                time_index - first: value for time_index, value in decoded.items() if first <= time_index < last
+            }
+            if in_window:
+                yield row, in_window
 
     def _page(self, offset: int, size: int) -> memoryview | None:
         """Read a page of the samples file and verify its checksum.
@@ -337,8 +345,10 @@ class Block:
 
 
 def write_tombstones(path: Path, deletions: Sequence[Tombstone]) -> None:
-    found = [(len(gone.refs), pack_numbers(gone.refs), gone.start, gone.end) for gone in deletions]
-    body = msgspec.msgpack.encode((VERSION, found))
+    entries = [
+        (len(tombstone.refs), pack_numbers(tombstone.refs), tombstone.start, tombstone.end) for tombstone in deletions
+    ]
+    body = msgspec.msgpack.encode((VERSION, entries))
     write_atomic(path, crc32(body).to_bytes(4, "little") + body)
 
 
@@ -354,7 +364,7 @@ def read_tombstones(path: Path) -> list[Tombstone]:
     data = path.read_bytes()
     if crc32(data[4:]) != int.from_bytes(data[:4], "little"):
         raise CorruptionError(f"{path}: its checksum is wrong")
-    version, found = msgspec.msgpack.decode(data[4:])
+    version, entries = msgspec.msgpack.decode(data[4:])
     if version != VERSION:
         raise CorruptionError(f"{path} has version {version} of the format; this program reads {VERSION}")
-    return [Tombstone(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in found]
+    return [Tombstone(unpack_numbers(refs, count, np.int32), start, end) for count, refs, start, end in entries]

@@ -43,18 +43,18 @@ class Blocks:
     def open(self) -> None:
         """Load the existing blocks. A corrupt block is reported and left in place."""
         make_dir(self.directory)
-        found = []
+        loaded = []
         for path in sorted(self.directory.iterdir(), reverse=True):
             if path.name.endswith(UNFINISHED):
                 remove_block(path)
             elif ULID.fullmatch(path.name):
                 try:
-                    found.append(Block(path, self._report))
+                    loaded.append(Block(path, self._report))
                 except (CorruptionError, OSError, ValueError) as exc:
                     self._report(Corruption(str(path), 0, 0, f"the block is left out: {exc}"))
-        replaced = {parent for block in found for parent in block.meta.compaction.parents}
-        self.all = tuple(block for block in found if block.meta.ulid not in replaced)
-        for block in found:
+        replaced = {parent for block in loaded for parent in block.meta.compaction.parents}
+        self.all = tuple(block for block in loaded if block.meta.ulid not in replaced)
+        for block in loaded:
             if block.meta.ulid in replaced:
                 remove_block(block.directory)
 
@@ -90,7 +90,10 @@ class Blocks:
         try:
             for start in head.spans(span):
                 directory = self.directory / new_ulid(now)
-                if write_block(directory, [head], start, start + span, Compaction(), self._go_on) is not None:
+                if (
+                    write_block(directory, [head], start, start + span, Compaction(), self._raise_if_stopping)
+                    is not None
+                ):
                     written.append(Block(directory, self._report))
         except (OSError, StoppedError):
             # the next attempt writes all spans again
@@ -112,7 +115,7 @@ class Blocks:
                 if block.last_time < start + span <= newest:
                     groups.setdefault(start, []).append(block)
             for start, group in sorted(groups.items()):
-                if _is_worth_joining(group):
+                if _is_worth_compacting(group):
                     self.replace(group, start, start + span, now)
                     return True
         return False
@@ -126,14 +129,14 @@ class Blocks:
         sources = {source for block in group for source in (*block.meta.compaction.sources,)}
         level = max(block.meta.compaction.level for block in group) + 1
         compaction = Compaction(level, sorted(sources), [block.meta.ulid for block in group])
-        meta = write_block(directory, group, start, end, compaction, self._go_on)
-        place = self.all.index(group[0])
-        kept = [*self.all[:place], *([Block(directory, self._report)] if meta else ()), *self.all[place:]]
-        self.all = tuple(block for block in kept if block not in group)
+        meta = write_block(directory, group, start, end, compaction, self._raise_if_stopping)
+        index = self.all.index(group[0])
+        blocks = [*self.all[:index], *([Block(directory, self._report)] if meta else ()), *self.all[index:]]
+        self.all = tuple(block for block in blocks if block not in group)
         for block in group:
             remove_block(block.directory)
 
-    def _go_on(self) -> None:
+    def _raise_if_stopping(self) -> None:
         if self.is_stopping:
             raise StoppedError("the storage stops")
 
@@ -154,20 +157,20 @@ class Blocks:
         may be a jump of the clock.
         """
         options = self._options
-        gone = []
+        expired = []
         if options.retention_time > 0:
             longest_gap = math.inf if counts_gaps else min(LONGEST_GAP, options.retention_time // 2)
-            gone = [block for block, age in _ages(self.all, newest, longest_gap) if age > options.retention_time]
+            expired = [block for block, age in _ages(self.all, newest, longest_gap) if age > options.retention_time]
         limit = self._max_bytes()
         if limit > 0:
-            left = sorted((block for block in self.all if block not in gone), key=lambda block: block.last_time)
-            size = other_bytes + sum(block.size for block in left)
-            while left and size > limit:
-                size -= left[0].size
-                gone.append(left.pop(0))
-        for block in gone:
+            remaining = sorted((block for block in self.all if block not in expired), key=lambda block: block.last_time)
+            size = other_bytes + sum(block.size for block in remaining)
+            while remaining and size > limit:
+                size -= remaining[0].size
+                expired.append(remaining.pop(0))
+        for block in expired:
             _logger.info("deleting block %s: it is beyond the retention", block.meta.ulid)
-        self.remove(gone)
+        self.remove(expired)
 
     def _max_bytes(self) -> int:
         """Return the retention size in bytes, or 0 for unlimited. A percentage overrides the size."""
@@ -200,7 +203,7 @@ def _ages(blocks: Sequence[Block], newest: int, longest_gap: float) -> Iterator[
         yield block, newest - block.last_time - skipped
 
 
-def _is_worth_joining(group: Sequence[Block]) -> bool:
+def _is_worth_compacting(group: Sequence[Block]) -> bool:
     """Whether compacting the blocks in ``group`` into one is worth its cost.
 
     It is if they are many, or if the others add at least a quarter to the size of the largest. This keeps a large block

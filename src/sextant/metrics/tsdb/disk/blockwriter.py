@@ -35,7 +35,7 @@ PANEL: Final = np.dtype(
         ("offset", "<u8"),
     ]
 )
-"""The directory entry of a column block: series stored with shared timestamps.
+"""The directory entry of a column block (a *panel* in the file format): series stored with shared timestamps.
 
 ``offset`` and ``size`` locate its page of timestamps.
 """
@@ -56,12 +56,12 @@ HISTOGRAMS: Final = np.dtype([("offset", "<u8"), ("size", "<u4"), ("column", "<u
 
 
 @dataclass
-class _Samples:
+class _SamplesFile:
     """The samples file being written, and its directory entries."""
 
     file: BinaryIO
     level: int
-    panels: list[tuple[int, ...]] = field(default_factory=list)
+    column_blocks: list[tuple[int, ...]] = field(default_factory=list)
     pages: list[tuple[float, ...]] = field(default_factory=list)
     histograms: list[tuple[int, ...]] = field(default_factory=list)
     columns: list[NDArray[np.intp]] = field(default_factory=list)
@@ -69,31 +69,31 @@ class _Samples:
     sample_count: int = 0
     histogram_count: int = 0
 
-    def add(self, joined: MergedGroup) -> None:
+    def add(self, group: MergedGroup) -> None:
         """Write series that share their timestamps as one column block."""
-        first = self.column_count
-        times = joined.times
-        offset, size = self._put(encode_times(times, self.level))
-        panel = (int(times[0]), int(times[-1]), first, len(joined.numbers), len(times), size, offset)
-        step = max(1, PAGE_VALUES // len(times))
-        for at in range(0, len(joined.numbers), step):
-            values = joined.values[at : at + step]
+        first_column = self.column_count
+        times = group.times
+        offset, size = self._write_page(encode_times(times, self.level))
+        entry = (int(times[0]), int(times[-1]), first_column, len(group.numbers), len(times), size, offset)
+        series_per_page = max(1, PAGE_VALUES // len(times))
+        for first_row in range(0, len(group.numbers), series_per_page):
+            values = group.values[first_row : first_row + series_per_page]
             present = values[~is_absent(values)]
-            offset, size = self._put(encode_values(values, self.level))
+            offset, size = self._write_page(encode_values(values, self.level))
             finite = present[~np.isnan(present)]
-            least, maximum = (float(finite.min()), float(finite.max())) if len(finite) else (np.nan, np.nan)
-            self.pages.append((offset, size, first + at, len(values), len(present), least, maximum))
+            minimum, maximum = (float(finite.min()), float(finite.max())) if len(finite) else (np.nan, np.nan)
+            self.pages.append((offset, size, first_column + first_row, len(values), len(present), minimum, maximum))
             self.sample_count += len(present)
-        for place, found in sorted(joined.histograms.items()):
-            offset, size = self._put(encode_histograms(found, self.level))
-            self.histograms.append((offset, size, first + place))
-            self.sample_count += len(found)
-            self.histogram_count += len(found)
-        self.panels.append(panel)
-        self.columns.append(joined.numbers)
-        self.column_count += len(joined.numbers)
+        for row, histograms in sorted(group.histograms.items()):
+            offset, size = self._write_page(encode_histograms(histograms, self.level))
+            self.histograms.append((offset, size, first_column + row))
+            self.sample_count += len(histograms)
+            self.histogram_count += len(histograms)
+        self.column_blocks.append(entry)
+        self.columns.append(group.numbers)
+        self.column_count += len(group.numbers)
 
-    def _put(self, data: bytes) -> tuple[int, int]:
+    def _write_page(self, data: bytes) -> tuple[int, int]:
         offset = self.file.tell()
         self.file.write(crc32(data).to_bytes(4, "little") + data)
         return offset, len(data) + 4
@@ -138,24 +138,29 @@ def remove_block(directory: Path) -> None:
 
 
 def _write_files(
-    directory: Path, ulid: str, found: MergedSeriesSet, days: range, compaction: Compaction, go_on: Callable[[], None]
+    directory: Path,
+    ulid: str,
+    merged: MergedSeriesSet,
+    days: range,
+    compaction: Compaction,
+    check_stopping: Callable[[], None],
 ) -> BlockMeta | None:
-    # quickly when it comes from memory, thoroughly when it stays
+    # A flushed head is compressed quickly, as it will be rewritten; a compacted block is compressed well.
     level = 4 if compaction.level == 0 else 8
     with create_file(directory / "samples") as file:
         file.write(HEAD.pack(SAMPLES_MAGIC, VERSION, 0))
-        samples = _Samples(file, level)
-        for first in days:
-            for joined in found.read(first, min(first + days.step, days.stop) - 1):
-                go_on()
-                samples.add(joined)
+        samples = _SamplesFile(file, level)
+        for day_start in days:
+            for group in merged.read(day_start, min(day_start + days.step, days.stop) - 1):
+                check_stopping()
+                samples.add(group)
         sync_file(file)
-    if not samples.panels:
+    if not samples.column_blocks:
         return None
-    sections, facts = _series(found, samples)
+    sections, facts = _build_index(merged, samples)
     write_sections(directory / "series", SERIES_MAGIC, VERSION, sections, facts)
-    first_time = min(panel[0] for panel in samples.panels)
-    last_time = max(panel[1] for panel in samples.panels)
+    first_time = min(entry[0] for entry in samples.column_blocks)
+    last_time = max(entry[1] for entry in samples.column_blocks)
     stats = Stats(samples.sample_count, facts["series"], len(samples.pages), samples.histogram_count)
     meta = BlockMeta(ulid, first_time, last_time + 1, stats, compaction)
     with create_file(directory / "meta.json") as file:
@@ -164,34 +169,36 @@ def _write_files(
     return meta
 
 
-def _series(found: MergedSeriesSet, samples: _Samples) -> tuple[dict[str, bytes], dict[str, Any]]:
-    """Build the series index of a block from the merged series ``found`` and the samples file written for them.
+def _build_index(merged: MergedSeriesSet, samples: _SamplesFile) -> tuple[dict[str, bytes], dict[str, Any]]:
+    """Build the series index of a block from the ``merged`` series and the samples file written for them.
 
     Return the index file's sections by name, and its metadata. Series are numbered in the order of their samples in the
     file.
     """
     columns = np.concatenate(samples.columns)
-    numbers, first = np.unique(columns, return_index=True)
-    numbers = numbers[np.argsort(first)]
-    ref_of = np.zeros(found.count, np.uint32)
-    ref_of[numbers] = np.arange(len(numbers), dtype=np.uint32)
+    series_ids, first_columns = np.unique(columns, return_index=True)
+    series_ids = series_ids[np.argsort(first_columns)]
+    ref_of = np.zeros(merged.count, np.uint32)
+    ref_of[series_ids] = np.arange(len(series_ids), dtype=np.uint32)
     refs = ref_of[columns]
-    tables = list(_tables(found, numbers))
+    tables = list(_label_tables(merged, series_ids))
     hashes = np.unique(np.concatenate([part for names, _, rows in tables for part in (names, rows.reshape(-1))]))
     shapes: dict[bytes, list[tuple[NDArray[np.intp], NDArray[np.uint64]]]] = {}
-    for names, places, rows in tables:
-        shapes.setdefault(names.tobytes(), []).append((places, rows))
+    for names, shape_refs, rows in tables:
+        shapes.setdefault(names.tobytes(), []).append((shape_refs, rows))
     values: list[bytes] = []
     members: list[bytes] = []
-    forms = []
+    shape_entries = []
     for names_hashes, parts in shapes.items():
-        places = np.concatenate([part for part, _ in parts])
+        shape_refs = np.concatenate([part for part, _ in parts])
         rows = np.concatenate([part for _, part in parts])
-        order = np.argsort(places)
+        order = np.argsort(shape_refs)
         values.append(np.searchsorted(hashes, rows[order]).astype("<u4").tobytes())
-        members.append(places[order].astype("<u4").tobytes())
-        forms.append((np.searchsorted(hashes, np.frombuffer(names_hashes, np.uint64)).tolist(), len(places)))
-    texts = _texts(found, hashes)
+        members.append(shape_refs[order].astype("<u4").tobytes())
+        shape_entries.append(
+            (np.searchsorted(hashes, np.frombuffer(names_hashes, np.uint64)).tolist(), len(shape_refs))
+        )
+    texts = _symbol_texts(merged, hashes)
     ends = np.cumsum(np.fromiter(map(len, texts), np.uint64, len(texts)))
     sections = {
         "hashes": hashes.astype("<u8").tobytes(),
@@ -199,36 +206,36 @@ def _series(found: MergedSeriesSet, samples: _Samples) -> tuple[dict[str, bytes]
         "texts": b"".join(texts),
         "values": b"".join(values),
         "members": b"".join(members),
-        "column_ends": np.cumsum(np.bincount(refs, minlength=len(numbers))).astype("<u4").tobytes(),
+        "column_ends": np.cumsum(np.bincount(refs, minlength=len(series_ids))).astype("<u4").tobytes(),
         "columns": np.argsort(refs, kind="stable").astype("<u4").tobytes(),
-        "panels": np.array(samples.panels, PANEL).tobytes(),
+        "panels": np.array(samples.column_blocks, PANEL).tobytes(),
         "pages": np.array(samples.pages, PAGE).tobytes(),
         "histograms": np.array(samples.histograms, HISTOGRAMS).tobytes(),
     }
-    return sections, {"series": len(numbers), "shapes": forms}
+    return sections, {"series": len(series_ids), "shapes": shape_entries}
 
 
-def _tables(
-    found: MergedSeriesSet, numbers: NDArray[np.intp]
+def _label_tables(
+    merged: MergedSeriesSet, series_ids: NDArray[np.intp]
 ) -> Iterator[tuple[NDArray[np.uint64], NDArray[np.intp], NDArray[np.uint64]]]:
-    """Yield the series grouped by label names: the name hashes, the indexes into ``numbers``, and the value hashes."""
-    for source, places, refs in found.origins(numbers):
+    """Yield the series grouped by label names: name hashes, indexes into ``series_ids``, and value hashes."""
+    for source, indexes, refs in merged.origins(series_ids):
         hashes = source.symbols.hashes()
         for names, members, rows in source.rows(refs):
-            yield hashes[list(names)], places[members], hashes[rows]
+            yield hashes[list(names)], indexes[members], hashes[rows]
 
 
-def _texts(found: MergedSeriesSet, hashes: NDArray[np.uint64]) -> list[bytes]:
+def _symbol_texts(merged: MergedSeriesSet, hashes: NDArray[np.uint64]) -> list[bytes]:
     """Look up the label names and values that have these sorted hashes in the sources' symbol tables."""
     texts = [b""] * len(hashes)
     is_missing = np.ones(len(hashes), np.bool_)
-    for source in found.sources:
-        known = source.symbols.hashes()[: len(source.symbols)]
-        at = np.searchsorted(hashes, known)
-        at[at == len(hashes)] = 0
-        mine = np.flatnonzero((hashes[at] == known) & is_missing[at])
-        is_missing[at[mine]] = False
+    for source in merged.sources:
+        source_hashes = source.symbols.hashes()[: len(source.symbols)]
+        block_ids = np.searchsorted(hashes, source_hashes)
+        block_ids[block_ids == len(hashes)] = 0
+        source_ids = np.flatnonzero((hashes[block_ids] == source_hashes) & is_missing[block_ids])
+        is_missing[block_ids[source_ids]] = False
         text = source.symbols.text
-        for number, place in zip(mine.tolist(), at[mine].tolist(), strict=True):
-            texts[place] = text(number).encode("utf-8", "surrogatepass")
+        for source_id, block_id in zip(source_ids.tolist(), block_ids[source_ids].tolist(), strict=True):
+            texts[block_id] = text(source_id).encode("utf-8", "surrogatepass")
     return texts

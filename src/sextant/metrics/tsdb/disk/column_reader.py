@@ -49,7 +49,7 @@ class DecodedPages:
         if runs is None:
             page = self._load(offset, size)
             runs = [] if page is None else pages.decode_histogram_tables(page)
-            weight = sum(table.numbers.nbytes + places.nbytes + 4 * _ENTRY_BYTES for places, table in runs)
+            weight = sum(table.numbers.nbytes + time_indexes.nbytes + 4 * _ENTRY_BYTES for time_indexes, table in runs)
             self._cache.put((self._block, offset), runs, weight + _ENTRY_BYTES)
         return runs
 
@@ -59,12 +59,12 @@ class BlockColumnReader:
     """A ``ColumnReader`` of a block."""
 
     decoded: DecodedPages
-    panel: Sequence[int]
+    column_block: Sequence[int]
     """The column block's first and last timestamp, its number of timestamps, and their page's offset and size."""
     value_pages: Sequence[tuple[int, int, int, slice | NDArray[np.intp]]]
     """The offset, size and number of series of each page, and which of its series are read."""
     order: NDArray[np.intp] | None
-    """For each of the reader's series, its place among those read from the pages. None if they are in that order."""
+    """For each of the reader's series, its index among those read from the pages. None if they are in that order."""
     histogram_pages: Sequence[tuple[int, int, int]]
     """The index of each series that has native histograms, and their page's offset and size."""
 
@@ -73,7 +73,7 @@ class BlockColumnReader:
         return bool(self.histogram_pages)
 
     def window(self, start: int, end: int) -> tuple[Times, int]:
-        first_time, last_time, count, offset, size = self.panel
+        first_time, last_time, count, offset, size = self.column_block
         if first_time > end or last_time < start:
             return _NO_TIMES, 0
         times = self.decoded.times(offset, size, count)
@@ -81,7 +81,7 @@ class BlockColumnReader:
         return times[first : times.searchsorted(end, side="right") if last_time > end else None], first
 
     def values(self, first: int, last: int) -> Values:
-        count = self.panel[2]
+        count = self.column_block[2]
         if len(self.value_pages) == 1 and self.order is None:
             offset, size, series, rows = self.value_pages[0]
             return self.decoded.values(offset, size, series, count)[rows, first:last]
@@ -95,10 +95,10 @@ class BlockColumnReader:
     def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment | None]]:
         low, high = (bisect_left(self.histogram_pages, (member,)) for member in (members.start, members.stop))
         for member, offset, size in self.histogram_pages[low:high]:
-            for places, table in self.decoded.histograms(offset, size):
-                rows = slice(*places.searchsorted((first, first + len(times))).tolist())
+            for time_indexes, table in self.decoded.histograms(offset, size):
+                rows = slice(*time_indexes.searchsorted((first, first + len(times))).tolist())
                 if rows.start < rows.stop:
-                    yield member, HistogramFragment(times[places[rows] - first], table.take(rows))
+                    yield member, HistogramFragment(times[time_indexes[rows] - first], table.take(rows))
 
 
 def value_pages(
@@ -110,10 +110,10 @@ def value_pages(
         ascending = columns.argsort()
         columns, of_page, order = columns[ascending], of_page[ascending], ascending.argsort()
     starts = run_starts(of_page).tolist()
-    found: list[tuple[int, int, int, slice | NDArray[np.intp]]] = []
+    reader_pages: list[tuple[int, int, int, slice | NDArray[np.intp]]] = []
     for entry, start, end in zip(directory[of_page[starts]].tolist(), starts, [*starts[1:], len(columns)], strict=True):
         offset, size, first_column, series, *_ = entry
         low, high = int(columns[start]) - first_column, int(columns[end - 1]) - first_column + 1
         rows = slice(low, high) if high - low == end - start else columns[start:end] - first_column
-        found.append((offset, size, series, rows))
-    return found, order
+        reader_pages.append((offset, size, series, rows))
+    return reader_pages, order

@@ -27,7 +27,7 @@ if _RUNS_PCODEC:
 PAGE_VALUES: Final = 4096
 """Target samples per page. Smaller pages compress badly, and larger ones waste reads."""
 
-_HEAD: Final = struct.Struct("<BII")
+_HEADER: Final = struct.Struct("<BII")
 """Page header: the value encoding, and the byte sizes of the absent and stale masks."""
 
 
@@ -65,7 +65,7 @@ def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDA
 
 
 def encode_values(values: Values, level: int) -> bytes:
-    """Encode a sample matrix with one row per series as a page, at the compression level ``level``."""
+    """Encode values of the shape (series, timestamps) as a page, at the compression level ``level``."""
     flat = np.ascontiguousarray(values).reshape(-1)
     bits = flat.view(np.uint64)
     is_absent, is_stale = bits == np.uint64(ABSENT_BITS), bits == np.uint64(STALE_BITS)
@@ -73,10 +73,10 @@ def encode_values(values: Values, level: int) -> bytes:
     if is_marked.all():
         return _assemble(PageEncoding.EMPTY, is_absent, is_stale, b"", level)
     if is_marked.any():
-        # the value before takes the place of a mark: that costs next to nothing
-        places = np.where(is_marked, 0, np.arange(len(flat)))
-        places[0] = np.argmin(is_marked)
-        flat = flat[np.maximum.accumulate(places)]
+        # Absent and stale values are replaced by the previous value, which compresses to almost nothing.
+        fill_indexes = np.where(is_marked, 0, np.arange(len(flat)))
+        fill_indexes[0] = np.argmin(is_marked)
+        flat = flat[np.maximum.accumulate(fill_indexes)]
         bits = flat.view(np.uint64)
     if (bits == bits[0]).all():
         return _assemble(PageEncoding.CONSTANT, is_absent, is_stale, flat[:1].tobytes(), level)
@@ -88,19 +88,19 @@ def encode_values(values: Values, level: int) -> bytes:
 
 
 def _assemble(
-    coding: PageEncoding, is_absent: NDArray[np.bool_], is_stale: NDArray[np.bool_], values: bytes, level: int
+    encoding: PageEncoding, is_absent: NDArray[np.bool_], is_stale: NDArray[np.bool_], values: bytes, level: int
 ) -> bytes:
-    marks = [_encode_places(places, level) if places.any() else b"" for places in (is_absent, is_stale)]
-    return b"".join((_HEAD.pack(coding, *map(len, marks)), *marks, values))
+    masks = [_encode_mask(mask, level) if mask.any() else b"" for mask in (is_absent, is_stale)]
+    return b"".join((_HEADER.pack(encoding, *map(len, masks)), *masks, values))
 
 
-def _encode_places(is_present: NDArray[np.bool_], level: int) -> bytes:
+def _encode_mask(mask: NDArray[np.bool_], level: int) -> bytes:
     """Run-length encode a mask, as the end positions of alternating runs starting with false."""
-    edges = np.flatnonzero(np.diff(is_present, prepend=False, append=False)).astype(np.uint32)
+    edges = np.flatnonzero(np.diff(mask, prepend=False, append=False)).astype(np.uint32)
     return struct.pack("<I", len(edges)) + pack(edges, level)
 
 
-def _decode_places(data: memoryview, count: int) -> NDArray[np.bool_]:
+def _decode_mask(data: memoryview, count: int) -> NDArray[np.bool_]:
     edges = unpack(data[4:], int.from_bytes(data[:4], "little"), np.uint32)
     changes = np.zeros(count + 1, np.bool_)
     changes[edges] = True
@@ -109,27 +109,27 @@ def _decode_places(data: memoryview, count: int) -> NDArray[np.bool_]:
 
 
 def decode_values(data: memoryview, series: int, times: int) -> Values:
-    """Decode a page into a sample matrix with ``series`` rows and ``times`` columns.
+    """Decode a page into a matrix with ``series`` rows and ``times`` columns.
 
     Raises:
         ValueError: the page is malformed.
 
     """
-    coding, absent_size, stale_size = _HEAD.unpack_from(data)
+    encoding, absent_size, stale_size = _HEADER.unpack_from(data)
     count = series * times
-    absent_end = _HEAD.size + absent_size
+    absent_end = _HEADER.size + absent_size
     body = data[absent_end + stale_size :]
     values: Values
-    if coding == PageEncoding.INTEGERS:
+    if encoding == PageEncoding.INTEGERS:
         values = unpack(body, count, np.int64).astype(np.float64)
-    elif coding == PageEncoding.FLOATS:
+    elif encoding == PageEncoding.FLOATS:
         values = unpack(body, count, np.float64)
     else:
-        values = np.full(count, ABSENT if coding == PageEncoding.EMPTY else np.frombuffer(body, np.float64, 1)[0])
+        values = np.full(count, ABSENT if encoding == PageEncoding.EMPTY else np.frombuffer(body, np.float64, 1)[0])
     if absent_size:
-        values[_decode_places(data[_HEAD.size : absent_end], count)] = ABSENT
+        values[_decode_mask(data[_HEADER.size : absent_end], count)] = ABSENT
     if stale_size:
-        values[_decode_places(data[absent_end : absent_end + stale_size], count)] = STALE
+        values[_decode_mask(data[absent_end : absent_end + stale_size], count)] = STALE
     return values.reshape(series, times)
 
 
@@ -149,28 +149,30 @@ def encode_histograms(histograms: Mapping[int, Histogram], level: int) -> bytes:
     on.
     """
     runs = []
-    for form, members in groupby(sorted(histograms.items()), key=lambda item: BucketSchema.of(item[1])):
-        places, found = zip(*members, strict=True)
-        table = HistogramTable.of(found)
-        positions, values = pack(np.array(places, np.uint32), level), encode_values(table.numbers.T, level)
-        runs.append((tuple(form), table.positive, table.negative, len(found), positions, table.hints.tobytes(), values))
+    for schema, members in groupby(sorted(histograms.items()), key=lambda item: BucketSchema.of(item[1])):
+        time_indexes, run = zip(*members, strict=True)
+        table = HistogramTable.of(run)
+        positions, values = pack(np.array(time_indexes, np.uint32), level), encode_values(table.numbers.T, level)
+        runs.append((tuple(schema), table.positive, table.negative, len(run), positions, table.hints.tobytes(), values))
     return msgspec.msgpack.encode(runs)
 
 
 def decode_histograms(data: memoryview) -> dict[int, Histogram]:
     """Decode the native histograms of one series, keyed by timestamp index."""
     result: dict[int, Histogram] = {}
-    for places, table in decode_histogram_tables(data):
-        result.update(zip(places.tolist(), table.histograms(), strict=True))
+    for time_indexes, table in decode_histogram_tables(data):
+        result.update(zip(time_indexes.tolist(), table.histograms(), strict=True))
     return result
 
 
 def decode_histogram_tables(data: memoryview) -> list[tuple[NDArray[np.int64], HistogramTable]]:
     """Decode the native histograms of one series into a table for each bucket schema, with their timestamp indexes."""
     runs = []
-    for (schema, zero_threshold, bounds), positive, negative, count, places, hints, values in msgspec.msgpack.decode(
-        data
-    ):
+    for (
+        schema,
+        zero_threshold,
+        bounds,
+    ), positive, negative, count, time_indexes, hints, values in msgspec.msgpack.decode(data):
         matrix = decode_values(memoryview(values), FIRST_BUCKET + len(positive) + len(negative), count)
         table = HistogramTable(
             BucketSchema(schema, zero_threshold, tuple(bounds)),
@@ -179,5 +181,5 @@ def decode_histogram_tables(data: memoryview) -> list[tuple[NDArray[np.int64], H
             np.ascontiguousarray(matrix.T),
             np.frombuffer(hints, np.uint8),
         )
-        runs.append((unpack(places, count, np.uint32).astype(np.int64), table))
+        runs.append((unpack(time_indexes, count, np.uint32).astype(np.int64), table))
     return runs

@@ -38,8 +38,8 @@ def write_sections(
             directory[name] = (file.tell(), len(data), crc32(data))
             file.write(data)
         packed = msgspec.msgpack.encode((directory, facts))
-        at = file.tell()
-        file.write(packed + TAIL.pack(at, len(packed), crc32(packed)))
+        directory_offset = file.tell()
+        file.write(packed + TAIL.pack(directory_offset, len(packed), crc32(packed)))
         sync_file(file)
 
 
@@ -68,9 +68,9 @@ class Sections:
         check_head(data, path, magic, version)
         if len(data) < HEAD.size + TAIL.size:
             raise CorruptionError(f"{path} is cut off")
-        at, size, crc = TAIL.unpack_from(data, len(data) - TAIL.size)
-        packed = data[at : at + size]
-        if at + size + TAIL.size != len(data) or crc32(packed) != crc:
+        directory_offset, size, crc = TAIL.unpack_from(data, len(data) - TAIL.size)
+        packed = data[directory_offset : directory_offset + size]
+        if directory_offset + size + TAIL.size != len(data) or crc32(packed) != crc:
             raise CorruptionError(f"{path}: the directory at its end is damaged")
         directory, self.facts = msgspec.msgpack.decode(packed)
         self._sections: dict[str, memoryview] = {}
@@ -92,6 +92,6 @@ def check_head(data: memoryview, path: Path, magic: bytes, version: int) -> None
     """Check a file's header, and raise ``CorruptionError`` if its magic bytes or format version are wrong."""
     if len(data) < HEAD.size or data[:8] != magic:
         raise CorruptionError(f"{path} is not what its name says: it begins with {bytes(data[:8])!r}, not {magic!r}")
-    found = HEAD.unpack_from(data)[1]
-    if found != version:
-        raise CorruptionError(f"{path} has version {found} of the format; this program reads {version}")
+    file_version = HEAD.unpack_from(data)[1]
+    if file_version != version:
+        raise CorruptionError(f"{path} has version {file_version} of the format; this program reads {version}")

@@ -1,4 +1,4 @@
-"""Column blocks (*panels* in the file format): head samples with shared timestamps, one row per scrape."""
+"""Column blocks: head samples with shared timestamps, one row per scrape."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -25,8 +25,7 @@ _FIRST_ROWS: Final = 16
 class ColumnBlock:
     """One target's samples in the head, with a row per scrape and a column per series.
 
-    The file format calls this a *panel*. One thread writes and others may read: rows never change once ``count``
-    includes them.
+    One thread writes and others may read: rows never change once ``count`` includes them.
     """
 
     __slots__ = ("_histograms", "_tables", "_times", "_values", "count", "number", "refs")
@@ -37,6 +36,7 @@ class ColumnBlock:
         """The series reference of each column."""
         self.count = 0
         self._times: Times = np.zeros(_FIRST_ROWS, np.int64)
+        # Shape (scrapes, series), with spare capacity in both. Histograms are keyed by column, then by row.
         self._values: Values = np.empty((_FIRST_ROWS, len(refs)))
         self._histograms: dict[int, dict[int, Histogram]] = {}
         self._tables = HistogramTables()
@@ -69,9 +69,9 @@ class ColumnBlock:
         row = self.count
         if row == len(self._times):
             self._times = grown(self._times, 2 * row)
-            more = np.empty((2 * row, self._values.shape[1]))
-            more[:row] = self._values
-            self._values = more
+            grown_values = np.empty((2 * row, self._values.shape[1]))
+            grown_values[:row] = self._values
+            self._values = grown_values
         self._times[row] = time
         self._values[row, : len(values)] = values
         self._values[row, len(values) :] = ABSENT
@@ -85,15 +85,15 @@ class ColumnBlock:
         values = np.full(len(columns), ABSENT)
         if self._histograms:
             rows[:] = [max(self._histograms.get(column, (-1,))) for column in columns.tolist()]
-        left = np.arange(len(columns))
+        pending = np.arange(len(columns))
         for row in range(self.count - 1, -1, -1):
-            left = left[rows[left] < row]
-            if not len(left):
+            pending = pending[rows[pending] < row]
+            if not len(pending):
                 break
-            found = self._values[row, columns[left]]
-            is_present = ~is_absent(found)
-            rows[left[is_present]] = row
-            values[left[is_present]] = found[is_present]
+            row_values = self._values[row, columns[pending]]
+            is_present = ~is_absent(row_values)
+            rows[pending[is_present]] = row
+            values[pending[is_present]] = row_values[is_present]
         return rows, values
 
     def key_row(self) -> Values | None:
@@ -127,11 +127,11 @@ class ColumnBlock:
         if not self._histograms:
             return values, {}
         histograms = {}
-        for place, column in enumerate(columns.tolist()):
+        for index, column in enumerate(columns.tolist()):
             by_row = self._histograms.get(column)
             if by_row:
-                found = {row - first: value for row, value in list(by_row.items()) if first <= row < last}
-                histograms.update({place: found} if found else {})
+                in_window = {row - first: value for row, value in list(by_row.items()) if first <= row < last}
+                histograms.update({index: in_window} if in_window else {})
         return values, histograms
 
 
@@ -139,24 +139,24 @@ class ColumnBlock:
 class HeadColumnReader:
     """A ``ColumnReader`` of the head."""
 
-    panel: ColumnBlock
+    column_block: ColumnBlock
     columns: NDArray[np.intp]
 
     @property
     def has_histograms(self) -> bool:
-        return self.panel.has_histograms(self.columns)
+        return self.column_block.has_histograms(self.columns)
 
     def window(self, start: int, end: int) -> tuple[Times, int]:
-        first, last = self.panel.between(start, end)
-        return self.panel.times[first:last], first
+        first, last = self.column_block.between(start, end)
+        return self.column_block.times[first:last], first
 
     def values(self, first: int, last: int) -> Values:
-        return self.panel.floats(self.columns, first, last)
+        return self.column_block.floats(self.columns, first, last)
 
     def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment | None]]:
         for member, column in enumerate(self.columns[members].tolist(), members.start):
-            if (found := self.panel.histogram_table(column)) is None:
+            if (series_table := self.column_block.histogram_table(column)) is None:
                 continue
-            rows = slice(*found.positions.searchsorted((first, first + len(times))).tolist())
+            rows = slice(*series_table.positions.searchsorted((first, first + len(times))).tolist())
             if rows.start < rows.stop:
-                yield member, found.fragment(rows, times[found.positions[rows] - first])
+                yield member, series_table.fragment(rows, times[series_table.positions[rows] - first])

@@ -20,7 +20,7 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
 NEVER: Final = -(1 << 63)
-_NO_PANEL: Final = -1
+_NO_COLUMN_BLOCK: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +29,12 @@ class ColumnBlockPiece:
 
     members: NDArray[np.intp]
     times: Times
-    panel: ColumnBlock
+    column_block: ColumnBlock
     columns: NDArray[np.intp]
     first: int
 
-    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        return self.panel.read(self.columns[places], self.first, self.first + len(self.times))
+    def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        return self.column_block.read(self.columns[member_indexes], self.first, self.first + len(self.times))
 
 
 class Head:
@@ -42,7 +42,7 @@ class Head:
 
     def __init__(self) -> None:
         self.index = HeadIndex()
-        self.panels: list[ColumnBlock] = []
+        self.column_blocks: list[ColumnBlock] = []
         self.loose = SampleBuffer()
         self.last_histograms = LastHistograms()
         self.deletions: tuple[Tombstone, ...] = ()
@@ -50,12 +50,13 @@ class Head:
         self.last_time = NEVER
         self.sample_count = 0
         self._column_count = 0
-        self._panel_of: Refs = np.zeros(0, np.int32)
+        # By series reference: its first column block, and its column there.
+        self._column_block_of: Refs = np.zeros(0, np.int32)
         self._column_of: Refs = np.zeros(0, np.int32)
-        self._others: dict[int, list[tuple[int, int]]] = {}
+        self._extra_columns: dict[int, list[tuple[int, int]]] = {}
         """Additional (column block, column) positions of series that are in more than one column block."""
-        self._loose_times: Times = np.zeros(0, np.int64)
-        self._loose_values: Values = np.zeros(0)
+        self._last_buffered_times: Times = np.zeros(0, np.int64)
+        self._last_buffered_values: Values = np.zeros(0)
 
     @property
     def is_empty(self) -> bool:
@@ -67,28 +68,30 @@ class Head:
 
     # writing
 
-    def add_panel(self, refs: Refs) -> ColumnBlock:
-        panel = ColumnBlock(len(self.panels), refs[:0])
-        self.panels.append(panel)
-        self.add_columns(panel, refs)
-        return panel
+    def add_column_block(self, refs: Refs) -> ColumnBlock:
+        column_block = ColumnBlock(len(self.column_blocks), refs[:0])
+        self.column_blocks.append(column_block)
+        self.add_columns(column_block, refs)
+        return column_block
 
-    def add_columns(self, panel: ColumnBlock, refs: Refs) -> None:
-        first = len(panel.refs)
-        panel.add_columns(refs)
+    def add_columns(self, column_block: ColumnBlock, refs: Refs) -> None:
+        first = len(column_block.refs)
+        column_block.add_columns(refs)
         self._reserve()
         columns: Refs = np.arange(first, first + len(refs), dtype=np.int32)
-        is_new = self._panel_of[refs] == _NO_PANEL
+        is_new = self._column_block_of[refs] == _NO_COLUMN_BLOCK
         self._column_of[refs[is_new]] = columns[is_new]
-        self._panel_of[refs[is_new]] = panel.number
+        self._column_block_of[refs[is_new]] = column_block.number
         for ref, column in zip(refs[~is_new].tolist(), columns[~is_new].tolist(), strict=True):
-            self._others.setdefault(ref, []).append((panel.number, column))
+            self._extra_columns.setdefault(ref, []).append((column_block.number, column))
         self._column_count += len(refs)
 
-    def add_row(self, panel: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]) -> None:
-        panel.append(time, values, histograms)
+    def add_row(
+        self, column_block: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]
+    ) -> None:
+        column_block.append(time, values, histograms)
         self.sample_count += len(values)
-        self._cover(time, time)
+        self._extend_time_range(time, time)
 
     def add_loose(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
         """Add individual samples, in any time order, to the head's sample buffer.
@@ -96,70 +99,70 @@ class Head:
         ``refs``, ``times`` and ``values`` are parallel arrays, and ``histograms`` is keyed by index into them.
         """
         self._reserve()
-        np.maximum.at(self._loose_times, refs, times)
-        is_newest = times == self._loose_times[refs]
-        self._loose_values[refs[is_newest]] = values[is_newest]
+        np.maximum.at(self._last_buffered_times, refs, times)
+        is_newest = times == self._last_buffered_times[refs]
+        self._last_buffered_values[refs[is_newest]] = values[is_newest]
         self.loose.add(refs, times, values, histograms)
         self.sample_count += len(refs)
-        self._cover(int(times.min()), int(times.max()))
+        self._extend_time_range(int(times.min()), int(times.max()))
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
         self.deletions = (*self.deletions, Tombstone(refs, start, end))
 
-    def _cover(self, first: int, last: int) -> None:
+    def _extend_time_range(self, first: int, last: int) -> None:
         self.first_time = min(self.first_time, first)
         self.last_time = max(self.last_time, last)
 
     def _reserve(self) -> None:
         """Grow the per-series arrays to cover all series in the head's index."""
-        missing = self.index.count - len(self._panel_of)
+        missing = self.index.count - len(self._column_block_of)
         if missing > 0:
-            more = missing + len(self._panel_of) // 2
-            self._column_of = np.append(self._column_of, np.zeros(more, np.int32))
-            self._panel_of = np.append(self._panel_of, np.full(more, _NO_PANEL, np.int32))
-            self._loose_values = np.append(self._loose_values, np.zeros(more))
-            self._loose_times = np.append(self._loose_times, np.full(more, NEVER, np.int64))
+            growth = missing + len(self._column_block_of) // 2
+            self._column_of = np.append(self._column_of, np.zeros(growth, np.int32))
+            self._column_block_of = np.append(self._column_block_of, np.full(growth, _NO_COLUMN_BLOCK, np.int32))
+            self._last_buffered_values = np.append(self._last_buffered_values, np.zeros(growth))
+            self._last_buffered_times = np.append(self._last_buffered_times, np.full(growth, NEVER, np.int64))
 
     def spans(self, length: int) -> list[int]:
         """Divide time into aligned ranges of ``length``, and return the start of each range that contains samples."""
-        times = [panel.times for panel in self.panels] + self.loose.times()
-        found = [np.unique(part // length) for part in times]
-        return [int(number) * length for number in np.unique(np.concatenate(found))] if found else []
+        times = [column_block.times for column_block in self.column_blocks] + self.loose.times()
+        range_numbers = [np.unique(part // length) for part in times]
+        return [int(number) * length for number in np.unique(np.concatenate(range_numbers))] if range_numbers else []
 
     @property
     def size(self) -> int:
         """The memory used by the head's samples, in bytes."""
-        return sum(panel.size for panel in self.panels) + self.loose.count * 20
+        return sum(column_block.size for column_block in self.column_blocks) + self.loose.count * 20
 
-    # what is newest
+    # the newest sample of each series
 
     def newest(self, refs: Refs) -> tuple[Times, Values]:
         """Return the timestamp and value of each series' newest sample. The timestamp is ``NEVER`` if there is none."""
         self._reserve()
-        times, values = self._loose_times[refs], self._loose_values[refs]
-        found: list[tuple[int, NDArray[np.intp], NDArray[np.int32]]] = []
-        for number in self._panels_of(refs):
-            at = np.flatnonzero(self._panel_of[refs] == number)
-            found.append((number, at, self._column_of[refs[at]]))
-        if self._others and not self._others.keys().isdisjoint(refs.tolist()):
-            found += [
-                (panel, np.array([place]), np.array([column], np.int32))
-                for place, ref in enumerate(refs.tolist())
-                for panel, column in self._others.get(ref, ())
+        times, values = self._last_buffered_times[refs], self._last_buffered_values[refs]
+        locations: list[tuple[int, NDArray[np.intp], NDArray[np.int32]]] = []
+        for number in self._column_blocks_of(refs):
+            indexes = np.flatnonzero(self._column_block_of[refs] == number)
+            locations.append((number, indexes, self._column_of[refs[indexes]]))
+        if self._extra_columns and not self._extra_columns.keys().isdisjoint(refs.tolist()):
+            locations += [
+                (column_block, np.array([index]), np.array([column], np.int32))
+                for index, ref in enumerate(refs.tolist())
+                for column_block, column in self._extra_columns.get(ref, ())
             ]
-        for number, at, columns in found:
-            rows, newest = self.panels[number].newest(columns)
-            panel_times = np.where(rows >= 0, np.append(self.panels[number].times, NEVER)[rows], NEVER)
-            is_newer = panel_times > times[at]
-            times[at[is_newer]], values[at[is_newer]] = panel_times[is_newer], newest[is_newer]
+        for number, indexes, columns in locations:
+            rows, newest_values = self.column_blocks[number].newest(columns)
+            newest_times = np.where(rows >= 0, np.append(self.column_blocks[number].times, NEVER)[rows], NEVER)
+            is_newer = newest_times > times[indexes]
+            times[indexes[is_newer]], values[indexes[is_newer]] = newest_times[is_newer], newest_values[is_newer]
         return times, values
 
-    def _panels_of(self, refs: Refs) -> list[int]:
-        numbers = self._panel_of[refs]
-        panels: list[int] = np.unique(numbers[numbers != _NO_PANEL]).tolist()
-        return panels
+    def _column_blocks_of(self, refs: Refs) -> list[int]:
+        numbers = self._column_block_of[refs]
+        column_blocks: list[int] = np.unique(numbers[numbers != _NO_COLUMN_BLOCK]).tolist()
+        return column_blocks
 
-    # reading: see ``pieces.Source``
+    # reading: see ``series_set.Source``
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
         return self.index.select(matchers)
@@ -181,31 +184,36 @@ class Head:
         return self.index.count + self._column_count + len(self.deletions)
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples
-        panel_of = self._panel_of
-        panels = panel_of[refs[: refs.searchsorted(len(panel_of))]]
-        members = (panels != _NO_PANEL).nonzero()[0]
-        found = np.array([members, panels[members], self._column_of[refs[members]]], np.intp)
-        others = self._others
-        if others and not others.keys().isdisjoint(refs.tolist()):
-            more = [(member, *place) for member, ref in enumerate(refs.tolist()) for place in others.get(ref, ())]
-            found = np.concatenate((found, np.array(more, np.intp).reshape(-1, 3).T), axis=1)
-        return Locations(*found)
+        column_block_of = self._column_block_of
+        column_blocks = column_block_of[refs[: refs.searchsorted(len(column_block_of))]]
+        members = (column_blocks != _NO_COLUMN_BLOCK).nonzero()[0]
+        # Shape (3, columns): a row for each field of ``Locations``.
+        locations = np.array([members, column_blocks[members], self._column_of[refs[members]]], np.intp)
+        extra_columns = self._extra_columns
+        if extra_columns and not extra_columns.keys().isdisjoint(refs.tolist()):
+            extra_locations = [
+                (member, *position)
+                for member, ref in enumerate(refs.tolist())
+                for position in extra_columns.get(ref, ())
+            ]
+            locations = np.concatenate((locations, np.array(extra_locations, np.intp).reshape(-1, 3).T), axis=1)
+        return Locations(*locations)
 
     def readers(
         self,
-        panels: NDArray[np.intp],
+        column_blocks: NDArray[np.intp],
         columns: NDArray[np.intp],
         starts: NDArray[np.intp],
         cache: PageCache,  # noqa: ARG002 - the interface of a block
     ) -> list[HeadColumnReader]:
         edges = pairwise([*starts.tolist(), len(columns)])
         return [
-            HeadColumnReader(self.panels[number], columns[start:end])
-            for number, (start, end) in zip(panels.tolist(), edges, strict=True)
+            HeadColumnReader(self.column_blocks[number], columns[start:end])
+            for number, (start, end) in zip(column_blocks.tolist(), edges, strict=True)
         ]
 
     def has_buffered(self, refs: Refs, start: int) -> bool:
-        return bool(self.loose.count and np.count_nonzero(self._loose_times.take(refs, mode="clip") >= start))
+        return bool(self.loose.count and np.count_nonzero(self._last_buffered_times.take(refs, mode="clip") >= start))
 
     def buffered(self, refs: Refs, start: int, end: int) -> BufferedSamples | None:
         if not self.has_buffered(refs, start):
@@ -220,35 +228,37 @@ class Head:
             yield masked(piece, refs, deletions)
 
     def _all_pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        panel_of, column_of = self._panel_of, self._column_of
-        known = refs[: int(np.searchsorted(refs, min(len(panel_of), len(column_of))))]
-        panels, columns = panel_of[known], column_of[known]
-        order = np.argsort(panels, kind="stable")
-        numbers = panels[order]
+        column_block_of, column_of = self._column_block_of, self._column_of
+        reserved_refs = refs[: int(np.searchsorted(refs, min(len(column_block_of), len(column_of))))]
+        column_blocks, columns = column_block_of[reserved_refs], column_of[reserved_refs]
+        order = np.argsort(column_blocks, kind="stable")
+        numbers = column_blocks[order]
         edges = np.flatnonzero(np.append(True, numbers[1:] != numbers[:-1])) if len(numbers) else np.zeros(0, np.intp)
         for first, last in zip(edges.tolist(), [*edges[1:].tolist(), len(numbers)], strict=False):
             members = order[first:last]
-            if numbers[first] != _NO_PANEL:
-                yield from self._of_panel(int(numbers[first]), members, columns[members], start, end)
-        if self._others:
-            yield from self._further(known, start, end)
+            if numbers[first] != _NO_COLUMN_BLOCK:
+                yield from self._column_block_pieces(int(numbers[first]), members, columns[members], start, end)
+        if self._extra_columns:
+            yield from self._extra_pieces(reserved_refs, start, end)
         if self.loose.count:
             yield from self.loose.pieces(refs, start, end)
 
-    def _further(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        found: dict[int, list[tuple[int, int]]] = {}
-        others = self._others
-        for place, ref in enumerate(refs.tolist()):
-            for panel, column in others.get(ref, ()):
-                found.setdefault(panel, []).append((place, column))
-        for panel, places in found.items():
-            members, columns = np.array(places, np.intp).T
-            yield from self._of_panel(panel, members, columns, start, end)
+    def _extra_pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
+        by_column_block: dict[int, list[tuple[int, int]]] = {}
+        extra_columns = self._extra_columns
+        for member, ref in enumerate(refs.tolist()):
+            for column_block, column in extra_columns.get(ref, ()):
+                by_column_block.setdefault(column_block, []).append((member, column))
+        for column_block, positions in by_column_block.items():
+            members, columns = np.array(positions, np.intp).T
+            yield from self._column_block_pieces(column_block, members, columns, start, end)
 
-    def _of_panel(
+    def _column_block_pieces(
         self, number: int, members: NDArray[np.intp], columns: NDArray[np.integer], start: int, end: int
     ) -> Iterator[Piece]:
-        panel = self.panels[number]
-        first, last = panel.between(start, end)
+        column_block = self.column_blocks[number]
+        first, last = column_block.between(start, end)
         if first < last:
-            yield ColumnBlockPiece(members, panel.times[first:last], panel, columns.astype(np.intp), first)
+            yield ColumnBlockPiece(
+                members, column_block.times[first:last], column_block, columns.astype(np.intp), first
+            )

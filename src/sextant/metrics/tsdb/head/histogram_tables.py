@@ -28,22 +28,22 @@ class HistogramTables:
     """A table for each queried series, so that a histogram is converted only once. Any thread may use it."""
 
     def __init__(self) -> None:
-        self._known: dict[int, SeriesTable] = {}
+        self._by_series: dict[int, SeriesTable] = {}
 
     def of(self, series: int, by_position: Mapping[int, Histogram]) -> SeriesTable:
         """Return the table of a series that has the histograms ``by_position``, at least one."""
         snapshot = dict(by_position)  # the writer may be adding to it
         positions = sorted(snapshot)
         histograms = list(map(snapshot.__getitem__, positions))
-        known = self._known.get(series)
+        cached = self._by_series.get(series)
         tables, converted = [], 0
-        if known is not None and known.histograms == histograms[: len(known.histograms)]:
-            if len(known.histograms) == len(histograms):
-                return known
-            if known.table is not None:
-                tables, converted = [known.table], len(known.table)
+        if cached is not None and cached.histograms == histograms[: len(cached.histograms)]:
+            if len(cached.histograms) == len(histograms):
+                return cached
+            if cached.table is not None:
+                tables, converted = [cached.table], len(cached.table)
         table = None
         if len(set(map(BucketSchema.of, histograms[max(converted - 1, 0) :]))) == 1:
             table = concatenated([*tables, HistogramTable.of(histograms[converted:])])
-        found = self._known[series] = SeriesTable(np.array(positions, np.int64), histograms, table)
-        return found
+        series_table = self._by_series[series] = SeriesTable(np.array(positions, np.int64), histograms, table)
+        return series_table

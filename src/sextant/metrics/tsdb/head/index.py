@@ -45,20 +45,22 @@ class HeadIndex:
 
     def find(self, series: Sequence[Labels]) -> Refs:
         """Return the reference of each series, or ``UNKNOWN`` if it is not in the index."""
-        found: Refs = np.full(len(series), UNKNOWN, np.int32)
-        for names, (places, values) in _by_names(series).items():
-            number = self._by_names.get(names)
-            if number is None:
+        series_refs: Refs = np.full(len(series), UNKNOWN, np.int32)
+        for names, (indexes, values) in _by_names(series).items():
+            shape_index = self._by_names.get(names)
+            if shape_index is None:
                 continue
             ids = map(self.symbols.find, values)
-            known = np.array([-1 if text is None else text for text in ids], np.int64).reshape(len(places), len(names))
-            at = np.flatnonzero((known >= 0).all(axis=1))
-            shape = self._shapes[number]
-            rows = shape.find(known[at].astype(np.uint32))
+            value_ids = np.array([-1 if symbol_id is None else symbol_id for symbol_id in ids], np.int64).reshape(
+                len(indexes), len(names)
+            )
+            candidates = np.flatnonzero((value_ids >= 0).all(axis=1))
+            shape = self._shapes[shape_index]
+            rows = shape.find(value_ids[candidates].astype(np.uint32))
             refs = shape.view()[1]
             is_found = rows >= 0
-            found[np.array(places)[at[is_found]]] = refs[rows[is_found]]
-        return found
+            series_refs[np.array(indexes)[candidates[is_found]]] = refs[rows[is_found]]
+        return series_refs
 
     def resolve(self, series: Sequence[Labels], *, keeps_objects: bool = False) -> tuple[Refs, NewSeries | None]:
         """Return the references of distinct series, creating new ones as needed, and a record of those added.
@@ -66,16 +68,18 @@ class HeadIndex:
         ``keeps_objects`` keeps the label objects, so that queries need not rebuild them. That costs memory unless the
         caller holds them anyway.
         """
-        known_texts = len(self.symbols)
+        old_symbol_count = len(self.symbols)
         tables = []
-        for names, (places, values) in _by_names(series).items():
-            rows = np.array(self.symbols.add(values), np.uint32).reshape(len(places), len(names))
-            tables.append((names, np.array(places, np.intp), rows))
-        known = self.count
-        refs, addition = self._settle(tables, series if keeps_objects else [None] * len(series), known_texts)
-        if keeps_objects:  # the caller's replace equal ones, such as those of the scrape loop before a reload
-            for place in np.flatnonzero(refs < known).tolist():
-                self._labels[refs[place]] = series[place]
+        for names, (indexes, values) in _by_names(series).items():
+            rows = np.array(self.symbols.add(values), np.uint32).reshape(len(indexes), len(names))
+            tables.append((names, np.array(indexes, np.intp), rows))
+        old_count = self.count
+        refs, addition = self._find_or_create(
+            tables, series if keeps_objects else [None] * len(series), old_symbol_count
+        )
+        if keeps_objects:  # replace equal label objects, such as those of the scrape loop before a reload
+            for index in np.flatnonzero(refs < old_count).tolist():
+                self._labels[refs[index]] = series[index]
         return refs, addition
 
     def adopt(self, other: "HeadIndex", refs: Refs, series: Sequence[Labels]) -> tuple[Refs, NewSeries | None]:
@@ -84,51 +88,55 @@ class HeadIndex:
         ``series`` holds their labels. Return their references in this index, and a record of those added, or None if
         none is new. This is much faster than looking them up by their labels.
         """
-        known_texts = len(self.symbols)
+        old_symbol_count = len(self.symbols)
         tables = []
-        for names, places, rows in other.rows(refs):
-            # from the numbers of the other's texts to ours
-            ours = np.zeros(len(other.symbols), np.uint32)
-            ours[rows] = 1
-            used = np.flatnonzero(ours)
-            ours[used] = self.symbols.add([other.symbols.text(number) for number in used.tolist()])
-            tables.append((tuple(map(other.symbols.text, names)), places, ours[rows]))
-        return self._settle(tables, series, known_texts)
+        for names, indexes, rows in other.rows(refs):
+            # Maps the other index's symbol IDs to this one's.
+            id_map = np.zeros(len(other.symbols), np.uint32)
+            id_map[rows] = 1
+            used_ids = np.flatnonzero(id_map)
+            id_map[used_ids] = self.symbols.add([other.symbols.text(symbol_id) for symbol_id in used_ids.tolist()])
+            tables.append((tuple(map(other.symbols.text, names)), indexes, id_map[rows]))
+        return self._find_or_create(tables, series, old_symbol_count)
 
-    def _settle(
+    def _find_or_create(
         self,
         tables: Sequence[tuple[tuple[str, ...], NDArray[np.intp], Ids]],
-        objects: Sequence[Labels | None],
-        known_texts: int,
+        label_objects: Sequence[Labels | None],
+        old_symbol_count: int,
     ) -> tuple[Refs, NewSeries | None]:
         """Find or create series, and return their references and a record of those added, or None if none is new.
 
-        Each of ``tables`` has label names, indexes into ``objects``, and label value symbols. ``objects`` has the label
-        object to keep for each series. ``known_texts`` is the size of the symbol table before these series' symbols
-        were added.
+        Each of ``tables`` has label names, indexes into ``label_objects``, and label value symbols. ``label_objects``
+        has the label object to keep for each series. ``old_symbol_count`` is the size of the symbol table before these
+        series' symbols were added.
         """
-        found: Refs = np.full(len(objects), UNKNOWN, np.int32)
-        for names, places, rows in tables:
-            number = self._by_names.get(names)
-            if number is not None:
-                at = self._shapes[number].find(rows)
-                found[places[at >= 0]] = self._shapes[number].view()[1][at[at >= 0]]
-        missing = np.flatnonzero(found == UNKNOWN)
+        refs: Refs = np.full(len(label_objects), UNKNOWN, np.int32)
+        for names, indexes, rows in tables:
+            shape_index = self._by_names.get(names)
+            if shape_index is not None:
+                row_indexes = self._shapes[shape_index].find(rows)
+                refs[indexes[row_indexes >= 0]] = self._shapes[shape_index].view()[1][row_indexes[row_indexes >= 0]]
+        missing = np.flatnonzero(refs == UNKNOWN)
         if not len(missing):
-            return found, None
-        first = self.count
-        found[missing] = np.arange(first, first + len(missing), dtype=np.int32)
-        self._reserve(first + len(missing))
-        self._labels.extend(objects if len(missing) == len(objects) else [objects[at] for at in missing.tolist()])
+            return refs, None
+        first_new_ref = self.count
+        refs[missing] = np.arange(first_new_ref, first_new_ref + len(missing), dtype=np.int32)
+        self._reserve(first_new_ref + len(missing))
+        self._labels.extend(
+            label_objects
+            if len(missing) == len(label_objects)
+            else [label_objects[index] for index in missing.tolist()]
+        )
         added = []
-        for names, places, rows in tables:
-            is_new = found[places] >= first
+        for names, indexes, rows in tables:
+            is_new = refs[indexes] >= first_new_ref
             if is_new.any():
-                new = rows[is_new], found[places[is_new]]
-                added.append((tuple(self.symbols.add(names)), *new))
-                self._add_rows(names, *new)
-        self.count = first + len(missing)
-        return found, NewSeries(known_texts, self.symbols.since(known_texts), added)
+                new_rows = rows[is_new], refs[indexes[is_new]]
+                added.append((tuple(self.symbols.add(names)), *new_rows))
+                self._add_rows(names, *new_rows)
+        self.count = first_new_ref + len(missing)
+        return refs, NewSeries(old_symbol_count, self.symbols.since(old_symbol_count), added)
 
     def repeat(self, addition: NewSeries) -> None:
         """Replay a record of series added to another index. Series from earlier records that were lost stay missing."""
@@ -154,14 +162,14 @@ class HeadIndex:
             self._row_of = grown(self._row_of, max(size, 2 * len(self._row_of)))
 
     def _add_rows(self, names: tuple[str, ...], rows: Ids, refs: Refs) -> None:
-        number = self._by_names.get(names)
-        if number is None:
-            number = len(self._shapes)
+        shape_index = self._by_names.get(names)
+        if shape_index is None:
+            shape_index = len(self._shapes)
             self._shapes.append(Shape(names, tuple(self.symbols.add(names))))
-            self._by_names[names] = number
-        shape = self._shapes[number]
-        # readers learn of a series from its shape: that comes last
-        self._shape_of[refs] = number
+            self._by_names[names] = shape_index
+        shape = self._shapes[shape_index]
+        # Readers discover a series through its shape, so it is added there last.
+        self._shape_of[refs] = shape_index
         self._row_of[refs] = np.arange(shape.count, shape.count + len(rows), dtype=np.int32)
         shape.add(rows, refs)
         if NAME in names:
@@ -181,8 +189,8 @@ class HeadIndex:
         return label_names(self._candidates(matchers), self._verdicts, matchers)
 
     def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
-        numbers = label_values(self._candidates(matchers), self._verdicts, name, matchers)
-        return set(map(self.symbols.text, numbers.tolist()))
+        symbol_ids = label_values(self._candidates(matchers), self._verdicts, name, matchers)
+        return set(map(self.symbols.text, symbol_ids.tolist()))
 
     def _candidates(self, matchers: Sequence[Matcher]) -> Iterable[ShapeView]:
         for matcher in matchers:
@@ -191,10 +199,10 @@ class HeadIndex:
         return list(self._shapes)
 
     def labels(self, refs: Refs) -> list[Labels]:
-        known = self._labels
-        return [known[ref] or self._build(ref) for ref in refs.tolist()]
+        label_objects = self._labels
+        return [label_objects[ref] or self._build_labels(ref) for ref in refs.tolist()]
 
-    def _build(self, ref: int) -> Labels:
+    def _build_labels(self, ref: int) -> Labels:
         shape = self._shapes[self._shape_of[ref]]
         text = self.symbols.text
         values = shape.row(int(self._row_of[ref])).tolist()
@@ -206,22 +214,22 @@ class HeadIndex:
         Each group has the IDs of the names, the indexes of its series in ``refs``, and the IDs of the values with a row
         per series.
         """
-        numbers = self._shape_of[refs]
-        for number in np.unique(numbers).tolist():
-            places = np.flatnonzero(numbers == number)
-            shape = self._shapes[number]
-            yield shape.name_ids, places, shape.view()[0][self._row_of[refs[places]]]
+        shape_indexes = self._shape_of[refs]
+        for shape_index in np.unique(shape_indexes).tolist():
+            indexes = np.flatnonzero(shape_indexes == shape_index)
+            shape = self._shapes[shape_index]
+            yield shape.name_ids, indexes, shape.view()[0][self._row_of[refs[indexes]]]
 
 
 def _by_names(series: Sequence[Labels]) -> dict[tuple[str, ...], tuple[list[int], list[str]]]:
     """Group series by label names, giving their indexes and their concatenated values."""
     groups: dict[tuple[str, ...], tuple[list[int], list[str]]] = {}
-    for place, labels in enumerate(series):
+    for index, labels in enumerate(series):
         names, values = zip(*labels, strict=True) if labels else ((), ())
         group = groups.get(names)
         if group is None:
-            groups[names] = [place], list(values)
+            groups[names] = [index], list(values)
         else:
-            group[0].append(place)
+            group[0].append(index)
             group[1].extend(values)
     return groups

@@ -33,40 +33,40 @@ class LastSampleLookup:
 
     def last_samples(self, head: Source, refs: Refs, since: int, until: int = 1 << 62) -> dict[int, Last]:
         """Return each series' last sample outside ``head`` from ``since`` to ``until``, by index into ``refs``."""
-        found: dict[int, Last] = {}
+        last_by_index: dict[int, Last] = {}
         for source in self._sources(since):
             if source is head:
                 continue
-            places, theirs = self._find(source, fingerprints_of(head, refs))
-            for piece in source.pieces(theirs, since, min(source.last_time, until)):
-                for member, last in _last_of(piece):
-                    place = int(places[member])
-                    if place not in found or last[0] > found[place][0]:
-                        found[place] = last
-        return found
+            indexes, source_refs = self._find(source, fingerprints_of(head, refs))
+            for piece in source.pieces(source_refs, since, min(source.last_time, until)):
+                for member, last in _last_samples_of(piece):
+                    index = int(indexes[member])
+                    if index not in last_by_index or last[0] > last_by_index[index][0]:
+                        last_by_index[index] = last
+        return last_by_index
 
-    def _find(self, source: Source, wanted: NDArray[np.uint64]) -> tuple[NDArray[np.intp], Refs]:
+    def _find(self, source: Source, fingerprints: NDArray[np.uint64]) -> tuple[NDArray[np.intp], Refs]:
         """Look up series in a head or block by label fingerprint.
 
-        Return the indexes into ``wanted`` of those found, and their references there in ascending order.
+        Return the indexes into ``fingerprints`` of those found, and their references there in ascending order.
         """
         if source not in self._tables:
             refs = source.select(())
-            prints = fingerprints_of(source, refs)
-            order = np.argsort(prints)
-            self._tables[source] = prints[order], refs[order]
-        prints, refs = self._tables[source]
-        at = np.searchsorted(prints, wanted)
-        places = np.flatnonzero(np.searchsorted(prints, wanted, side="right") > at)
-        places = places[np.argsort(refs[at[places]])]
-        return places, refs[at[places]]
+            source_fingerprints = fingerprints_of(source, refs)
+            order = np.argsort(source_fingerprints)
+            self._tables[source] = source_fingerprints[order], refs[order]
+        source_fingerprints, refs = self._tables[source]
+        positions = np.searchsorted(source_fingerprints, fingerprints)
+        indexes = np.flatnonzero(np.searchsorted(source_fingerprints, fingerprints, side="right") > positions)
+        indexes = indexes[np.argsort(refs[positions[indexes]])]
+        return indexes, refs[positions[indexes]]
 
 
-def _last_of(piece: Piece) -> Iterator[tuple[int, Last]]:
+def _last_samples_of(piece: Piece) -> Iterator[tuple[int, Last]]:
     values, histograms = piece.read(np.arange(len(piece.members)))
     last_floats = np.where(is_absent(values), -1, np.arange(len(piece.times))).max(axis=1).tolist()
     for row, member in enumerate(piece.members.tolist()):
-        own = histograms.get(row, {})
-        at = max([last_floats[row], *own])
-        if at >= 0:
-            yield member, (int(piece.times[at]), float(values[row, at]), own.get(at))
+        by_time = histograms.get(row, {})
+        time_index = max([last_floats[row], *by_time])
+        if time_index >= 0:
+            yield member, (int(piece.times[time_index]), float(values[row, time_index]), by_time.get(time_index))

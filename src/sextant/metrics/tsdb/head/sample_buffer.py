@@ -30,11 +30,11 @@ class Run:
         """Return the samples of the sorted series ``wanted`` within the time range."""
         if len(wanted) * 8 < len(self.refs):
             firsts = np.searchsorted(self.refs, wanted)
-            at = ranges(firsts, np.searchsorted(self.refs, wanted, side="right") - firsts)
+            indexes = ranges(firsts, np.searchsorted(self.refs, wanted, side="right") - firsts)
         else:
-            at = np.flatnonzero(np.isin(self.refs, wanted))
-        at = at[(self.times[at] >= start) & (self.times[at] <= end)]
-        return Run(self.refs[at], self.times[at], self.values[at])
+            indexes = np.flatnonzero(np.isin(self.refs, wanted))
+        indexes = indexes[(self.times[indexes] >= start) & (self.times[indexes] <= end)]
+        return Run(self.refs[indexes], self.times[indexes], self.values[indexes])
 
 
 def merged(runs: Sequence[Run]) -> Run:
@@ -63,17 +63,21 @@ class BufferPiece:
     run: Run
     histograms: Mapping[tuple[int, int], Histogram]
 
-    def read(self, places: NDArray[np.intp]) -> tuple[Values, Histograms]:
-        firsts = self.firsts[places]
+    def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
+        firsts = self.firsts[member_indexes]
         values = self.run.values[firsts[:, None] + np.arange(len(self.times))]
         if not self.histograms:
             return values, {}
-        found = {}
+        histograms = {}
         times = self.times.tolist()
-        for place, ref in enumerate(self.run.refs[firsts].tolist()):
-            mine = {at: self.histograms[ref, time] for at, time in enumerate(times) if (ref, time) in self.histograms}
-            found.update({place: rechecked(mine)} if mine else {})
-        return values, found
+        for row, ref in enumerate(self.run.refs[firsts].tolist()):
+            by_time = {
+                time_index: self.histograms[ref, time]
+                for time_index, time in enumerate(times)
+                if (ref, time) in self.histograms
+            }
+            histograms.update({row: rechecked(by_time)} if by_time else {})
+        return values, histograms
 
 
 def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histogram]) -> Iterator[Piece]:
@@ -85,15 +89,18 @@ def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histo
         return
     firsts = np.flatnonzero(np.append(True, run.refs[1:] != run.refs[:-1]))
     counts = np.diff(np.append(firsts, len(run.refs)))
-    signs = np.add.reduceat(mix(run.times.astype(np.uint64)), firsts)
-    _, one_of, kinds = np.unique(signs + mix(counts.astype(np.uint64)), return_index=True, return_inverse=True)
-    order = np.argsort(kinds, kind="stable")
-    edges = np.searchsorted(kinds[order], np.arange(len(one_of) + 1))
-    places = np.searchsorted(wanted, run.refs[firsts])
-    for kind, example in enumerate(one_of.tolist()):
-        mine = order[edges[kind] : edges[kind + 1]]
-        times = run.times[firsts[example] : firsts[example] + counts[example]]
-        yield BufferPiece(places[mine], times, firsts[mine], run, histograms)
+    # Series are grouped by a hash of their timestamps.
+    time_hashes = np.add.reduceat(mix(run.times.astype(np.uint64)), firsts)
+    _, representatives, group_of = np.unique(
+        time_hashes + mix(counts.astype(np.uint64)), return_index=True, return_inverse=True
+    )
+    order = np.argsort(group_of, kind="stable")
+    edges = np.searchsorted(group_of[order], np.arange(len(representatives) + 1))
+    members = np.searchsorted(wanted, run.refs[firsts])
+    for group, representative in enumerate(representatives.tolist()):
+        in_group = order[edges[group] : edges[group + 1]]
+        times = run.times[firsts[representative] : firsts[representative] + counts[representative]]
+        yield BufferPiece(members[in_group], times, firsts[in_group], run, histograms)
 
 
 class SampleBuffer:
@@ -116,12 +123,12 @@ class SampleBuffer:
 
         ``histograms`` is keyed by index into these arrays.
         """
-        for place, histogram in histograms.items():
-            self._histograms[int(refs[place]), int(times[place])] = histogram
-            self._by_series.setdefault(int(refs[place]), {})[int(times[place])] = histogram
+        for index, histogram in histograms.items():
+            self._histograms[int(refs[index]), int(times[index])] = histogram
+            self._by_series.setdefault(int(refs[index]), {})[int(times[index])] = histogram
         self.count += len(refs)
-        new = Run(refs.copy(), times.copy(), values.copy())
-        runs = [*self._runs, new if (refs[1:] > refs[:-1]).all() else merged([new])]
+        new_run = Run(refs.copy(), times.copy(), values.copy())
+        runs = [*self._runs, new_run if (refs[1:] > refs[:-1]).all() else merged([new_run])]
         while len(runs) > 1 and len(runs[-2].refs) < min(2 * len(runs[-1].refs), FULL_RUN):
             runs[-2:] = [merged(runs[-2:])]
         self._runs = tuple(runs)
@@ -138,10 +145,12 @@ class SampleBuffer:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
         for member, ref in enumerate(refs.tolist()) if self._by_series else ():
             if by_time := self._by_series.get(ref):
-                found = self._tables.of(ref, by_time)
-                rows = slice(found.positions.searchsorted(start), found.positions.searchsorted(end, side="right"))
+                series_table = self._tables.of(ref, by_time)
+                rows = slice(
+                    series_table.positions.searchsorted(start), series_table.positions.searchsorted(end, side="right")
+                )
                 if rows.start < rows.stop:
-                    yield member, found.fragment(rows, found.positions[rows])
+                    yield member, series_table.fragment(rows, series_table.positions[rows])
 
     def pieces(self, wanted: Refs, start: int, end: int) -> Iterator[Piece]:
         yield from pieces_of(self.of(wanted, start, end), wanted, self._histograms)

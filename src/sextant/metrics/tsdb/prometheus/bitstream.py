@@ -16,29 +16,29 @@ class BitReader:
 
     def __init__(self, data: bytes | memoryview) -> None:
         self._number = int.from_bytes(data, "big")
-        self._left = len(data) * 8
+        self._bits_left = len(data) * 8
 
     def take(self, count: int) -> int:
-        self._left -= count
-        if self._left < 0:
+        self._bits_left -= count
+        if self._bits_left < 0:
             raise ValueError("the data ends too early")
-        return self._number >> self._left & (1 << count) - 1
+        return self._number >> self._bits_left & (1 << count) - 1
 
     def float(self) -> float:
         return float(struct.unpack(">d", self.take(64).to_bytes(8, "big"))[0])
 
     def unsigned(self) -> int:
-        return self.take(self._size())
+        return self.take(self._read_width())
 
     def signed(self) -> int:
-        size = self._size()
+        size = self._read_width()
         number = self.take(size)
         if not size:
             return 0
         middle = 1 << (size - 1)
         return number - (1 << size) if number > middle or (size == 64 and number == middle) else number
 
-    def _size(self) -> int:
+    def _read_width(self) -> int:
         """Read the unary prefix that gives a number's bit width."""
         ones = 0
         while ones < len(SIZES) and self.take(1):
@@ -59,35 +59,35 @@ class BitWriter:
     """Writes a bit stream in memory, for encoding chunks."""
 
     def __init__(self) -> None:
-        self._pieces: list[tuple[int, int]] = []
+        self._fields: list[tuple[int, int]] = []
 
     def put(self, number: int, count: int) -> None:
-        self._pieces.append((number & (1 << count) - 1, count))
+        self._fields.append((number & (1 << count) - 1, count))
 
     def float(self, value: float) -> None:
         self.put(int.from_bytes(struct.pack(">d", value), "big"), 64)
 
     def unsigned(self, number: int) -> None:
-        self._coded(number, [number < 1 << size for size in SIZES])
+        self._put_varbit(number, [number < 1 << size for size in SIZES])
 
     def signed(self, number: int) -> None:
-        self._coded(number, [-(1 << (size - 1)) < number <= 1 << (size - 1) for size in SIZES])
+        self._put_varbit(number, [-(1 << (size - 1)) < number <= 1 << (size - 1) for size in SIZES])
 
-    def _coded(self, number: int, fits: Sequence[bool]) -> None:
+    def _put_varbit(self, number: int, fits: Sequence[bool]) -> None:
         if number == 0:
             self.put(0, 1)
             return
-        place = fits.index(True) if True in fits else len(SIZES) - 1
-        if place == len(SIZES) - 1:
+        size_index = fits.index(True) if True in fits else len(SIZES) - 1
+        if size_index == len(SIZES) - 1:
             self.put(0xFF, 8)
         else:
-            self.put((1 << (place + 2)) - 2, place + 2)
-        self.put(number, SIZES[place])
+            self.put((1 << (size_index + 2)) - 2, size_index + 2)
+        self.put(number, SIZES[size_index])
 
     def bytes(self) -> bytes:
         number, count = 0, 0
-        for piece, bits in self._pieces:
-            number = number << bits | piece
+        for value, bits in self._fields:
+            number = number << bits | value
             count += bits
-        rest = -count % 8
-        return (number << rest).to_bytes((count + rest) // 8, "big")
+        padding = -count % 8
+        return (number << padding).to_bytes((count + padding) // 8, "big")

@@ -42,18 +42,20 @@ def read_block(directory: Path, report: Report) -> Iterator[Head]:
     deleted = read_tombstones(directory / "tombstones")
     index = IndexReader(directory / "index")
     # The series of a target share their timestamps, so they belong into one head.
-    entries = sorted((dict(labels).get("instance", ""), ref, chunks) for ref, labels, chunks in index.scan(report))
+    entries = sorted(
+        (dict(labels).get("instance", ""), ref, chunk_count) for ref, labels, chunk_count in index.scan(report)
+    )
     part: list[IndexedSeries] = []
     count = 0
-    for place, (_, ref, chunks) in enumerate(entries, 1):
+    for series_read, (_, ref, chunk_count) in enumerate(entries, 1):
         part.append(index.series(ref))
-        count += chunks
-        if count >= PART_CHUNKS or place == len(entries):
-            yield _head(directory, part, files, deleted, report)
+        count += chunk_count
+        if count >= PART_CHUNKS or series_read == len(entries):
+            yield _load_head(directory, part, files, deleted, report)
             part, count = [], 0
 
 
-def _head(
+def _load_head(
     directory: Path,
     series: Sequence[IndexedSeries],
     files: Sequence[memoryview],
@@ -61,27 +63,32 @@ def _head(
     report: Report,
 ) -> Head:
     head = Head()
-    head.index.resolve([timeseries.labels for timeseries in series])
+    head.index.resolve([indexed.labels for indexed in series])
     chunks: list[Chunk] = []
-    for ref, one in enumerate(series):
-        for place in one.chunks:
+    for ref, indexed in enumerate(series):
+        for chunk_meta in indexed.chunks:
             try:
-                decoder = Decoder(files[place.file], place.offset)
+                decoder = Decoder(files[chunk_meta.file], chunk_meta.offset)
                 size = decoder.uvarint()
-                data = files[place.file][decoder.at : decoder.at + 1 + size + 4]
+                data = files[chunk_meta.file][decoder.at : decoder.at + 1 + size + 4]
                 chunks.append((ref, data[0], data))
             except (IndexError, struct.error):
                 report(
-                    Corruption(str(directory / "chunks"), place.offset, 0, f"file {place.file + 1} has no chunk there")
+                    Corruption(
+                        str(directory / "chunks"),
+                        chunk_meta.offset,
+                        0,
+                        f"file {chunk_meta.file + 1} has no chunk there",
+                    )
                 )
-    add_samples(head, decode_chunks(_whole(chunks, str(directory / "chunks"), report)))
-    for ref, one in enumerate(series):
-        for start, end in deleted.get(one.ref, ()):
+    add_samples(head, decode_chunks(_verified_chunks(chunks, str(directory / "chunks"), report)))
+    for ref, indexed in enumerate(series):
+        for start, end in deleted.get(indexed.ref, ()):
             head.delete(np.array([ref], np.int32), start, end)
     return head
 
 
-def _whole(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
+def _verified_chunks(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
     """Verify the checksums of Prometheus chunks, and return the intact ones.
 
     Corruption is passed to ``report``, attributed to ``path``.
@@ -91,14 +98,14 @@ def _whole(chunks: Sequence[Chunk], path: str, report: Report) -> list[Chunk]:
     sizes = np.array([len(data) for _, _, data in chunks], np.int64)
     joined = np.frombuffer(b"".join(data for _, _, data in chunks), np.uint8)
     starts = np.cumsum(sizes) - sizes
-    found = checksums(joined, starts, sizes - 4)
-    kept = []
-    for (ref, encoding, data), checksum in zip(chunks, found.tolist(), strict=True):
+    computed = checksums(joined, starts, sizes - 4)
+    intact = []
+    for (ref, encoding, data), checksum in zip(chunks, computed.tolist(), strict=True):
         if int.from_bytes(data[-4:], "big") == checksum:
-            kept.append((ref, encoding, data[1:-4]))
+            intact.append((ref, encoding, data[1:-4]))
         else:
             report(Corruption(path, 0, len(data), "the checksum of a chunk is wrong"))
-    return kept
+    return intact
 
 
 def add_samples(head: Head, samples: Samples) -> None:

@@ -37,21 +37,23 @@ def write_prometheus_block(directory: Path, sources: Sequence[Source], start: in
     """
     unfinished = directory.with_name(f"{directory.name}.tmp-for-creation")
     make_dir(unfinished / "chunks")
-    found = MergedSeriesSet(sources)
-    everyone = np.arange(found.count)
-    labels = found.labels(everyone) if found.count else []
-    order = sorted(everyone.tolist(), key=labels.__getitem__)
+    merged = MergedSeriesSet(sources)
+    all_ids = np.arange(merged.count)
+    labels = merged.labels(all_ids) if merged.count else []
+    order = sorted(all_ids.tolist(), key=labels.__getitem__)
     files = _ChunkFiles(unfinished / "chunks")
     series: list[tuple[Labels, list[ChunkMeta]]] = []
     samples = histograms = 0
-    for at in range(0, len(order), PART_SERIES):
-        numbers = order[at : at + PART_SERIES]
-        part = _Part(found, numbers, start, end - 1)
+    for offset in range(0, len(order), PART_SERIES):
+        series_ids = order[offset : offset + PART_SERIES]
+        part = _Part(merged, series_ids, start, end - 1)
         samples, histograms = samples + part.samples, histograms + part.histograms
-        places: list[list[ChunkMeta]] = [[] for _ in numbers]
-        for place, written in files.write(sorted(part.chunks(), key=lambda chunk: chunk[:2])):
-            places[place].append(written)
-        series += [(labels[number], chunks) for number, chunks in zip(numbers, places, strict=True) if chunks]
+        chunk_metas: list[list[ChunkMeta]] = [[] for _ in series_ids]
+        for series_index, chunk_meta in files.write(sorted(part.chunks(), key=lambda chunk: chunk[:2])):
+            chunk_metas[series_index].append(chunk_meta)
+        series += [
+            (labels[series_id], chunks) for series_id, chunks in zip(series_ids, chunk_metas, strict=True) if chunks
+        ]
     files.close()
     meta = None
     if series:
@@ -77,20 +79,22 @@ def write_prometheus_block(directory: Path, sources: Sequence[Source], start: in
 class _Part:
     """The samples of a subset of a block's series, which are encoded into chunks together."""
 
-    def __init__(self, found: MergedSeriesSet, numbers: Sequence[int], start: int, end: int) -> None:
-        place_of = {number: place for place, number in enumerate(numbers)}
+    def __init__(self, merged: MergedSeriesSet, series_ids: Sequence[int], start: int, end: int) -> None:
+        index_of = {series_id: index for index, series_id in enumerate(series_ids)}
         self._histograms: dict[int, list[tuple[int, Histogram]]] = {}
         refs, times, values = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)], [np.zeros(0)]
-        for joined in found.read(start, end, np.array(numbers, np.intp)):
-            places = np.array([place_of[number] for number in joined.numbers.tolist()], np.int64)
-            is_present = ~is_absent(joined.values)
+        for group in merged.read(start, end, np.array(series_ids, np.intp)):
+            series_indexes = np.array([index_of[series_id] for series_id in group.numbers.tolist()], np.int64)
+            is_present = ~is_absent(group.values)
             row, column = np.nonzero(is_present)
-            refs.append(places[row])
-            times.append(joined.times[column])
-            values.append(joined.values[is_present])
-            for series, by_time in joined.histograms.items():
-                mine = self._histograms.setdefault(int(places[series]), [])
-                mine += [(int(joined.times[at]), histogram) for at, histogram in by_time.items()]
+            refs.append(series_indexes[row])
+            times.append(group.times[column])
+            values.append(group.values[is_present])
+            for series, by_time in group.histograms.items():
+                series_histograms = self._histograms.setdefault(int(series_indexes[series]), [])
+                series_histograms += [
+                    (int(group.times[time_index]), histogram) for time_index, histogram in by_time.items()
+                ]
         order = np.lexsort((np.concatenate(times), np.concatenate(refs)))
         self._refs = np.concatenate(refs)[order]
         self._times = np.concatenate(times)[order]
@@ -106,16 +110,18 @@ class _Part:
         count = len(self._refs)
         if count:
             edges = np.append(True, self._refs[1:] != self._refs[:-1])
-            for series, found in self._histograms.items():
-                # a chunk of floats must end where histograms lie in between
+            for series, histograms in self._histograms.items():
+                # Chunks must not overlap, so a float chunk is cut wherever a histogram lies between its samples.
                 first, last = np.searchsorted(self._refs, [series, series + 1])
-                cuts = np.searchsorted(self._times[first:last], sorted(time for time, _ in found)) + first
+                cuts = np.searchsorted(self._times[first:last], sorted(time for time, _ in histograms)) + first
                 edges[cuts[(cuts > first) & (cuts < last)]] = True
             starts = np.flatnonzero(edges)
             sizes = np.diff(np.append(starts, count))
-            chunks = -(-sizes // CHUNK_SAMPLES)
-            within = np.arange(chunks.sum()) - np.repeat(np.cumsum(chunks) - chunks, chunks)
-            firsts = np.repeat(starts, chunks) + within * CHUNK_SAMPLES
+            chunk_counts = -(-sizes // CHUNK_SAMPLES)
+            chunk_in_series = np.arange(chunk_counts.sum()) - np.repeat(
+                np.cumsum(chunk_counts) - chunk_counts, chunk_counts
+            )
+            firsts = np.repeat(starts, chunk_counts) + chunk_in_series * CHUNK_SAMPLES
             counts = np.diff(np.append(firsts, count))
             data, ends = encode_xor(self._times, self._values, counts)
             begin = 0
@@ -123,15 +129,19 @@ class _Part:
                 times = int(self._times[first]), int(self._times[first + size - 1])
                 yield int(self._refs[first]), *times, Encoding.XOR, size.to_bytes(2, "big") + data[begin:end]
                 begin = end
-        for series, found in self._histograms.items():
-            yield from self._histogram_chunks(series, sorted(found, key=lambda one: one[0]))
+        for series, histograms in self._histograms.items():
+            yield from self._histogram_chunks(series, sorted(histograms, key=lambda sample: sample[0]))
 
-    def _histogram_chunks(self, series: int, found: Sequence[tuple[int, Histogram]]) -> Iterator[Chunk]:
+    def _histogram_chunks(self, series: int, histograms: Sequence[tuple[int, Histogram]]) -> Iterator[Chunk]:
         first, last = np.searchsorted(self._refs, [series, series + 1])
-        floats = self._times[first:last]
-        groups = np.searchsorted(floats, [time for time, _ in found])
+        float_times = self._times[first:last]
+        groups = np.searchsorted(float_times, [time for time, _ in histograms])
         for group in np.unique(groups).tolist():
-            part = [one for one, mine in zip(found, groups.tolist(), strict=True) if mine == group]
+            part = [
+                sample
+                for sample, sample_group in zip(histograms, groups.tolist(), strict=True)
+                if sample_group == group
+            ]
             for begin, end, data in encode_histograms(part):
                 yield series, begin, end, Encoding.FLOAT_HISTOGRAM, data
 
@@ -150,12 +160,12 @@ class _ChunkFiles:
             return
         bodies = [bytes((encoding,)) + data for _, _, _, encoding, data in chunks]
         sizes = np.array([len(body) for body in bodies], np.int64)
-        found = checksums(np.frombuffer(b"".join(bodies), np.uint8), np.cumsum(sizes) - sizes, sizes)
-        for (series, first, last, _, data), body, crc in zip(chunks, bodies, found.tolist(), strict=True):
+        crcs = checksums(np.frombuffer(b"".join(bodies), np.uint8), np.cumsum(sizes) - sizes, sizes)
+        for (series, first, last, _, data), body, crc in zip(chunks, bodies, crcs.tolist(), strict=True):
             file = self._open()
-            place = ChunkMeta(first, last, self._number, file.tell())
+            chunk_meta = ChunkMeta(first, last, self._number, file.tell())
             file.write(encode_uvarint(len(data)) + body + crc.to_bytes(4, "big"))
-            yield series, place
+            yield series, chunk_meta
 
     def _open(self) -> BinaryIO:
         if self._file is None or self._file.tell() > FILE_BYTES - (1 << 20):

@@ -52,32 +52,32 @@ def decode_chunks(chunks: Sequence[tuple[int, int, memoryview]]) -> Samples:
     by_kind: dict[Encoding, list[tuple[int, memoryview]]] = {}
     for ref, encoding, data in chunks:
         by_kind.setdefault(Encoding(encoding & ~OUT_OF_ORDER), []).append((ref, data))
-    total = 0
-    for kind, found in by_kind.items():
+    sample_count = 0
+    for kind, series_chunks in by_kind.items():
         if kind in (Encoding.XOR, Encoding.XOR2):
-            parts.append(_floats(kind, found))
-            total += len(parts[-1][0])
+            parts.append(_decode_float_chunks(kind, series_chunks))
+            sample_count += len(parts[-1][0])
             continue
         has_start_times = kind in (Encoding.HISTOGRAM_ST, Encoding.FLOAT_HISTOGRAM_ST)
         is_float = kind in (Encoding.FLOAT_HISTOGRAM, Encoding.FLOAT_HISTOGRAM_ST)
-        for ref, data in found:
+        for ref, data in series_chunks:
             samples = decode_histograms(data, has_start_times=has_start_times, is_float=is_float)
             values = np.zeros(len(samples))
-            for place, (_, value) in enumerate(samples):
+            for index, (_, value) in enumerate(samples):
                 if isinstance(value, Histogram):
-                    histograms[total + place] = value
+                    histograms[sample_count + index] = value
                 else:
-                    values[place] = value
+                    values[index] = value
             times = np.array([time for time, _ in samples], np.int64)
             parts.append((np.full(len(samples), ref, np.int32), times, values))
-            total += len(samples)
+            sample_count += len(samples)
     if not parts:
         return Samples()
     refs, times, floats = (np.concatenate(columns) for columns in zip(*parts, strict=True))
     return Samples(refs, times, floats, histograms)
 
 
-def _floats(kind: Encoding, chunks: Sequence[tuple[int, memoryview]]) -> tuple[Refs, Times, Values]:
+def _decode_float_chunks(kind: Encoding, chunks: Sequence[tuple[int, memoryview]]) -> tuple[Refs, Times, Values]:
     sizes = np.array([len(data) for _, data in chunks], np.int64)
     data: NDArray[np.uint8] = np.frombuffer(b"".join([*(part for _, part in chunks), bytes(PADDING)]), np.uint8)
     starts = np.cumsum(sizes) - sizes

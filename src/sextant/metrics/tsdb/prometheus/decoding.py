@@ -52,8 +52,8 @@ class Decoder:
         return number
 
     def varint(self) -> int:
-        coded = self.uvarint()
-        return coded >> 1 ^ -(coded & 1)
+        zigzag = self.uvarint()
+        return zigzag >> 1 ^ -(zigzag & 1)
 
     def text(self) -> str:
         size = self.uvarint()
@@ -90,5 +90,5 @@ def encode_varint(number: int) -> bytes:
 
 def checksums(data: NDArray[np.uint8], starts: NDArray[np.int64], sizes: NDArray[np.int64]) -> NDArray[np.uint32]:
     """Return the CRC-32C of each slice of ``data``."""
-    whole, slices = data.tobytes(), zip(starts.tolist(), sizes.tolist(), strict=True)
-    return np.array([checksum(whole[start : start + size]) for start, size in slices], np.uint32)
+    buffer, slices = data.tobytes(), zip(starts.tolist(), sizes.tolist(), strict=True)
+    return np.array([checksum(buffer[start : start + size]) for start, size in slices], np.uint32)

@@ -34,7 +34,7 @@ def read_head_chunks(directory: Path, report: Callable[[Corruption], None]) -> I
                 report(Corruption(str(path), start, len(data) - start, "the last chunk is not whole"))
                 break
             if not series:
-                # room that was reserved
+                # the rest of the file is preallocated and empty
                 break
             if Decoder(data, start).has_checksum(decoder.at + size - start):
                 yield series, encoding, data[decoder.at : decoder.at + size]

@@ -15,7 +15,7 @@ Sample = tuple[int, Histogram | float]
 """A sample of a histogram chunk: a timestamp, and a histogram or the stale marker."""
 
 _GAUGE: Final = 0b1100_0000
-_MOST_BUCKETS: Final = 1 << 16
+_MAX_BUCKETS: Final = 1 << 16
 
 
 def decode_histograms(data: memoryview, *, has_start_times: bool, is_float: bool) -> list[Sample]:
@@ -32,13 +32,13 @@ def decode_histograms(data: memoryview, *, has_start_times: bool, is_float: bool
         count, flags = int.from_bytes(data[:2], "big") & 0x3FFF, data[0] & 0xC0
     else:
         count, flags = int.from_bytes(data[:2], "big"), data[2] & 0xC0
-    reader = _Reader(BitReader(data[3:]), is_float=is_float, is_gauge=flags == _GAUGE)
-    starts = data[2] if has_start_times else 0
-    return list(reader.samples(count, starts))
+    reader = _ChunkReader(BitReader(data[3:]), is_float=is_float, is_gauge=flags == _GAUGE)
+    start_time_header = data[2] if has_start_times else 0
+    return list(reader.samples(count, start_time_header))
 
 
 @dataclass
-class _Xored:
+class _XorDecoder:
     """Decoder state for an XOR-encoded float."""
 
     value: int = 0
@@ -54,7 +54,7 @@ class _Xored:
 
 
 @dataclass
-class _Counted:
+class _DeltaOfDeltaDecoder:
     """Decoder state for a delta-of-delta encoded integer."""
 
     value: int = 0
@@ -67,103 +67,112 @@ class _Counted:
 
 
 @dataclass
-class _Reader:
+class _ChunkReader:
     bits: BitReader
     is_float: bool
     is_gauge: bool
     positive: list[int] = field(default_factory=list)
     negative: list[int] = field(default_factory=list)
 
-    def samples(self, count: int, starts: int) -> Iterator[Sample]:
+    def samples(self, count: int, start_time_header: int) -> Iterator[Sample]:
         bits = self.bits
-        threshold = self._threshold()
+        threshold = self._read_zero_threshold()
         schema = bits.signed()
-        self.positive, self.negative = self._buckets(), self._buckets()
-        custom = tuple(self._bound() for _ in range(bits.unsigned())) if schema == CUSTOM_BUCKETS else ()
-        time = _Counted()
-        numbers: list[_Xored] | list[_Counted]
+        self.positive, self.negative = self._read_bucket_indexes(), self._read_bucket_indexes()
+        custom = tuple(self._read_custom_bound() for _ in range(bits.unsigned())) if schema == CUSTOM_BUCKETS else ()
+        time = _DeltaOfDeltaDecoder()
+        # One decoder each for the count, the zero count, the positive buckets and the negative buckets.
+        decoders: list[_XorDecoder] | list[_DeltaOfDeltaDecoder]
         buckets = len(self.positive) + len(self.negative)
-        for step in range(count):
-            if step == 0:
+        for sample_index in range(count):
+            if sample_index == 0:
                 time.value = bits.signed()
-                numbers, total = self._first(buckets)
+                decoders, sum_decoder = self._read_first_sample(buckets)
             else:
                 time.read(bits)
-                for number in numbers[:2]:
-                    number.read(bits)
-                total.read(bits)
-                if total.value != STALE_BITS:
-                    for number in numbers[2:]:
-                        number.read(bits)
-            if total.value == STALE_BITS:
+                for decoder in decoders[:2]:
+                    decoder.read(bits)
+                sum_decoder.read(bits)
+                if sum_decoder.value != STALE_BITS:
+                    for decoder in decoders[2:]:
+                        decoder.read(bits)
+            if sum_decoder.value == STALE_BITS:
                 yield time.value, STALE
             else:
-                yield time.value, self._histogram(step, schema, threshold, custom, numbers, total)
-            self._pass_start_time(step, starts)
+                yield time.value, self._histogram(sample_index, schema, threshold, custom, decoders, sum_decoder)
+            self._skip_start_time(sample_index, start_time_header)
 
-    def _first(self, buckets: int) -> tuple[list[_Xored] | list[_Counted], _Xored]:
+    def _read_first_sample(self, buckets: int) -> tuple[list[_XorDecoder] | list[_DeltaOfDeltaDecoder], _XorDecoder]:
         bits = self.bits
         if self.is_float:
-            floats = [_Xored(bits.take(64)) for _ in range(2)]
-            total = _Xored(bits.take(64))
-            return [*floats, *(_Xored(bits.take(64)) for _ in range(buckets))], total
-        counts = [_Counted(bits.unsigned()) for _ in range(2)]
-        total = _Xored(bits.take(64))
-        return [*counts, *(_Counted(bits.signed()) for _ in range(buckets))], total
+            floats = [_XorDecoder(bits.take(64)) for _ in range(2)]
+            sum_decoder = _XorDecoder(bits.take(64))
+            return [*floats, *(_XorDecoder(bits.take(64)) for _ in range(buckets))], sum_decoder
+        counts = [_DeltaOfDeltaDecoder(bits.unsigned()) for _ in range(2)]
+        sum_decoder = _XorDecoder(bits.take(64))
+        return [*counts, *(_DeltaOfDeltaDecoder(bits.signed()) for _ in range(buckets))], sum_decoder
 
     def _histogram(
         self,
-        step: int,
+        sample_index: int,
         schema: int,
         threshold: float,
         custom: tuple[float, ...],
-        numbers: Sequence[_Xored] | Sequence[_Counted],
-        total: _Xored,
+        decoders: Sequence[_XorDecoder] | Sequence[_DeltaOfDeltaDecoder],
+        sum_decoder: _XorDecoder,
     ) -> Histogram:
-        values = [_float(number.value) if isinstance(number, _Xored) else float(number.value) for number in numbers]
+        values = [
+            _float(decoder.value) if isinstance(decoder, _XorDecoder) else float(decoder.value) for decoder in decoders
+        ]
         middle = 2 + len(self.positive)
         sides = [values[2:middle], values[middle:]]
         if not self.is_float:
-            # each bucket is told by its difference to the one before
+            # integer buckets are stored as deltas from the previous bucket
             sides = [list(accumulate(side)) for side in sides]
         positive, negative = (
             {bucket: value for bucket, value in zip(buckets, side, strict=True) if value}
             for buckets, side in zip((self.positive, self.negative), sides, strict=True)
         )
         hint = (
-            CounterResetHint.GAUGE if self.is_gauge else CounterResetHint.NO_RESET if step else CounterResetHint.UNKNOWN
+            CounterResetHint.GAUGE
+            if self.is_gauge
+            else CounterResetHint.NO_RESET
+            if sample_index
+            else CounterResetHint.UNKNOWN
         )
-        return Histogram(schema, values[0], _float(total.value), threshold, values[1], positive, negative, custom, hint)
+        return Histogram(
+            schema, values[0], _float(sum_decoder.value), threshold, values[1], positive, negative, custom, hint
+        )
 
-    def _threshold(self) -> float:
+    def _read_zero_threshold(self) -> float:
         coded = self.bits.take(8)
         if coded == 0xFF:
             return self.bits.float()
         return math.ldexp(0.5, coded - 243) if coded else 0.0
 
-    def _buckets(self) -> list[int]:
+    def _read_bucket_indexes(self) -> list[int]:
         """Read bucket spans (length and offset), and return the bucket indexes."""
         buckets: list[int] = []
         bucket = 0
         for _ in range(self.bits.unsigned()):
             length = self.bits.unsigned()
             bucket += self.bits.signed()
-            if len(buckets) + length > _MOST_BUCKETS:
+            if len(buckets) + length > _MAX_BUCKETS:
                 raise ValueError("a histogram has too many buckets")
             buckets += range(bucket, bucket + length)
             bucket += length
         return buckets
 
-    def _bound(self) -> float:
+    def _read_custom_bound(self) -> float:
         coded = self.bits.unsigned()
         return (coded - 1) / 1000 if coded else self.bits.float()
 
-    def _pass_start_time(self, step: int, starts: int) -> None:
-        changes_at = starts & 0x7F
-        if step == 0:
-            if starts & 0x80:
+    def _skip_start_time(self, sample_index: int, start_time_header: int) -> None:
+        changes_at = start_time_header & 0x7F
+        if sample_index == 0:
+            if start_time_header & 0x80:
                 self.bits.varint()
-        elif changes_at and step >= changes_at:
+        elif changes_at and sample_index >= changes_at:
             self.bits.signed()
 
 
@@ -177,23 +186,23 @@ def encode_histograms(samples: Sequence[tuple[int, Histogram]]) -> Iterator[tupl
     A new chunk starts at a counter reset or a change of the bucket layout.
     """
     first = 0
-    for place in range(1, len(samples) + 1):
-        if place == len(samples) or place - first == 120 or not continues(samples[place - 1][1], samples[place][1]):
-            part = samples[first:place]
-            yield part[0][0], part[-1][0], _encode(part)
-            first = place
+    for index in range(1, len(samples) + 1):
+        if index == len(samples) or index - first == 120 or not continues(samples[index - 1][1], samples[index][1]):
+            part = samples[first:index]
+            yield part[0][0], part[-1][0], _encode_chunk(part)
+            first = index
 
 
-def _encode(samples: Sequence[tuple[int, Histogram]]) -> bytes:
+def _encode_chunk(samples: Sequence[tuple[int, Histogram]]) -> bytes:
     """Encode a float histogram chunk, which can also represent integer histograms."""
-    one = samples[0][1]
+    first = samples[0][1]
     positive = sorted({bucket for _, histogram in samples for bucket in histogram.positive})
     negative = sorted({bucket for _, histogram in samples for bucket in histogram.negative})
     bits = BitWriter()
-    _put_form(bits, one, positive, negative)
-    numbers: list[_Window] = []
-    time = delta = 0
-    for step, (now, histogram) in enumerate(samples):
+    _put_layout(bits, first, positive, negative)
+    encoders: list[_XorEncoder] = []
+    previous_time = delta = 0
+    for sample_index, (sample_time, histogram) in enumerate(samples):
         values = [
             histogram.count,
             histogram.zero_count,
@@ -201,31 +210,31 @@ def _encode(samples: Sequence[tuple[int, Histogram]]) -> bytes:
             *(histogram.positive.get(bucket, 0.0) for bucket in positive),
             *(histogram.negative.get(bucket, 0.0) for bucket in negative),
         ]
-        if step == 0:
-            bits.signed(now)
-            numbers = [_Window(value) for value in values]
+        if sample_index == 0:
+            bits.signed(sample_time)
+            encoders = [_XorEncoder(value) for value in values]
             for value in values:
                 bits.float(value)
         else:
-            bits.signed(now - time - delta)
-            delta = now - time
-            for window, value in zip(numbers, values, strict=True):
-                window.put(bits, value)
-        time = now
-    flags = _GAUGE if one.reset_hint is CounterResetHint.GAUGE else 0
+            bits.signed(sample_time - previous_time - delta)
+            delta = sample_time - previous_time
+            for encoder, value in zip(encoders, values, strict=True):
+                encoder.put(bits, value)
+        previous_time = sample_time
+    flags = _GAUGE if first.reset_hint is CounterResetHint.GAUGE else 0
     return len(samples).to_bytes(2, "big") + bytes((flags,)) + bits.bytes()
 
 
-def _put_form(bits: BitWriter, one: Histogram, positive: Sequence[int], negative: Sequence[int]) -> None:
-    fraction, exponent = math.frexp(one.zero_threshold)
-    if not one.zero_threshold:
+def _put_layout(bits: BitWriter, histogram: Histogram, positive: Sequence[int], negative: Sequence[int]) -> None:
+    fraction, exponent = math.frexp(histogram.zero_threshold)
+    if not histogram.zero_threshold:
         bits.put(0, 8)
     elif fraction == 0.5 and -242 <= exponent <= 11:
         bits.put(exponent + 243, 8)
     else:
         bits.put(0xFF, 8)
-        bits.float(one.zero_threshold)
-    bits.signed(one.schema)
+        bits.float(histogram.zero_threshold)
+    bits.signed(histogram.schema)
     for buckets in (positive, negative):
         spans: list[list[int]] = []
         end = 0
@@ -239,14 +248,14 @@ def _put_form(bits: BitWriter, one: Histogram, positive: Sequence[int], negative
         for length, offset in spans:
             bits.unsigned(length)
             bits.signed(offset)
-    if one.schema == CUSTOM_BUCKETS:
-        bits.unsigned(len(one.custom_values))
-        for bound in one.custom_values:
+    if histogram.schema == CUSTOM_BUCKETS:
+        bits.unsigned(len(histogram.custom_values))
+        for bound in histogram.custom_values:
             bits.unsigned(0)
             bits.float(bound)
 
 
-class _Window:
+class _XorEncoder:
     """Encoder state for an XOR-encoded float."""
 
     def __init__(self, value: float) -> None:
@@ -255,21 +264,21 @@ class _Window:
         self._significant = 0
 
     def put(self, bits: BitWriter, value: float) -> None:
-        difference = self._value ^ _bits(value)
-        self._value ^= difference
-        if not difference:
+        xor = self._value ^ _bits(value)
+        self._value ^= xor
+        if not xor:
             bits.put(0, 1)
             return
-        leading = min(64 - difference.bit_length(), 31)
-        trailing = (difference & -difference).bit_length() - 1
-        if self._leading <= leading and 64 - self._leading - self._significant <= trailing:
+        leading_zeros = min(64 - xor.bit_length(), 31)
+        trailing_zeros = (xor & -xor).bit_length() - 1
+        if self._leading <= leading_zeros and 64 - self._leading - self._significant <= trailing_zeros:
             bits.put(0b10, 2)
         else:
-            self._leading, self._significant = leading, 64 - leading - trailing
+            self._leading, self._significant = leading_zeros, 64 - leading_zeros - trailing_zeros
             bits.put(0b11, 2)
-            bits.put(leading, 5)
+            bits.put(leading_zeros, 5)
             bits.put(self._significant, 6)
-        bits.put(difference >> (64 - self._leading - self._significant), self._significant)
+        bits.put(xor >> (64 - self._leading - self._significant), self._significant)
 
 
 def _bits(value: float) -> int:

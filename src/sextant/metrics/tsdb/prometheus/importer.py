@@ -67,8 +67,11 @@ class Importer:
 
         Unless ``is_forced``, a block waits until two calls see the same file sizes, as it may still be being copied.
         """
-        before, self._sizes = self._sizes, {block: _file_sizes(block) for block in prometheus_blocks(self._directory)}
-        self._import([block for block, sizes in self._sizes.items() if is_forced or before.get(block) == sizes])
+        previous_sizes, self._sizes = (
+            self._sizes,
+            {block: _file_sizes(block) for block in prometheus_blocks(self._directory)},
+        )
+        self._import([block for block, sizes in self._sizes.items() if is_forced or previous_sizes.get(block) == sizes])
 
     def _import(self, blocks: list[Path]) -> None:
         for block in replaced_blocks(blocks):
@@ -80,9 +83,9 @@ class Importer:
         # The WAL comes first: which of its samples count depends on the blocks that are still in place.
         if has_prometheus_log(self._directory):
             with self._writing(0) as write:
-                content = read_log(self._directory, self._report, write, self._advance)
-                write(content.head)
-            self.exemplars, self.metadata = content.exemplars, content.metadata
+                replayer = read_log(self._directory, self._report, write, self._advance)
+                write(replayer.head)
+            self.exemplars, self.metadata = replayer.exemplars, replayer.metadata
             put_log_aside(self._directory)
         for block in blocks:
             self._import_block(block)

@@ -54,8 +54,8 @@ class IndexReader:
             toc = Decoder(data, len(data) - TOC_BYTES)
             if not toc.has_checksum(TOC_BYTES - 4):
                 raise CorruptionError(f"{path}: the checksum of its table of contents is wrong")
-            symbols_at, self._start, *others = (toc.number(8) for _ in range(6))
-            self._end = min(offset for offset in (*others, len(data) - TOC_BYTES) if offset > self._start)
+            symbols_at, self._start, *other_offsets = (toc.number(8) for _ in range(6))
+            self._end = min(offset for offset in (*other_offsets, len(data) - TOC_BYTES) if offset > self._start)
             table = Decoder(data, symbols_at)
             if not table.has_checksum(table.number(4)):
                 raise CorruptionError(f"{path}: the checksum of its symbol table is wrong")
@@ -73,9 +73,9 @@ class IndexReader:
                 if not (size := decoder.uvarint()):
                     continue
                 if size <= _MAX_SERIES_BYTES and decoder.has_checksum(size):
-                    following, is_in_damage = decoder.at + size + 4, False
+                    next_offset, is_in_damage = decoder.at + size + 4, False
                     yield start // self._alignment, _labels(decoder, self._symbols), decoder.uvarint()
-                    decoder.at = following
+                    decoder.at = next_offset
                 elif report is None:
                     raise CorruptionError(f"{self._path}: the checksum of the series at {start} is wrong")
                 elif not is_in_damage:  # the size cannot be trusted, so the next series is searched for
@@ -86,7 +86,7 @@ class IndexReader:
         decoder = Decoder(self._data, ref * self._alignment)
         with self._decoding():
             end = decoder.uvarint() + decoder.at
-            series = _one_series(decoder, ref, self._symbols)
+            series = _read_series(decoder, ref, self._symbols)
             if decoder.at != end:
                 raise IndexError(f"the series at {ref * self._alignment} does not end where it should")
         return series
@@ -99,16 +99,16 @@ class IndexReader:
             raise CorruptionError(f"{self._path} is damaged: {exc}") from exc
 
 
-def _symbols(data: memoryview, at: int, version: int) -> dict[int, str]:
-    """Read the symbol table at offset ``at`` of a Prometheus index, and return the strings by symbol reference.
+def _symbols(data: memoryview, table_offset: int, version: int) -> dict[int, str]:
+    """Read the symbol table at ``table_offset`` of a Prometheus index, and return the strings by symbol reference.
 
     A reference is a sequence number, or a file offset if the index ``version`` is 1.
     """
-    decoder = Decoder(data, at + 4)
+    decoder = Decoder(data, table_offset + 4)
     symbols = {}
     for number in range(decoder.number(4)):
-        place = decoder.at
-        symbols[number if version == 2 else place] = decoder.text()
+        offset = decoder.at
+        symbols[number if version == 2 else offset] = decoder.text()
     return symbols
 
 
@@ -117,14 +117,14 @@ def _labels(decoder: Decoder, symbols: dict[int, str]) -> Labels:
     return tuple([(symbols[uvarint()], symbols[uvarint()]) for _ in range(uvarint())])
 
 
-def _one_series(decoder: Decoder, ref: int, symbols: dict[int, str]) -> IndexedSeries:
+def _read_series(decoder: Decoder, ref: int, symbols: dict[int, str]) -> IndexedSeries:
     uvarint = decoder.uvarint
     labels = _labels(decoder, symbols)
     chunks = []
-    last_time = place = 0
-    for number in range(uvarint()):
-        first_time = last_time + uvarint() if number else decoder.varint()
+    last_time = chunk_ref = 0
+    for chunk_index in range(uvarint()):
+        first_time = last_time + uvarint() if chunk_index else decoder.varint()
         last_time = first_time + uvarint()
-        place = place + decoder.varint() if number else uvarint()
-        chunks.append(ChunkMeta(first_time, last_time, place >> 32, place & 0xFFFFFFFF))
+        chunk_ref = chunk_ref + decoder.varint() if chunk_index else uvarint()
+        chunks.append(ChunkMeta(first_time, last_time, chunk_ref >> 32, chunk_ref & 0xFFFFFFFF))
     return IndexedSeries(ref, labels, tuple(chunks))

@@ -32,8 +32,8 @@ def prometheus_blocks(directory: Path) -> list[Path]:
     """Return the paths of the Prometheus-format blocks in a data directory, newest first."""
     if not directory.is_dir():
         return []
-    found = [path for path in directory.iterdir() if ULID.fullmatch(path.name) and is_prometheus_block(path)]
-    return sorted(found, reverse=True)
+    blocks = [path for path in directory.iterdir() if ULID.fullmatch(path.name) and is_prometheus_block(path)]
+    return sorted(blocks, reverse=True)
 
 
 def incomplete_blocks(directory: Path) -> list[Path]:
@@ -84,30 +84,30 @@ def read_log(
         is_damaged = True
         report(damage)
 
-    content = WalReplayer(lambda text: report_damage(Corruption(str(directory / "wal"), 0, 0, text)), spill)
-    content.min_valid_time = _covered_until(directory)
+    replayer = WalReplayer(lambda text: report_damage(Corruption(str(directory / "wal"), 0, 0, text)), spill)
+    replayer.min_valid_time = _covered_until(directory)
     in_order = segments(directory / "wal")
     for path in in_order:
         records = read_segment(path, lambda _: None)  # the second pass reports the damage
-        content.read(record for record in records if record and record[0] in INDEX_KINDS)
+        replayer.read(record for record in records if record and record[0] in INDEX_KINDS)
     for paths, is_out_of_order in ((in_order, False), (segments(directory / "wbl"), True)):
         if is_out_of_order:
-            content.min_valid_time = NEVER
+            replayer.min_valid_time = NEVER
         for path in paths:
             records = read_segment(path, report_damage)
-            content.read(record for record in records if record and record[0] not in INDEX_KINDS)
+            replayer.read(record for record in records if record and record[0] not in INDEX_KINDS)
             segment_done()
         if is_out_of_order or is_damaged:  # an intact WAL has every sample of the in-order chunks
-            _read_chunks(content, directory / "chunks_head", report, is_out_of_order=is_out_of_order)
-    return content
+            _read_chunks(replayer, directory / "chunks_head", report, is_out_of_order=is_out_of_order)
+    return replayer
 
 
 def _read_chunks(
-    content: WalReplayer, directory: Path, report: Callable[[Corruption], None], *, is_out_of_order: bool
+    replayer: WalReplayer, directory: Path, report: Callable[[Corruption], None], *, is_out_of_order: bool
 ) -> None:
     chunks = read_head_chunks(directory, report)
     try:
-        content.add_chunks(chunk for chunk in chunks if bool(chunk[1] & OUT_OF_ORDER) == is_out_of_order)
+        replayer.add_chunks(chunk for chunk in chunks if bool(chunk[1] & OUT_OF_ORDER) == is_out_of_order)
     except ValueError as exc:
         report(Corruption(str(directory), 0, 0, f"chunks are left out: {exc}"))
 
@@ -141,7 +141,7 @@ def put_aside(directory: Path, *names: str) -> None:
     make_dir(directory / ASIDE)
     for name in names:
         if (directory / name).exists():
-            (directory / name).replace(_free(directory / ASIDE / name))
+            (directory / name).replace(_unused_path(directory / ASIDE / name))
     fsync_dir(directory / ASIDE)
     fsync_dir(directory)
 
@@ -150,10 +150,10 @@ def put_log_aside(directory: Path) -> None:
     put_aside(directory, *_LOGS, *(path.name for path in directory.glob("chunk_snapshot.*")))
 
 
-def _free(path: Path) -> Path:
+def _unused_path(path: Path) -> Path:
     """Return ``path``, with a numeric suffix if it already exists."""
-    free, number = path, 1
-    while free.exists():
+    candidate, number = path, 1
+    while candidate.exists():
         number += 1
-        free = path.with_name(f"{path.name}.{number}")
-    return free
+        candidate = path.with_name(f"{path.name}.{number}")
+    return candidate

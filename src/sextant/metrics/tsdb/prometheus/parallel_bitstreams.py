@@ -6,7 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 Numbers = NDArray[np.uint64]
-Places = NDArray[np.int64]
+Int64Array = NDArray[np.int64]
 
 PADDING: Final = 16
 """Bytes that must follow the last stream."""
@@ -20,59 +20,59 @@ def padded(data: bytes | memoryview) -> NDArray[np.uint8]:
 class ParallelBitReader:
     """Reads many bit streams in lockstep, starting at the bit offsets ``at``.
 
-    Each method takes ``who``, the indexes of the streams to read.
+    Each method takes ``stream_indexes``, the indexes of the streams to read.
     """
 
-    def __init__(self, data: NDArray[np.uint8], at: Places) -> None:
+    def __init__(self, data: NDArray[np.uint8], at: Int64Array) -> None:
         self._data = data
         self._words = np.ndarray((len(data) - 8,), ">u8", data.data, strides=(1,))
         self._limit = (len(data) - PADDING) * 8
         self.at = at
 
-    def peek(self, who: Places) -> Numbers:
-        """Return the next 64 bits of each stream in ``who``, without consuming them.
+    def peek(self, stream_indexes: Int64Array) -> Numbers:
+        """Return the next 64 bits of each stream in ``stream_indexes``, without consuming them.
 
         Raises:
             ValueError: a stream goes beyond the data.
 
         """
-        at = self.at[who]
-        if len(at) and int(at.max()) > self._limit:
+        bit_offsets = self.at[stream_indexes]
+        if len(bit_offsets) and int(bit_offsets.max()) > self._limit:
             raise ValueError("the data ends too early")
-        byte, bit = at >> 3, (at & 7).astype(np.uint64)
-        rest = self._data[byte + 8].astype(np.uint64)
-        words: Numbers = (self._words[byte].astype(np.uint64) << bit) | (rest >> (np.uint64(8) - bit))
+        byte, bit = bit_offsets >> 3, (bit_offsets & 7).astype(np.uint64)
+        ninth_bytes = self._data[byte + 8].astype(np.uint64)
+        words: Numbers = (self._words[byte].astype(np.uint64) << bit) | (ninth_bytes >> (np.uint64(8) - bit))
         return words
 
-    def take(self, who: Places, count: NDArray[np.int64] | int) -> Numbers:
-        """Consume and return the next ``count`` bits, at most 64, of each stream whose index is in ``who``."""
-        words = self.peek(who)
-        self.at[who] += count
+    def take(self, stream_indexes: Int64Array, count: NDArray[np.int64] | int) -> Numbers:
+        """Consume and return the next ``count`` bits, at most 64, of each of the streams."""
+        words = self.peek(stream_indexes)
+        self.at[stream_indexes] += count
         return shifted(words, 64 - np.asarray(count, np.int64))
 
-    def signed(self, who: Places, count: int) -> Places:
-        """Read a signed number of ``count`` bits from each stream whose index is in ``who``.
+    def signed(self, stream_indexes: Int64Array, count: int) -> Int64Array:
+        """Read a signed number of ``count`` bits from each of the streams.
 
         This follows Prometheus' ``varbit`` convention, where the largest magnitude is positive.
         """
-        number = self.take(who, count).astype(np.int64)
+        number = self.take(stream_indexes, count).astype(np.int64)
         return number if count == 64 else np.where(number > 1 << (count - 1), number - (1 << count), number)
 
-    def uvarint(self, who: Places) -> Numbers:
-        """Read an unsigned varint from each stream whose index is in ``who``. The streams must be byte-aligned."""
-        result = np.zeros(len(who), np.uint64)
-        left = np.arange(len(who))
+    def uvarint(self, stream_indexes: Int64Array) -> Numbers:
+        """Read an unsigned varint from each of the streams. The streams must be byte-aligned."""
+        result = np.zeros(len(stream_indexes), np.uint64)
+        pending = np.arange(len(stream_indexes))
         for shift in range(0, 70, 7):
-            byte = self.take(who[left], 8)
-            result[left] |= (byte & np.uint64(0x7F)) << np.uint64(min(shift, 63))
-            left = left[byte >= 0x80]
-            if not len(left):
+            byte = self.take(stream_indexes[pending], 8)
+            result[pending] |= (byte & np.uint64(0x7F)) << np.uint64(min(shift, 63))
+            pending = pending[byte >= 0x80]
+            if not len(pending):
                 return result
         raise ValueError("a number has too many bytes")
 
-    def varint(self, who: Places) -> Places:
-        coded = self.uvarint(who)
-        return (coded >> np.uint64(1)).astype(np.int64) ^ -(coded & np.uint64(1)).astype(np.int64)
+    def varint(self, stream_indexes: Int64Array) -> Int64Array:
+        zigzag = self.uvarint(stream_indexes)
+        return (zigzag >> np.uint64(1)).astype(np.int64) ^ -(zigzag & np.uint64(1)).astype(np.int64)
 
 
 def shifted(words: Numbers, count: NDArray[np.int64]) -> Numbers:
@@ -85,36 +85,44 @@ class ParallelBitWriter:
     """Collects bit fields for many streams and packs them. Each stream's fields must be added in order."""
 
     def __init__(self, streams: int) -> None:
-        self._streams = streams
-        self._parts: list[tuple[Places, Numbers, NDArray[np.int64]]] = []
+        self._stream_count = streams
+        self._parts: list[tuple[Int64Array, Numbers, NDArray[np.int64]]] = []
 
-    def put(self, who: Places, values: Numbers, bits: NDArray[np.int64] | int) -> None:
-        """Append the lowest ``bits`` bits (at most 64) of each value to the bit stream whose index is in ``who``."""
-        self._parts.append((who, values.astype(np.uint64), np.broadcast_to(np.asarray(bits, np.int64), len(who))))
+    def put(self, stream_indexes: Int64Array, values: Numbers, bits: NDArray[np.int64] | int) -> None:
+        """Append the lowest ``bits`` bits (at most 64) of each value to its stream."""
+        self._parts.append(
+            (stream_indexes, values.astype(np.uint64), np.broadcast_to(np.asarray(bits, np.int64), len(stream_indexes)))
+        )
 
-    def pack(self) -> tuple[bytes, Places]:
+    def pack(self) -> tuple[bytes, Int64Array]:
         """Return the concatenated byte-aligned streams and their end offsets."""
-        who = np.concatenate([part for part, _, _ in self._parts])
-        order = np.argsort(who, kind="stable")
+        stream_indexes = np.concatenate([part for part, _, _ in self._parts])
+        order = np.argsort(stream_indexes, kind="stable")
         values = np.concatenate([part for _, part, _ in self._parts])[order]
         bits = np.concatenate([part for _, _, part in self._parts])[order]
-        stream = who[order]
-        totals = np.bincount(stream, bits, self._streams).astype(np.int64)
-        ends = np.cumsum((totals + 7) // 8)
-        # where each field begins: after those before it, each stream at a whole byte
-        before = np.cumsum(bits) - bits
-        first = np.searchsorted(stream, np.arange(self._streams))
-        start = (ends - (totals + 7) // 8) * 8
-        at = before - before[np.minimum(first, len(before) - 1)][stream] + start[stream]
+        stream_of = stream_indexes[order]
+        stream_bits = np.bincount(stream_of, bits, self._stream_count).astype(np.int64)
+        ends = np.cumsum((stream_bits + 7) // 8)
+        # A field starts after the earlier fields of its stream, and each stream starts at a byte boundary.
+        bits_before = np.cumsum(bits) - bits
+        first_fields = np.searchsorted(stream_of, np.arange(self._stream_count))
+        stream_starts = (ends - (stream_bits + 7) // 8) * 8
+        bit_offsets = (
+            bits_before
+            - bits_before[np.minimum(first_fields, len(bits_before) - 1)][stream_of]
+            + stream_starts[stream_of]
+        )
         words = np.zeros(int(ends[-1]) // 8 + 2, np.uint64)
         aligned = np.where(bits > 0, values << ((64 - bits) & 63).astype(np.uint64), np.uint64(0))
-        shift = (at & 63).astype(np.uint64)
-        _combine(words, at >> 6, aligned >> shift)
-        _combine(words, (at >> 6) + 1, np.where(shift > 0, aligned << ((np.uint64(64) - shift) & np.uint64(63)), 0))
+        shift = (bit_offsets & 63).astype(np.uint64)
+        _or_into_words(words, bit_offsets >> 6, aligned >> shift)
+        _or_into_words(
+            words, (bit_offsets >> 6) + 1, np.where(shift > 0, aligned << ((np.uint64(64) - shift) & np.uint64(63)), 0)
+        )
         return words.astype(">u8").tobytes()[: int(ends[-1])], ends
 
 
-def _combine(words: Numbers, at: Places, parts: Numbers) -> None:
-    """OR ``parts`` into the words at the sorted indexes ``at``."""
-    first = np.flatnonzero(np.append(True, at[1:] != at[:-1]))
-    words[at[first]] |= np.bitwise_or.reduceat(parts, first)
+def _or_into_words(words: Numbers, word_indexes: Int64Array, parts: Numbers) -> None:
+    """OR ``parts`` into the words at the sorted indexes ``word_indexes``."""
+    first = np.flatnonzero(np.append(True, word_indexes[1:] != word_indexes[:-1]))
+    words[word_indexes[first]] |= np.bitwise_or.reduceat(parts, first)

@@ -12,7 +12,7 @@ from sextant.metrics.tsdb.core.errors import Corruption
 
 PAGE_BYTES: Final = 32 << 10
 MAX_RECORD_BYTES: Final = 256 << 20
-_HEAD_BYTES: Final = 7
+_HEADER_BYTES: Final = 7
 _FULL: Final = 1
 _FIRST: Final = 2
 _LAST: Final = 4
@@ -35,56 +35,56 @@ def segments(directory: Path) -> list[Path]:
         return []
     checkpoints = [path for path in directory.glob("checkpoint.*") if path.is_dir() and path.suffix[1:].isdecimal()]
     if not checkpoints:
-        return _numbered(directory, 0)
+        return _numbered_segments(directory, 0)
     newest = max(checkpoints, key=lambda path: int(path.suffix[1:]))
-    return [*_numbered(newest, 0), *_numbered(directory, int(newest.suffix[1:]) + 1)]
+    return [*_numbered_segments(newest, 0), *_numbered_segments(directory, int(newest.suffix[1:]) + 1)]
 
 
-def _numbered(directory: Path, first: int) -> list[Path]:
+def _numbered_segments(directory: Path, first: int) -> list[Path]:
     paths = [path for path in directory.iterdir() if path.name.isdecimal() and int(path.name) >= first]
     return sorted(paths, key=lambda path: int(path.name))
 
 
 def read_segment(path: Path, report: Callable[[Corruption], None]) -> Iterator[bytes]:
     """Yield the records of one segment, holding one page and one record in memory. Corruption is reported."""
-    pieces: list[bytes] = []
+    fragments: list[bytes] = []
     with path.open("rb") as file:
-        for number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b"")):
-            for at, size in _fragments(page):
-                start, kind = at + _HEAD_BYTES, page[at] & 7
-                piece = page[start : start + size]
-                if checksum(piece) != int.from_bytes(page[at + 3 : start], "big"):
+        for page_number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b"")):
+            for offset, size in _fragments(page):
+                start, kind = offset + _HEADER_BYTES, page[offset] & 7
+                fragment = page[start : start + size]
+                if checksum(fragment) != int.from_bytes(page[offset + 3 : start], "big"):
                     reason = "a record's checksum is wrong; the rest of the page is left out"
-                    report(Corruption(str(path), number * PAGE_BYTES + at, PAGE_BYTES - at, reason))
-                    pieces = []
+                    report(Corruption(str(path), page_number * PAGE_BYTES + offset, PAGE_BYTES - offset, reason))
+                    fragments = []
                     break
                 if kind in (_FULL, _FIRST):
-                    pieces = [piece]
-                elif pieces:  # otherwise the record began in a damaged page
-                    pieces.append(piece)
-                if pieces and kind in (_FULL, _LAST):
-                    yield _unpacked(b"".join(pieces), page[at])
-                    pieces = []
+                    fragments = [fragment]
+                elif fragments:  # otherwise the record began in a damaged page
+                    fragments.append(fragment)
+                if fragments and kind in (_FULL, _LAST):
+                    yield _decompress(b"".join(fragments), page[offset])
+                    fragments = []
 
 
 def _fragments(data: bytes) -> Iterator[tuple[int, int]]:
     """Yield the offset and length of each fragment whose header is plausible."""
-    at = 0
-    while at + _HEAD_BYTES <= len(data):
-        left = PAGE_BYTES - at % PAGE_BYTES
-        size = int.from_bytes(data[at + 1 : at + 3], "big")
-        if left < _HEAD_BYTES or not data[at] & 7:
+    offset = 0
+    while offset + _HEADER_BYTES <= len(data):
+        page_remainder = PAGE_BYTES - offset % PAGE_BYTES
+        size = int.from_bytes(data[offset + 1 : offset + 3], "big")
+        if page_remainder < _HEADER_BYTES or not data[offset] & 7:
             # the rest of the page is empty
-            at += left
+            offset += page_remainder
             continue
-        size = min(size, left - _HEAD_BYTES, len(data) - at - _HEAD_BYTES)
-        yield at, size
-        at += _HEAD_BYTES + size
+        size = min(size, page_remainder - _HEADER_BYTES, len(data) - offset - _HEADER_BYTES)
+        yield offset, size
+        offset += _HEADER_BYTES + size
 
 
-def _unpacked(record: bytes, head: int) -> bytes:
-    if head & _SNAPPY:
+def _decompress(record: bytes, flags: int) -> bytes:
+    if flags & _SNAPPY:
         return bytes(cramjam.snappy.decompress_raw(record))
-    if head & _ZSTD:
+    if flags & _ZSTD:
         return zstandard.ZstdDecompressor().decompress(record, max_output_size=MAX_RECORD_BYTES)
     return record

@@ -82,8 +82,8 @@ class WalReplayer:
         self._spill = spill
         self._refs: dict[int, int] = {}
         """Maps the WAL's series references to the head's."""
-        self._waiting: list[bytes] = []
-        self._waiting_bytes = 0
+        self._pending_records: list[bytes] = []
+        self._pending_bytes = 0
 
     @property
     def exemplars(self) -> list[tuple[Labels, Exemplar]]:
@@ -93,7 +93,7 @@ class WalReplayer:
     def read(self, records: Iterable[bytes]) -> None:
         for record in records:
             try:
-                self._take(record)
+                self._replay_record(record)
             except (ValueError, LookupError, struct.error) as exc:
                 self._report(f"a record of kind {record[0] if record else 0} cannot be read: {exc}")
             self._spill_if_full()
@@ -106,126 +106,132 @@ class WalReplayer:
             self.head.index, self.head.deletions = full.index, full.deletions
             self._spill(full)
 
-    def _take(self, record: bytes) -> None:
+    def _replay_record(self, record: bytes) -> None:
         kind = Kind(record[0])
         if kind is Kind.SAMPLES:
-            self._waiting.append(record)
-            self._waiting_bytes += len(record)
-            if self._waiting_bytes > MAX_WAITING_BYTES:
+            self._pending_records.append(record)
+            self._pending_bytes += len(record)
+            if self._pending_bytes > MAX_WAITING_BYTES:
                 self.flush()
         elif kind is Kind.SAMPLES_2:
-            self._add(*decode_samples_2(record), {})
+            self._add_samples(*decode_samples_2(record), {})
         elif kind is Kind.SERIES:
-            self._series(Decoder(record, 1))
+            self._replay_series(Decoder(record, 1))
         elif kind in _HISTOGRAMS or kind in _FLOAT_HISTOGRAMS:
-            self._histograms(record, kind)
+            self._replay_histograms(record, kind)
         elif kind is Kind.TOMBSTONES:
-            self._tombstones(Decoder(record, 1))
+            self._replay_tombstones(Decoder(record, 1))
         elif kind is Kind.EXEMPLARS:
-            self._exemplars(Decoder(record, 1))
+            self._replay_exemplars(Decoder(record, 1))
         elif kind is Kind.METADATA:
-            self._metadata(Decoder(record, 1))
+            self._replay_metadata(Decoder(record, 1))
         elif kind is Kind.LEAST_TIME:
             self.min_valid_time = max(self.min_valid_time, Decoder(record, 1).signed(8))
 
     def flush(self) -> None:
-        waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        waiting, self._pending_records, self._pending_bytes = self._pending_records, [], 0
         try:
-            self._add(*decode_samples(waiting), {})
+            self._add_samples(*decode_samples(waiting), {})
         except ValueError:
-            # one of them is not whole: the others are read by themselves
+            # One record is truncated: decode them one by one, to keep the others.
             for record in waiting:
                 try:
-                    self._add(*decode_samples([record]), {})
+                    self._add_samples(*decode_samples([record]), {})
                 except ValueError as exc:
                     self._report(f"a record of samples cannot be read: {exc}")
 
-    def _series(self, decoder: Decoder) -> None:
-        found: dict[int, Labels] = {}
+    def _replay_series(self, decoder: Decoder) -> None:
+        labels_by_wal_ref: dict[int, Labels] = {}
         while not decoder.is_at_end:
-            number = decoder.number(8)
-            found[number] = decoder.labels()
-        unique = list(dict.fromkeys(found.values()))
+            wal_ref = decoder.number(8)
+            labels_by_wal_ref[wal_ref] = decoder.labels()
+        unique = list(dict.fromkeys(labels_by_wal_ref.values()))
         refs, _ = self.head.index.resolve(unique)
         ref_of = dict(zip(unique, refs.tolist(), strict=True))
-        self._refs.update({number: ref_of[labels] for number, labels in found.items()})
+        self._refs.update({wal_ref: ref_of[labels] for wal_ref, labels in labels_by_wal_ref.items()})
 
-    def _labels(self, number: int) -> Labels:
-        """Return the labels of the WAL's series ``number``, or none if it is unknown or evicted."""
-        ref = self._refs.get(number, UNKNOWN)
+    def _labels(self, wal_ref: int) -> Labels:
+        """Return the labels of the WAL's series ``wal_ref``, or none if it is unknown or evicted."""
+        ref = self._refs.get(wal_ref, UNKNOWN)
         return self.head.labels(np.array([ref], np.int32))[0] if ref > UNKNOWN else ()
 
-    def _add(self, numbers: NDArray[np.int64], times: Times, values: Values, histograms: dict[int, Histogram]) -> None:
-        """Add samples to the head. ``numbers`` are the WAL's series references, parallel to ``times`` and ``values``.
+    def _add_samples(
+        self, wal_refs: NDArray[np.int64], times: Times, values: Values, histograms: dict[int, Histogram]
+    ) -> None:
+        """Add samples to the head. ``wal_refs`` are the WAL's series references, parallel to ``times`` and ``values``.
 
         ``histograms`` is keyed by sample index.
         """
-        if not len(numbers):
+        if not len(wal_refs):
             return
-        unique, places = np.unique(numbers, return_inverse=True)
-        refs: Refs = np.array([self._refs.get(number, UNKNOWN) for number in unique.tolist()], np.int32)[places]
+        unique, inverse = np.unique(wal_refs, return_inverse=True)
+        refs: Refs = np.array([self._refs.get(wal_ref, UNKNOWN) for wal_ref in unique.tolist()], np.int32)[inverse]
         is_valid = times >= self.min_valid_time
         if orphans := np.count_nonzero(is_valid & (refs == UNKNOWN)):
             self._report(f"{orphans} samples belong to series that are not in the log")
-        known = np.flatnonzero(is_valid & (refs > UNKNOWN))
+        accepted = np.flatnonzero(is_valid & (refs > UNKNOWN))
         if histograms:
-            histograms = {new: histograms[old] for new, old in enumerate(known.tolist()) if old in histograms}
-        if len(known):
-            self.head.add_loose(refs[known], times[known], values[known], histograms)
+            histograms = {new: histograms[old] for new, old in enumerate(accepted.tolist()) if old in histograms}
+        if len(accepted):
+            self.head.add_loose(refs[accepted], times[accepted], values[accepted], histograms)
 
-    def _histograms(self, record: bytes, kind: Kind) -> None:
+    def _replay_histograms(self, record: bytes, kind: Kind) -> None:
         decoder = Decoder(record, 1)
-        counter = SampleHeaderDecoder(decoder) if kind in (Kind.HISTOGRAMS_2, Kind.FLOAT_HISTOGRAMS_2) else None
-        first = (0, 0) if counter or decoder.is_at_end else (decoder.signed(8), decoder.signed(8))
-        found: list[tuple[int, int]] = []
+        headers = SampleHeaderDecoder(decoder) if kind in (Kind.HISTOGRAMS_2, Kind.FLOAT_HISTOGRAMS_2) else None
+        base = (0, 0) if headers or decoder.is_at_end else (decoder.signed(8), decoder.signed(8))
+        refs_and_times: list[tuple[int, int]] = []
         histograms: dict[int, Histogram] = {}
         values: list[float] = []
         while not decoder.is_at_end:
-            found.append(counter.next() if counter else (first[0] + decoder.varint(), first[1] + decoder.varint()))
+            refs_and_times.append(
+                headers.next() if headers else (base[0] + decoder.varint(), base[1] + decoder.varint())
+            )
             histogram = read_histogram(decoder, is_float=kind in _FLOAT_HISTOGRAMS)
             is_stale = struct.pack(">d", histogram.sum) == STALE_BITS.to_bytes(8, "big")
             if not is_stale:
                 histograms[len(values)] = histogram
             values.append(STALE if is_stale else ABSENT)
-        if found:
-            numbers, times = np.array(found, np.int64).T
-            self._add(numbers, times, np.array(values), histograms)
+        if refs_and_times:
+            wal_refs, times = np.array(refs_and_times, np.int64).T
+            self._add_samples(wal_refs, times, np.array(values), histograms)
 
     def add_chunks(self, chunks: Iterable[tuple[int, int, memoryview]]) -> None:
         """Add head chunks, each given as WAL series reference, encoding and data."""
-        known = (chunk for chunk in chunks if chunk[0] in self._refs)
-        while part := list(islice(known, PART_CHUNKS)):
-            samples = decode_chunks([(place, encoding, data) for place, (_, encoding, data) in enumerate(part)])
+        known_chunks = (chunk for chunk in chunks if chunk[0] in self._refs)
+        while part := list(islice(known_chunks, PART_CHUNKS)):
+            samples = decode_chunks(
+                [(chunk_index, encoding, data) for chunk_index, (_, encoding, data) in enumerate(part)]
+            )
             samples.values[list(samples.histograms)] = ABSENT
-            numbers = np.array([number for number, _, _ in part], np.int64)
-            self._add(numbers[samples.refs], samples.times, samples.values, samples.histograms)
+            wal_refs = np.array([wal_ref for wal_ref, _, _ in part], np.int64)
+            self._add_samples(wal_refs[samples.refs], samples.times, samples.values, samples.histograms)
             self._spill_if_full()
 
-    def _tombstones(self, decoder: Decoder) -> None:
+    def _replay_tombstones(self, decoder: Decoder) -> None:
         self.flush()
         deleted: dict[tuple[int, int], set[int]] = {}
         while not decoder.is_at_end:
-            number, interval = decoder.number(8), (decoder.varint(), decoder.varint())
+            wal_ref, interval = decoder.number(8), (decoder.varint(), decoder.varint())
             if interval == _EVICTION:
-                self._refs[number] = _EVICTED  # the same labels may come back under a new reference
-            elif self._refs.get(number, UNKNOWN) > UNKNOWN:
-                deleted.setdefault(interval, set()).add(self._refs[number])
+                self._refs[wal_ref] = _EVICTED  # the same labels may come back under a new reference
+            elif self._refs.get(wal_ref, UNKNOWN) > UNKNOWN:
+                deleted.setdefault(interval, set()).add(self._refs[wal_ref])
         for (start, end), refs in deleted.items():
             self.head.delete(np.array(sorted(refs), np.int32), start, end)
 
-    def _exemplars(self, decoder: Decoder) -> None:
-        number, time = decoder.signed(8), decoder.signed(8)
+    def _replay_exemplars(self, decoder: Decoder) -> None:
+        base_ref, base_time = decoder.signed(8), decoder.signed(8)
         while not decoder.is_at_end:
-            series, at = number + decoder.varint(), time + decoder.varint()
+            wal_ref, time = base_ref + decoder.varint(), base_time + decoder.varint()
             value, labels = decoder.float(), decoder.labels()
-            if at >= self.min_valid_time and (owner := self._labels(series)):
-                self._exemplar_ring.append((owner, Exemplar(labels, value, at)))
+            if time >= self.min_valid_time and (series_labels := self._labels(wal_ref)):
+                self._exemplar_ring.append((series_labels, Exemplar(labels, value, time)))
 
-    def _metadata(self, decoder: Decoder) -> None:
+    def _replay_metadata(self, decoder: Decoder) -> None:
         while not decoder.is_at_end:
-            number, type_ = decoder.uvarint(), decoder.byte()
+            wal_ref, type_ = decoder.uvarint(), decoder.byte()
             fields = {decoder.text(): decoder.text() for _ in range(decoder.uvarint())}
-            metric = dict(self._labels(number)).get(NAME)
+            metric = dict(self._labels(wal_ref)).get(NAME)
             if metric:
                 name = _TYPES[type_] if type_ < len(_TYPES) else _TYPES[0]
                 self.metadata[metric] = Metadata(name, fields.get("HELP", ""), fields.get("UNIT", ""))
@@ -233,8 +239,8 @@ class WalReplayer:
 
 def read_histogram(decoder: Decoder, *, is_float: bool) -> Histogram:
     hint, schema, threshold = decoder.byte(), decoder.varint(), decoder.float()
-    number = decoder.float if is_float else decoder.uvarint
-    zero_count, count, total = float(number()), float(number()), decoder.float()
+    read_count = decoder.float if is_float else decoder.uvarint
+    zero_count, count, total = float(read_count()), float(read_count()), decoder.float()
     spans = [[(decoder.varint(), decoder.uvarint()) for _ in range(decoder.uvarint())] for _ in range(2)]
     sides: list[dict[int, float]] = []
     for side in spans:

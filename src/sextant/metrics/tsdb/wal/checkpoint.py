@@ -17,9 +17,9 @@ VERSION: Final = 1
 
 
 def save(path: Path, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
-    plain = [(series, found.labels, found.value, found.time) for series, found in exemplars]
-    described = {metric: (found.type, found.help, found.unit) for metric, found in metadata.items()}
-    body = msgspec.msgpack.encode((VERSION, plain, described))
+    exemplar_fields = [(series, exemplar.labels, exemplar.value, exemplar.time) for series, exemplar in exemplars]
+    metadata_fields = {metric: (entry.type, entry.help, entry.unit) for metric, entry in metadata.items()}
+    body = msgspec.msgpack.encode((VERSION, exemplar_fields, metadata_fields))
     write_atomic(path, crc32(body).to_bytes(4, "little") + body)
 
 
@@ -38,5 +38,5 @@ def load(path: Path) -> tuple[list[tuple[Labels, Exemplar]], dict[str, Metadata]
     version, *fields = msgspec.msgpack.decode(data[4:])
     if version != VERSION:
         raise CorruptionError(f"{path} has version {version} of the format; this program reads {VERSION}")
-    exemplars, described = fields
-    return read_exemplars(exemplars), {metric: Metadata(*found) for metric, found in described.items()}
+    exemplars, metadata_fields = fields
+    return read_exemplars(exemplars), {metric: Metadata(*entry) for metric, entry in metadata_fields.items()}

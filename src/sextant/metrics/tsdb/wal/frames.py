@@ -65,13 +65,13 @@ class Frame:
 def frame_at(data: memoryview, start: int, salt: int) -> Frame | None:
     if start + HEAD.size > len(data):
         return None
-    found, crc, size, number = HEAD.unpack_from(data, start)
-    body = start + HEAD.size
-    if found != salt or body + size > len(data):
+    frame_salt, crc, size, number = HEAD.unpack_from(data, start)
+    payload_start = start + HEAD.size
+    if frame_salt != salt or payload_start + size > len(data):
         return None
-    if crc32(data[body : body + size], crc32(data[start + 8 : body], salt)) != crc:
+    if crc32(data[payload_start : payload_start + size], crc32(data[start + 8 : payload_start], salt)) != crc:
         return None
-    return Frame(number, start, data[body : body + size])
+    return Frame(number, start, data[payload_start : payload_start + size])
 
 
 def rescued_salt(data: memoryview) -> int | None:
@@ -91,4 +91,4 @@ def frames(data: memoryview, salt: int) -> Iterator[Frame]:
     ``salt`` is the file's random marker that starts each frame.
     """
     raw, mark = cast("bytes", data.obj), salt.to_bytes(4, "little")  # or a memory map, which is searched alike
-    return intact_records(raw, HEADER.size, mark, lambda at: frame_at(data, at, salt), lambda frame: frame.end)
+    return intact_records(raw, HEADER.size, mark, lambda offset: frame_at(data, offset, salt), lambda frame: frame.end)

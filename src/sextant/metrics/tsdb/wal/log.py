@@ -29,13 +29,13 @@ class WalWriter:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._salt = secrets.randbelow((1 << 32) - 1) + 1
-        self._number = 0
+        self._next_frame = 0
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         self.size = 0
         self.is_broken = False
         """Whether a sync has failed."""
-        self._synced = 0
-        self._syncing = threading.Lock()
+        self._synced_size = 0
+        self._sync_lock = threading.Lock()
         try:
             self._write(encode_header(self._salt))
         except BaseException:
@@ -50,10 +50,10 @@ class WalWriter:
             OSError: nothing was written, and the file remains usable.
 
         """
-        number = self._number
-        data = b"".join([encode_frame(self._salt, number + place, body) for place, body in enumerate(payloads)])
+        number = self._next_frame
+        data = b"".join([encode_frame(self._salt, number + index, body) for index, body in enumerate(payloads)])
         self._write(data)
-        self._number = number + len(payloads)
+        self._next_frame = number + len(payloads)
 
     def sync(self) -> None:
         """Make earlier writes durable. May be called from another thread.
@@ -62,36 +62,36 @@ class WalWriter:
             OSError: data may be lost, and a retry would not reveal it; the file must be abandoned.
 
         """
-        with self._syncing:
+        with self._sync_lock:
             size = self.size
-            if size > self._synced and self._descriptor >= 0:
+            if size > self._synced_size and self._descriptor >= 0:
                 try:
                     os.fdatasync(self._descriptor)
                 except OSError as exc:
                     self.is_broken = True
                     exc.filename = str(self.path)
                     raise
-                self._synced = size
+                self._synced_size = size
 
     def close(self) -> None:
-        with self._syncing:
+        with self._sync_lock:
             if self._descriptor >= 0:
                 os.close(self._descriptor)
                 self._descriptor = -1
 
     def _write(self, data: bytes) -> None:
-        at = self.size
-        left = memoryview(data)
+        offset = self.size
+        unwritten = memoryview(data)
         try:
-            while left:
-                written = os.pwrite(self._descriptor, left, at)
-                at += written
-                left = left[written:]
+            while unwritten:
+                written = os.pwrite(self._descriptor, unwritten, offset)
+                offset += written
+                unwritten = unwritten[written:]
         except OSError as exc:
             os.ftruncate(self._descriptor, self.size)
             exc.filename = str(self.path)
             raise
-        self.size = at
+        self.size = offset
 
 
 def read_log(path: Path, damages: list[Corruption]) -> Iterator[Frame]:

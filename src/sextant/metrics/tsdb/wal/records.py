@@ -77,21 +77,21 @@ def read_series(first_text: int, texts: list[str], tables: list[Any]) -> NewSeri
     )
 
 
-def panel_record(panel: int, refs: Refs, *, is_new: bool) -> bytes:
-    return _encode((Kind.PANEL if is_new else Kind.COLUMNS, panel, len(refs), pack_numbers(refs)))
+def column_block_record(column_block: int, refs: Refs, *, is_new: bool) -> bytes:
+    return _encode((Kind.PANEL if is_new else Kind.COLUMNS, column_block, len(refs), pack_numbers(refs)))
 
 
 def row_record(
-    panel: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
+    column_block: int, number: int, time: int, values: Values, key: Values | None, histograms: Mapping[int, Histogram]
 ) -> bytes:
-    """Encode one scrape of a target as a WAL record: row ``number`` of the sample matrix with the ID ``panel``.
+    """Encode one scrape of a target as a WAL record: row ``number`` of ``column_block``.
 
     The values are XORed with ``key``, an earlier scrape that was written in full. If ``key`` is None, they are written
     in full.
     """
     bits = values.view(np.uint64)
     packed = pack_numbers(bits if key is None else bits ^ key.view(np.uint64))
-    return _encode((Kind.ROW, panel, number, time, len(values), packed, plain_histograms(histograms)))
+    return _encode((Kind.ROW, column_block, number, time, len(values), packed, plain_histograms(histograms)))
 
 
 def samples_record(refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> bytes:
@@ -116,36 +116,38 @@ def metadata_record(metric: str, metadata: Metadata) -> bytes:
 
 
 def exemplars_record(exemplars: Sequence[tuple[Labels, Exemplar]]) -> bytes:
-    return _encode((Kind.EXEMPLARS, [(series, found.labels, found.value, found.time) for series, found in exemplars]))
+    return _encode(
+        (Kind.EXEMPLARS, [(series, exemplar.labels, exemplar.value, exemplar.time) for series, exemplar in exemplars])
+    )
 
 
 def read_exemplars(plain: list[Any]) -> list[tuple[Labels, Exemplar]]:
     return [(_labels(series), Exemplar(_labels(labels), value, time)) for series, labels, value, time in plain]
 
 
-def _labels(plain: list[Any]) -> Labels:
-    return tuple((name, value) for name, value in plain)
+def _labels(pairs: list[Any]) -> Labels:
+    return tuple((name, value) for name, value in pairs)
 
 
 def plain_histograms(histograms: Mapping[int, Histogram]) -> dict[int, tuple[Any, ...]]:
     return {
-        place: (
-            found.schema,
-            found.count,
-            found.sum,
-            found.zero_threshold,
-            found.zero_count,
-            dict(found.positive),
-            dict(found.negative),
-            found.custom_values,
-            int(found.reset_hint),
+        index: (
+            histogram.schema,
+            histogram.count,
+            histogram.sum,
+            histogram.zero_threshold,
+            histogram.zero_count,
+            dict(histogram.positive),
+            dict(histogram.negative),
+            histogram.custom_values,
+            int(histogram.reset_hint),
         )
-        for place, found in histograms.items()
+        for index, histogram in histograms.items()
     }
 
 
 def read_histograms(plain: Mapping[int, Any]) -> dict[int, Histogram]:
-    return {place: _histogram(*fields) for place, fields in plain.items()}
+    return {index: _histogram(*fields) for index, fields in plain.items()}
 
 
 def _histogram(

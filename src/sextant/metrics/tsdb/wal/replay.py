@@ -36,9 +36,9 @@ def replay(path: Path) -> ReplayResult:
     try:
         for frame in read_log(path, reader.result.damages):
             try:
-                reader.take(msgspec.msgpack.decode(frame.payload))
+                reader.apply(msgspec.msgpack.decode(frame.payload))
             except (ValueError, LookupError, TypeError) as exc:
-                # its checksum is right: it builds on a record that is lost
+                # The checksum is valid, so this record depends on one that was lost.
                 damage = Corruption(str(path), frame.start, frame.end - frame.start, f"cannot be used: {exc}")
                 reader.result.damages.append(damage)
     except (CorruptionError, OSError) as exc:
@@ -49,18 +49,18 @@ def replay(path: Path) -> ReplayResult:
 class _Reader:
     def __init__(self) -> None:
         self.result = ReplayResult()
-        self._panels: dict[int, int] = {}
-        self._keys: dict[int, tuple[int, Values]] = {}
-        """For each column block (a target's sample matrix), the number and values of the last row written in full.
+        self._column_block_indexes: dict[int, int] = {}
+        self._key_rows: dict[int, tuple[int, Values]] = {}
+        """For each column block, the number and values of the last row written in full.
 
         Later rows are XORed with it.
         """
 
-    def take(self, record: list[Any]) -> None:
+    def apply(self, record: list[Any]) -> None:
         kind, *fields = record
         readers: dict[Kind, Callable[..., None]] = {
             Kind.SERIES: self._series,
-            Kind.PANEL: self._panel,
+            Kind.PANEL: self._column_block,
             Kind.COLUMNS: self._columns,
             Kind.ROW: self._row,
             Kind.SAMPLES: self._samples,
@@ -79,29 +79,31 @@ class _Reader:
             self.result.head.index.skip_to(int(refs.max()) + 1)
         return refs
 
-    def _panel(self, number: int, count: int, packed: bytes) -> None:
-        self._panels[number] = self.result.head.add_panel(self._refs(count, packed)).number
+    def _column_block(self, number: int, count: int, packed: bytes) -> None:
+        self._column_block_indexes[number] = self.result.head.add_column_block(self._refs(count, packed)).number
 
     def _columns(self, number: int, count: int, packed: bytes) -> None:
-        self.result.head.add_columns(self.result.head.panels[self._panels[number]], self._refs(count, packed))
+        self.result.head.add_columns(
+            self.result.head.column_blocks[self._column_block_indexes[number]], self._refs(count, packed)
+        )
 
     def _row(self, number: int, row: int, time: int, count: int, packed: bytes, histograms: Mapping[int, Any]) -> None:
         head = self.result.head
-        panel = head.panels[self._panels[number]]
-        if count != len(panel.refs):
-            raise ValueError("the row does not fit its panel")
+        column_block = head.column_blocks[self._column_block_indexes[number]]
+        if count != len(column_block.refs):
+            raise ValueError("the row does not fit its column block")
         values: Values = records.unpack_numbers(packed, count, np.float64)
         key_number = row - row % KEY_ROWS
         if row == key_number:
-            self._keys[number] = row, values
+            self._key_rows[number] = row, values
         else:
-            found, key = self._keys[number]
-            if found != key_number:
+            stored_key_number, key = self._key_rows[number]
+            if stored_key_number != key_number:
                 raise ValueError(f"row {key_number}, which it is compared with, is missing")
             padded = np.full(count, ABSENT)
             padded[: len(key)] = key
             values = (values.view(np.uint64) ^ padded.view(np.uint64)).view(np.float64)
-        head.add_row(panel, time, values, records.read_histograms(histograms))
+        head.add_row(column_block, time, values, records.read_histograms(histograms))
 
     def _samples(self, count: int, refs: bytes, times: bytes, values: bytes, histograms: Mapping[int, Any]) -> None:
         self.result.head.add_loose(
@@ -117,5 +119,5 @@ class _Reader:
     def _metadata(self, metric: str, type_: str, help_: str, unit: str) -> None:
         self.result.metadata[metric] = Metadata(type_, help_, unit)
 
-    def _exemplars(self, plain: list[Any]) -> None:
-        self.result.exemplars += records.read_exemplars(plain)
+    def _exemplars(self, exemplar_fields: list[Any]) -> None:
+        self.result.exemplars += records.read_exemplars(exemplar_fields)
