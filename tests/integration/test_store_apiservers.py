@@ -97,6 +97,7 @@ async def leader_of(servers):
 
 @ignoring_stalls
 @with_long_turns
+@pytest.mark.long
 async def test_two_api_servers_on_three_members(tmp_path):
     async with AsyncExitStack() as stack:
         servers = stack.enter_context(etcd_cluster(tmp_path, 3))

@@ -110,7 +110,7 @@ async def test_a_join_that_must_wait_names_the_member_in_its_way(layout, monkeyp
 
 async def test_a_peer_in_a_new_cluster_does_not_count_towards_the_quorum(layout, monkeypatch):
     save_member(layout, Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2", "cp3": "192.0.2.3"}, 7))
-    monkeypatch.setattr(upkeep.asyncio, "open_connection", AsyncMock(return_value=(None, Mock())))
+    monkeypatch.setattr(upkeep, "open_stream", AsyncMock(return_value=(None, Mock())))
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 7})
     assert (await upkeep.missing_majority(layout), await upkeep.why_left_behind(layout)) == ([], "")
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 8, "192.0.2.3": 8})

@@ -26,7 +26,7 @@ from sextant.metrics.web.form import FIRST, LAST
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher, MatchOp, labels_of
 from sextant.prometheus.prompb import V1
-from sextant.wire.http.messages import Request, Response
+from sextant.wire.http.messages import Headers, Peer, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.proto.codec import length_delimited
 
@@ -185,7 +185,7 @@ async def test_a_request_that_is_none_is_refused(request_message: dict, words: s
     async def body():
         yield pack(V1["ReadRequest"](**request_message).SerializeToString())
 
-    reply = await other._handler(Request("POST", "/", "", None, None, body()))  # type: ignore[arg-type]
+    reply = await other._handler(Request("POST", "/", "", Headers([]), Peer("test"), body()))
     assert reply.status == 400
     assert words in reply.body.decode()
 

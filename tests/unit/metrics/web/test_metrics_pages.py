@@ -12,6 +12,7 @@ expect.set_options(timeout=60_000)
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
+@pytest.mark.slow
 async def test_a_query_is_completed_drawn_zoomed_and_explained(serving, page):
     async with serving("--web.route-prefix=/p") as client:
         client.add("visits_total", list(range(300)), page=MARKUP)
@@ -48,6 +49,7 @@ async def test_a_query_is_completed_drawn_zoomed_and_explained(serving, page):
         await expect(page.get_by_role("alert")).to_contain_text("1:5: parse error")
 
 
+@pytest.mark.long
 async def test_targets_rules_and_status_are_shown(serving, page):
     config = f"""
     global: {{scrape_interval: 1s, evaluation_interval: 1s}}
