@@ -1,5 +1,6 @@
 """Registries on loopback with the habits of real ones: token servers, redirects and limits on uploads."""
 
+import asyncio
 import contextlib
 import json
 from base64 import b64encode
@@ -115,3 +116,25 @@ async def mock_registry(login="", tls=None):
             yield registry
         finally:
             await server.stop()
+
+
+@contextlib.asynccontextmanager
+async def relay(target, *, is_proxy=False):
+    """Pass connections on to ``target``, as a proxy after CONNECT. Yields the relay's address and what clients sent."""
+    sent, tasks = bytearray(), asyncio.TaskGroup()
+
+    async def copy(reader, writer, noted):
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            while piece := await reader.read(1 << 16):
+                noted.extend(piece)
+                writer.write(piece)
+
+    async def serve(reader, writer):
+        if is_proxy:
+            sent.extend(await reader.readuntil(b"\r\n\r\n"))
+            writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        answers, requests = await asyncio.open_connection(*target.split(":"))
+        await asyncio.gather(copy(reader, requests, sent), copy(answers, writer, bytearray()))
+
+    async with tasks, await asyncio.start_server(lambda *s: tasks.create_task(serve(*s)), "127.0.0.1", 0) as server:
+        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}", sent

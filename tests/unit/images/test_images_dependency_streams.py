@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import run_program
 from sextant.images.registry.dependencies import cache
+from sextant.images.registry.dependencies.upstream import Upstream as UpstreamClient
 from sextant.images.remote.hosts import RegistryHost
 from sextant.images.remote.http import RegistryHttp
 from sextant.wire.http.client import HttpClient
@@ -23,7 +24,7 @@ from sextant.wire.http.messages import Response, TransportError
 from tests.support.package_indexes import PackageIndex
 from tests.support.peers import peer
 from tests.support.registries import serving
-from tests.support.registry_mocks import mock_registry
+from tests.support.registry_mocks import basic, mock_registry
 from tests.unit.images.test_images_dependencies import pip_download, records
 
 JSON = "application/vnd.pypi.simple.v1+json"
@@ -195,3 +196,13 @@ async def test_uv_resolves_by_upload_time_without_a_wheel(upstream, proxy):
     options += [f"--default-index=http://{proxy.address}/pypi/simple", "--exclude-newer=2022-01-01"]
     done = await run_program(peer("uv"), "pip", "compile", "-", *options, stdin=b"greet\n")
     assert (done.out.decode().split(), upstream.downloads) == (["greet==1.0"], [f"{OLD}.metadata"]), done.err
+
+
+async def test_a_link_that_spells_the_upstream_differently_gets_its_login(upstream):
+    port = upstream.server.host.rpartition(":")[2]
+    client = UpstreamClient(f"http://me:secret@localhost:{port}/simple", SystemClock())
+    try:
+        await client.read(f"http://LOCALHOST:{port}/files/{OLD}")
+    finally:
+        await client.close()
+    assert upstream.server.authorizations == {basic("me:secret")}

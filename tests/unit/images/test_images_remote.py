@@ -1,5 +1,6 @@
 """The registry client against the habits of real registries."""
 
+import asyncio
 import contextlib
 import io
 import json
@@ -23,7 +24,8 @@ from sextant.images.remote.access import Access
 from sextant.images.remote.auth import Credentials
 from sextant.wire.http.messages import Response
 from sextant.wire.tls import ServerTLS
-from tests.support.registry_mocks import NotingClock, basic, mock_registry
+from tests.support.certificates import Authority
+from tests.support.registry_mocks import NotingClock, basic, mock_registry, relay
 from tests.support.waits import delivered
 
 ME = Credentials("me", "secret")
@@ -167,6 +169,41 @@ async def test_a_loopback_registry_may_speak_tls_and_is_verified_if_it_has_an_au
                 async with opened(registry, directories=[certificates.parent]) as repository:
                     await repository.put_blob(BLOB, DATA)
                     assert await repository.blob(BLOB) == DATA
+
+
+@pytest.mark.parametrize("hosts_toml", ["", 'server = "http://{}"\nskip_verify = true'], ids=["loopback", "hosts.toml"])
+async def test_nothing_goes_in_the_clear_to_a_registry_that_speaks_tls(tmp_path, hosts_toml):
+    async with mock_registry(tls=Authority(tmp_path).server_tls()) as registry, relay(registry.host) as (host, sent):
+        registry.add_image()
+        (tmp_path / "_default").mkdir()
+        if hosts_toml:
+            (tmp_path / "_default/hosts.toml").write_text(hosts_toml.format(host))
+        logins = {host: Credentials(registry_token="sesame")}
+        async with opened(registry, logins=logins, directories=[tmp_path], host=host) as repository:
+            await repository.resolve()
+    assert (registry.authorizations, b"HTTP/1.1" in sent) == ({"Bearer sesame"}, False)
+
+
+async def test_a_handshake_that_breaks_off_does_not_have_a_token_sent_in_the_clear():
+    sent = bytearray()
+
+    async def hang_up(reader, writer):
+        sent.extend(await reader.read(4096))
+        writer.close()
+
+    async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as server:
+        host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with opened(None, logins={host: Credentials(registry_token="sesame")}, host=host) as repository:
+            with pytest.raises(UnavailableError, match="does not answer"):
+                await repository.resolve()
+    assert (b"GET /v2/ " in sent, b"sesame" in sent) == (True, False)
+
+
+async def test_a_malformed_realm_is_a_refusal(registry):
+    registry.override = answering("GET", Response(401, [("www-authenticate", 'Bearer realm="http://[x"')]))
+    async with opened(registry) as repository:
+        with pytest.raises(PermissionDeniedError, match="token server's URL"):
+            await repository.resolve()
 
 
 # ----------------------------------------------------------------------------------------------------------- uploads

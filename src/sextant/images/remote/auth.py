@@ -151,7 +151,10 @@ class Authorizer:
             challenges = parse_challenges(self._challenges[scope])
             for challenge in challenges:
                 if challenge.scheme == BEARER:
-                    self._known[scope] = await self._fetch(challenge.parameters, scope)
+                    try:
+                        self._known[scope] = await self._fetch(challenge.parameters, scope)
+                    except ValueError as problem:
+                        raise PermissionDeniedError(f"authorization failed: token server's URL: {problem}") from problem
                     return
                 if challenge.scheme == BASIC:
                     if not self._credentials.basic:

@@ -30,7 +30,7 @@ class RegistryHost:
     """A registry host or mirror.
 
     ``client_pairs`` are certificate and key files; ``header`` is sent with every request. A plain-HTTP host that
-    ``may_use_tls`` is spoken to over TLS if it turns out to need that.
+    ``may_use_tls`` is tried over TLS first.
     """
 
     host: str
@@ -125,7 +125,8 @@ def _host(url: str, table: Mapping[str, Any], directory: Path, own: RegistryHost
         path = posixpath.normpath(parts.path) if parts.path.strip("/") else ""
         if not table.get("override_path") and not path.endswith("/v2"):
             path += "/v2"
-        found = RegistryHost(parts.netloc, parts.scheme, path)
+        may_use_tls = parts.scheme == "http" and any(map(table.get, ("ca", "client", "skip_verify")))
+        found = RegistryHost(parts.netloc, parts.scheme, path, may_use_tls=may_use_tls)
         given = table.get("capabilities") or _CAPABILITIES
         if unknown := {str(value).lower() for value in given} - _CAPABILITIES:
             raise InvalidArgumentError(f"unknown capability {min(unknown)} (valid values: {sorted(_CAPABILITIES)})")

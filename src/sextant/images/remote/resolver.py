@@ -8,7 +8,6 @@ Upstream counterpart: containerd's docker resolver.
 
 import asyncio
 import logging
-import ssl
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -32,6 +31,7 @@ from sextant.images.remote.retries import (
     printable,
     read_reason,
 )
+from sextant.images.remote.schemes import with_scheme
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.messages import Headers, TransportError
 from sextant.wire.http.pool import Origin
@@ -237,42 +237,12 @@ class Registry:
         return hop
 
     async def _send(self, request: _Request) -> _Hop:
-        """Send a request along its redirects. The first one also finds out whether a plain-HTTP host needs TLS."""
-        if self.server.may_use_tls:
-            async with self._scheme_lock:
-                if self.server.may_use_tls:
-                    return await self._send_first(request)
+        """Send a request along its redirects. Before the first, find out whether a host that may use TLS does."""
+        async with self._scheme_lock:
+            if self.server.may_use_tls:
+                self.server = await with_scheme(self.server, self._clock, self._egress)
+                self._http = RegistryHttp(self.server, self._clock, silence=_IDLE_SECONDS, egress=self._egress)
         return await self._follow(request)
-
-    async def _send_first(self, request: _Request) -> _Hop:
-        """Send a request in plain HTTP. A TLS server answers that with 400 or hangs up, and is then asked over TLS."""
-        try:
-            hop = await self._follow(request)
-        except TransportError:
-            if not await self._switch_to_tls():
-                raise
-        else:
-            if hop.reply.status != 400:
-                self.server = replace(self.server, may_use_tls=False)
-                return hop
-            await hop.reply.close()
-            await self._switch_to_tls()
-            self.server = replace(self.server, may_use_tls=False)
-        return await self._follow(request)
-
-    async def _switch_to_tls(self) -> bool:
-        server = replace(self.server, scheme="https", may_use_tls=False)
-        http = RegistryHttp(server, self._clock, silence=_IDLE_SECONDS, egress=self._egress)
-        try:
-            reply = await http.send("GET", f"{server.origin}{server.path}/", request_headers(server.header, ()))
-        except TransportError as problem:
-            if isinstance(problem.__cause__, ssl.SSLCertVerificationError):
-                raise
-            return False
-        await reply.close()
-        await self._http.close()
-        self.server, self._http = server, http
-        return True
 
     async def _follow(self, request: _Request) -> _Hop:
         url = self.server.origin + self.server.path + request.url if request.url.startswith("/") else request.url

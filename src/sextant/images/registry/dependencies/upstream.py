@@ -13,6 +13,7 @@ from sextant.images.remote.http import RegistryHttp, RegistryReply
 from sextant.wire.egress import EgressPolicy, entry_for
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.messages import TransportError
+from sextant.wire.http.pool import Origin
 
 MAX_DOCUMENT_BYTES = 64 << 20
 _SILENCE_SECONDS = 60.0
@@ -61,7 +62,7 @@ class Upstream:
             for _ in range(_MAX_REDIRECTS + 1):
                 if not url.startswith(("https://", self._origin.partition("//")[0])):
                     raise ProxyError(f"{self.url} leads to {url:.200}, which is not HTTPS")
-                login = self._login if url.startswith(self._origin) else []
+                login = self._login if _server_of(url) == _server_of(self._origin) else []
                 reply = await self._http.send("GET", url, request_headers((), [("accept", accept), *login]))
                 try:
                     if reply.status == 200:
@@ -77,6 +78,11 @@ class Upstream:
         except (TransportError, ValueError) as problem:
             raise ProxyError(f"the upstream cannot be reached, and this is not cached: {problem}") from problem
         raise ProxyError(f"{self.url} redirects more than {_MAX_REDIRECTS} times")
+
+
+def _server_of(url: str) -> str:
+    """Return a URL's scheme, host and port in one spelling: Artifactory's links name the default port."""
+    return str(Origin.parse(url.partition("?")[0]))
 
 
 async def _pieces(reply: RegistryReply, url: str, max_bytes: int) -> AsyncIterator[bytes]:
