@@ -12,10 +12,13 @@ from sextant.addons.pipelines.commit_status import CommitStatus, CommitStatusErr
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.taskrun.steps import Attempt
 from sextant.cli.commands.supply.pipeline import pipeline
+from sextant.dev.delivery.initialization import Options, initialize
 from sextant.foundation import yamlio
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.unit.pipelines.test_pipelines_init import GO, project
+from tests.unit.pipelines.test_pipelines_plan import Simulation, task
 
 COMMIT = "ab" * 20
 
@@ -41,12 +44,14 @@ async def git_host(status=201, body=b"{}", headers=()):
     ],
 )
 async def test_the_catalogues_task_speaks_each_hosts_api(forge, path, header, state):
-    task = next(one for one in yamlio.load_all(catalogue_text("tools")) if one["metadata"]["name"] == "commit-status")
+    reporting = next(
+        one for one in yamlio.load_all(catalogue_text("tools")) if one["metadata"]["name"] == "commit-status"
+    )
     async with git_host() as (server, requests):
         params = {"forge": forge, "url": f"{server}/top/team/app.git", "commit": COMMIT, "state": "Failed"}
         spec = {"params": as_pairs(params | {"secret": "s", "run": "r" * 200})}
         metadata = {"name": "r", "namespace": "n", "uid": "u"}
-        (step,) = Attempt({"metadata": metadata, "spec": spec, "status": {"taskSpec": task["spec"]}}).steps
+        (step,) = Attempt({"metadata": metadata, "spec": spec, "status": {"taskSpec": reporting["spec"]}}).steps
         assert step["env"][0]["valueFrom"]["secretKeyRef"]["name"] == "s"
         words, env = [*step["command"][2:], *step["args"]], {step["env"][0]["name"]: "sesame\n"}
         assert (await asyncio.to_thread(CliRunner().invoke, pipeline, words, env=env)).exit_code == 0
@@ -89,3 +94,28 @@ async def test_refusals_name_their_reason():
     async with git_host(307, headers=[("location", "/renamed")]) as (server, requests):
         with pytest.raises(CommitStatusError, match="307: '/renamed'"):
             await report(server)
+
+
+@pytest.mark.parametrize(
+    ("revision", "is_fetched", "stop", "states"),
+    [
+        (COMMIT, True, "", ["success"]),
+        (COMMIT, True, "StoppedRunFinally", ["error"]),
+        (COMMIT, False, "", ["failure"]),
+        ("main", False, "", []),
+    ],
+    ids=["deployed", "stopped", "not fetched", "unknown commit"],
+)
+async def test_a_projects_pipeline_reports_success_only_if_it_deployed(tmp_path, revision, is_fetched, stop, states):
+    await initialize(Options(directory=project(tmp_path, GO), commit_status="github"), "default", None, [].append)
+    closing = yamlio.load((tmp_path / ".tekton/pipeline.yaml").read_text())["spec"]["finally"]
+    run = Simulation(task("fetch"), task("deploy", "fetch"), closing=closing, params=as_pairs({"revision": revision}))
+    run.settle(status=stop).end("fetch", is_fetched, **({"CHAINS-GIT_COMMIT": COMMIT} if is_fetched else {}))
+    if "deploy" in run.children:
+        run.end("deploy")
+    async with git_host() as (server, requests):
+        for name in run.children.keys() - {"fetch", "deploy"}:
+            fields = run.given_to(name) | {"api": server}
+            del fields["secret"]
+            await CommitStatus(**fields).report("sesame")
+    assert [(request.path[-40:], sent["state"]) for request, sent in requests] == [(COMMIT, one) for one in states]

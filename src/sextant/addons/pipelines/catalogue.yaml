@@ -399,6 +399,7 @@ spec:
     - {name: run, default: the run}
     - {name: targetUrl, default: ""}
     - {name: api, default: "", description: "The API's root, if the repository's URL does not tell it."}
+    - {name: required, default: Succeeded, description: "A task's status; Completed is a success only if it Succeeded."}
   steps:
     - name: report
       image: TOOLS
@@ -413,3 +414,4 @@ spec:
         - --run=$(params.run)
         - --target-url=$(params.targetUrl)
         - --api=$(params.api)
+        - --required=$(params.required)

@@ -32,7 +32,11 @@ class CommitStatusError(SextantError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CommitStatus:
-    """The status of ``commit`` in the repository ``url``. ``api`` is the API's root, if that is not the usual one."""
+    """The status of ``commit`` in the repository ``url``. ``api`` is the API's root, if that is not the usual one.
+
+    A run that was stopped between two tasks is ``Completed`` too. So that counts as success only if ``required``, the
+    status of a task that must have run, is ``Succeeded``.
+    """
 
     forge: str
     url: str
@@ -42,6 +46,7 @@ class CommitStatus:
     run: str = "the run"
     target_url: str = ""
     api: str = ""
+    required: str = "Succeeded"
 
     async def report(self, token: str) -> None:
         """Set the status. A redirect is not followed, since it would take the token elsewhere."""
@@ -70,7 +75,8 @@ class CommitStatus:
     def _fields(self) -> dict[str, str]:
         if self.state not in _STATES:
             raise CommitStatusError(f"{self.state!r:.80} is not a state (valid values: {', '.join(_STATES)})")
-        state, gitlab_state, words = _STATES[self.state]
+        is_unfinished = self.state == "Completed" and self.required != "Succeeded"
+        state, gitlab_state, words = _STATES["None" if is_unfinished else self.state]
         fields = {"state": gitlab_state if self.forge == "gitlab" else state, "context": self.context}
         fields["description"] = f"{self.run[: _MAX_DESCRIPTION - len(words) - 1]} {words}"
         return fields | ({"target_url": self.target_url} if self.target_url else {})

@@ -114,14 +114,23 @@ class Flow:
             "workspaces": [{"name": name} for name in ("work", "key", *["cache"] * self.uses_cache)],
             "tasks": tasks,
         }
-        reporting = {"finally": [self._report()]} if self.commit_status else {}
+        reporting = {"finally": self._reports()} if self.commit_status else {}
         return manifest(PIPELINES, self.name, self.namespace, spec=spec | reporting)
 
-    def _report(self) -> JSONObject:
-        where = {"forge": self.commit_status, "url": self.repository.url, "secret": self.status_secret}
-        what = {"commit": "$(tasks.fetch.results.CHAINS-GIT_COMMIT)", "state": "$(tasks.status)"}
-        names = {"context": f"sextant/{self.name}", "run": "$(context.pipelineRun.name)"}
-        return pipeline_task("report", "commit-status", "", "", {**where, **what, **names}) | {"retries": 2}
+    def _reports(self) -> list[JSONObject]:
+        """Return the final tasks. At most one runs: without a fetched commit, the revision stands in if it is one."""
+
+        def report(name: str, commit: str) -> JSONObject:
+            where = {"forge": self.commit_status, "url": self.repository.url, "secret": self.status_secret}
+            what = {"commit": commit, "state": "$(tasks.status)", "required": "$(tasks.deploy.status)"}
+            names = {"context": f"sextant/{self.name}", "run": "$(context.pipelineRun.name)"}
+            return pipeline_task(name, "commit-status", "", "", {**where, **what, **names}) | {"retries": 2}
+
+        is_unfetched = "'$(tasks.fetch.status)' != 'Succeeded' && '$(params.revision)'.matches('^[0-9a-f]{40,64}$')"
+        return [
+            report("report", "$(tasks.fetch.results.CHAINS-GIT_COMMIT)"),
+            report("report-unfetched", "$(params.revision)") | {"when": [{"cel": is_unfetched}]},
+        ]
 
     def _run(self) -> JSONObject:
         workspaces = [

@@ -124,6 +124,7 @@ def dependencies(directory: Path, tools: tuple[str, ...], target: Path) -> None:
 @click.option("--run", default="the run", help="The run's name, for the description.")
 @click.option("--target-url", default="", help="Where the status links to.")
 @click.option("--api", default="", metavar="URL", help="The API's root, if the repository's URL does not tell it.")
+@click.option("--required", default="Succeeded", help="A task's status; Completed is a success only if it Succeeded.")
 def report(**fields: str) -> None:
     """Set a commit's status on its Git host, with the token in $FORGE_TOKEN. The task commit-status runs this."""
     import asyncio
