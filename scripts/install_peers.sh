@@ -18,6 +18,7 @@ debian_programs=(
 debian_benchmark_packages=(victoria-metrics:victoria-metrics ceph-grafana-dashboards)
 # Their dependencies are in requirements.lock.
 python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==1.86.0 pandas==3.1.2 pyarrow==27.0.0)
+python_programs=(uv==0.13.15)
 # The cloud providers' service discoveries are left out: their SDKs take long to build.
 prometheus_tags=netgo,remove_all_sd,enable_kubernetes_sd,enable_dns_sd,enable_consul_sd
 # Without optimization Prometheus builds much sooner. That suits tests, but not benchmarks.
@@ -44,6 +45,12 @@ from_debian() {
 from_pypi() {
   python3 -m pip --python "$python" install -q --no-deps --target "$folder.partial" --upgrade "$@"
   mv "$folder.partial" "$folder"
+}
+
+programs_from_pypi() {
+  local requirement
+  from_pypi "$@"
+  for requirement in "$@"; do link "$folder/bin/${requirement%%==*}" "${requirement%%==*}"; done
 }
 
 from_go() {
@@ -91,6 +98,7 @@ install_group conda-forge micromamba from_conda_forge "${conda_packages[@]}" "${
 install_group debian apt-get from_debian "${debian_programs[@]}"
 install_group benchmarks apt-get from_debian "${debian_benchmark_packages[@]}"
 install_group "$("$python" -c 'import sys; print(sys.implementation.cache_tag)')" python3 from_pypi "${python_packages[@]}"
+install_group pypi python3 programs_from_pypi "${python_programs[@]}"
 install_group h2spec go from_go_with_pins github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible \
   golang.org/x/net@v0.65.0 github.com/spf13/cobra@v1.10.2 github.com/fatih/color@v1.19.0
 install_group prometheus go from_go -gcflags "$go_flags" -tags "$prometheus_tags" \

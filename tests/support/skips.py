@@ -18,7 +18,6 @@ EXPECTED = [
     ("*/test_metrics_peers.py", "amtool is not installed"),
     ("*/test_e2e_csi.py", "hostpathplugin is not installed"),
     ("*/test_inference_server.py", "tritonclient is not installed*"),
-    ("*/test_images_dependency_streams.py", "uv is not installed"),
     ("*", "the WebAssembly module * is not installed*"),
     # Outside data that CI does not have.
     ("*/test_apiserver_beside_the_original.py", "no CustomResourceDefinitions in *"),
