@@ -3,11 +3,8 @@
 A variable that is set replaces the saved value, an empty one clears it, and one that is not set leaves it.
 """
 
-import atexit
 import os
 import re
-import tempfile
-from pathlib import Path
 from typing import Literal
 
 import click
@@ -19,7 +16,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import PROXY_VARIABLES, Route
-from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, certificates_in, pem_bundle, system_roots
+from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, bundle_file, certificates_in, names_roots
 
 FILE_NAME = "outbound.json"
 _NO_PROXY = "NO_PROXY"
@@ -47,15 +44,17 @@ def load(layout: Layout) -> dict[str, str]:
 
 
 def effective(layout: Layout) -> dict[str, str]:
-    """Return the saved variables, overridden by those of this process."""
-    return {name: value for name, value in (load(layout) | _given()).items() if value}
+    """Return the saved variables, overridden by those of this process. An unusable proxy does not replace one."""
+    saved = load(layout)
+    given = {name: value for name, value in _given().items() if name not in saved or _is_usable(name, value)}
+    return {name: value for name, value in (saved | given).items() if value}
 
 
 def save(layout: Layout) -> None:
     """Save the effective variables in a file that only its owner reads. Report what may surprise, but no password."""
     saved, given = load(layout), _given()
     for name in PROXY_VARIABLES:
-        if given.get(name) and not _is_proxy_url(given[name]):
+        if not _is_usable(name, given.get(name, "")):
             click.echo(f"warning: {name}={_redacted(given.pop(name))} is not saved: {_PROXY_FORMS}", err=True)
     variables = {name: value for name, value in (saved | given).items() if value}
     if variables != saved:
@@ -92,12 +91,8 @@ def export_for_builds(layout: Layout, settings: ClusterSettings) -> None:
     """Like ``export``, and make pip and git, which have variables of their own, trust the same CAs."""
     export(layout, settings)
     unset = [name for name in ("PIP_CERT", "GIT_SSL_CAINFO") if not os.environ.get(name)]
-    if unset and any(name in os.environ for name in _CA_VARIABLES):
-        # Not in the data directory, which the sandbox of a build hides.
-        with tempfile.NamedTemporaryFile(prefix="sextant-ca-", suffix=".pem", delete=False) as bundle:
-            atexit.register(Path(bundle.name).unlink, missing_ok=True)
-            bundle.write(pem_bundle(tuple(system_roots(os.environ))))
-        os.environ.update(dict.fromkeys(unset, bundle.name))
+    if unset and names_roots(os.environ) and (bundle := bundle_file(os.environ)):
+        os.environ.update(dict.fromkeys(unset, str(bundle)))
 
 
 def _given() -> dict[str, str]:
@@ -119,10 +114,11 @@ def _paths(name: str, value: str) -> list[str]:
     return list(filter(None, value.split(":") if name == DIRECTORIES_VARIABLE else [value]))
 
 
-def _is_proxy_url(url: str) -> bool:
+def _is_usable(name: str, value: str) -> bool:
     try:
-        Route.through(url, Origin("", 0, "", "", is_tls=True))
-    except ValueError:  # its text may quote a part of the password
+        if value and name in PROXY_VARIABLES:
+            Route.through(value, Origin("", 0, "", "", is_tls=True))
+    except ValueError:
         return False
     return True
 

@@ -1,19 +1,26 @@
 """The certificate authorities that clients trust, and the one function that makes a client's TLS context.
 
 The rules are those of Go's ``crypto/x509``, so that a server that kubectl or containerd accepts is accepted here too,
-whichever Python and OpenSSL run.
+whichever Python and OpenSSL run. Unlike Go, OpenSSL also takes a certificate that names its host only as Common Name.
 """
 
+import atexit
 import os
 import re
 import ssl
+import tempfile
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 FILE_VARIABLE, DIRECTORIES_VARIABLE = "SSL_CERT_FILE", "SSL_CERT_DIR"
+BUNDLE_VARIABLES = (
+    *(FILE_VARIABLE, "GIT_SSL_CAINFO", "CURL_CA_BUNDLE"),
+    *("PIP_CERT", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"),
+)
+"""The variables by which common tools are told a CA bundle."""
 _BUNDLES = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora
@@ -61,6 +68,25 @@ def system_roots(environment: Mapping[str, str]) -> list[bytes]:
     bundle = environment.get(FILE_VARIABLE) or next(filter(os.path.isfile, bundles), "")
     directories = environment.get(DIRECTORIES_VARIABLE) or _DIRECTORIES
     return certificates_in(bundle, *directories.split(":"))
+
+
+def names_roots(environment: Mapping[str, str]) -> bool:
+    """Whether ``environment`` says where the system's roots are."""
+    return bool(environment.get(FILE_VARIABLE) or environment.get(DIRECTORIES_VARIABLE))
+
+
+def bundle_file(environment: Mapping[str, str]) -> Path | None:
+    """Return a PEM file with the system's roots, which lasts as long as this process; None if there are none."""
+    return _temporary_file(bundle) if (bundle := pem_bundle(tuple(system_roots(environment)))) else None
+
+
+@cache
+def _temporary_file(bundle: bytes) -> Path:
+    with tempfile.NamedTemporaryFile(prefix="sextant-ca-", suffix=".pem", delete=False) as file:
+        atexit.register(Path(file.name).unlink, missing_ok=True)
+        os.fchmod(file.fileno(), 0o644)  # a build may run as any user
+        file.write(bundle)
+    return Path(file.name)
 
 
 @lru_cache(maxsize=2)

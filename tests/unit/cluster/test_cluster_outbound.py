@@ -10,8 +10,11 @@ from unittest import mock
 
 import pytest
 from click.testing import CliRunner
+from cryptography import x509
 
 from sextant.cli.commands.service import service
+from sextant.cluster import outbound
+from sextant.cluster.ha import programs
 from sextant.cluster.images import open_build_cache
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision import systemd
@@ -19,14 +22,18 @@ from sextant.cluster.supervision.process_status import load_states
 from sextant.foundation.clock import SystemClock
 from sextant.images.content import ContentStore
 from sextant.images.errors import UnavailableError
+from sextant.images.local import pull_image
 from sextant.images.oci.platform import host_platform
+from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import Access
+from sextant.images.remote.auth import Credentials
 from sextant.runtime.image.transfer import Transfer
 from sextant.testing.ports import free_port
 from sextant.wire.oidc import RemoteKeySet
-from sextant.wire.tls import ClientTLS
+from sextant.wire.tls import ClientTLS, ServerTLS
 from tests.support.certificates import Authority
 from tests.support.clusters import Cluster
+from tests.support.registry_mocks import basic, mock_registry, relay
 
 PROXY = "http://ci:sesame@127.0.0.1:3128"
 
@@ -129,3 +136,38 @@ async def test_a_pull_that_cannot_connect_says_whose_settings_count(refusing_pro
     with pytest.raises(UnavailableError, match=r"403.*the node's own HTTPS_PROXY.* has a proxy") as failure:
         await transfer.pull("registry.test/app:1", {})
     assert (refusing_proxy[0], "sesame" in str(failure.value)) == ("CONNECT registry.test:443", False)
+
+
+async def test_a_pull_succeeds_through_a_proxy_with_a_login_and_a_companys_ca(tmp_path):
+    authority = Authority(tmp_path)
+    pair = authority.issue("registry", names=(x509.DNSName("registry.test"),))
+    (both := tmp_path / "registry.pem").write_bytes(pair.cert + pair.key)
+    async with (
+        mock_registry("me:secret", ServerTLS(str(both), str(both))) as registry,
+        relay(registry.host, is_proxy=True) as (proxy, sent),
+    ):
+        image, registry.url = registry.add_image(), "https://registry.test"
+        os.environ.update(HTTPS_PROXY=f"http://ci:sesame@{proxy}", SSL_CERT_FILE=authority.ca_file)
+        access = Access({"registry.test": Credentials("me", "secret")}, hosts_directories=())
+        async with access.open(parse_reference("registry.test/app:1")) as repository:
+            pulled = await pull_image(repository, ContentStore(tmp_path / "content"), host_platform())
+    assert pulled.top.digest == image["digest"]
+    assert sent.startswith(b"CONNECT registry.test:443 ")
+    assert (basic("ci:sesame").encode() in sent, basic("me:secret").encode() in sent) == (True, False)
+    assert {request.headers.get("proxy-authorization") for request in registry.requests} == {""}
+
+
+@pytest.mark.parametrize("login", ["ci:sesame/x", "ci:sesame#x", "sesame:1?x", "ci:[sesame]/"])
+async def test_a_malformed_proxy_url_shows_no_password_and_leaves_the_saved_one(install, tmp_path, login):
+    install(HTTPS_PROXY=PROXY)
+    os.environ["HTTPS_PROXY"] = f"http://{login}@127.0.0.1:1"
+    assert outbound.effective(Layout(tmp_path / "data")) == {"HTTPS_PROXY": PROXY}
+    transfer = Transfer(None, ContentStore(tmp_path), host_platform(), SystemClock(), ())
+    with pytest.raises(UnavailableError, match="percent-encoded password") as failure:
+        await transfer.pull("registry.test/app:1", {})
+    assert "sesame" not in str(failure.value)
+
+
+def test_etcd_reaches_its_peers_without_the_proxy():
+    os.environ.update(HTTPS_PROXY=PROXY, https_proxy=PROXY)
+    assert PROXY not in programs._environment().values()

@@ -18,6 +18,7 @@ from sextant.images.local import load_image
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.platform import host_platform
 from sextant.images.sbom.packages import find_packages
+from tests.support.certificates import Authority
 from tests.support.registries import sextant
 
 LOCKS = {
@@ -127,18 +128,22 @@ async def test_a_project_on_a_host_base_has_todays_sources_a_script_that_starts_
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_NO_BUILD_ISOLATION", "0")
-    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    (installed := tmp_path / "installed").mkdir()
+    company, public = Authority(tmp_path), Authority(installed)
+    (installed / "server.pem").unlink()
+    monkeypatch.setenv("SSL_CERT_FILE", company.ca_file)
+    monkeypatch.setenv("SSL_CERT_DIR", str(installed))
     project = """
         build-system = {requires = [], build-backend = "setuptools.build_meta"}
         project = {name = "pkg", version = "1", scripts = {pkg = "pkg:main"}}
         tool.sextant.image = {base = "../base.tar"}
     """
-    write({"p/pyproject.toml": project, "p/pkg/__init__.py": "", "p/pkg/gone.py": "", "ca.pem": "authorities"})
+    write({"p/pyproject.toml": project, "p/pkg/__init__.py": "", "p/pkg/gone.py": ""})
     write({"image.yaml": "host: {python: []}", "p/build/lib/pkg/stale.py": ""})
     await sextant("image", "build", "-t", "base", "-o", "base.tar")
     process, members = opened("base.tar")
     assert "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt" in process["Env"]
-    assert members["etc/ssl/certs/ca-certificates.crt"].size == len("authorities")
+    assert members["etc/ssl/certs/ca-certificates.crt"].size == len(company.cert + public.cert)
     await sextant("image", "build", "p", "-t", "pkg", "-o", "pkg.tar")
     assert [name for name in opened("pkg.tar")[1] if name.endswith(".py")] == [
         "opt/python/pkg/__init__.py",

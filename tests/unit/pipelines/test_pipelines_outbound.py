@@ -2,11 +2,13 @@
 
 import base64
 
+import pytest
+
 from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
 from sextant.addons.pipelines.model.kinds import TASKRUNS
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.taskrun.outbound import StepOutbound
-from sextant.client.resources import PODS, SECRETS, SERVICEACCOUNTS
+from sextant.client.resources import EVENTS, PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.certificates import Authority
@@ -16,10 +18,11 @@ from tests.support.waits import becomes
 PROXY = "http://ci:sesame@proxy.test:3128"
 
 
-async def test_steps_get_the_proxy_from_a_secret_and_share_one_bundle(tmp_path):
+@pytest.mark.parametrize(("settings", "url"), [({}, "http://proxy.test:3128"), ({"shares_login": True}, PROXY)])
+async def test_steps_get_the_proxy_from_a_secret_and_share_one_bundle(tmp_path, settings, url):
     authority = Authority(tmp_path)
     trust = {"SSL_CERT_FILE": authority.ca_file, "SSL_CERT_DIR": str(tmp_path / "absent")}
-    outbound = StepOutbound.of({"https_proxy": PROXY, "NO_PROXY": ".svc", **trust})
+    outbound = StepOutbound.of({"https_proxy": PROXY, "NO_PROXY": ".svc", **trust}, **settings)
     async with (
         Cluster(ClusterOptions((), scheduler=False)) as cluster,
         running({"pipelines": Pipelines(cluster.client(), PipelinesConfig(), outbound)}),
@@ -33,15 +36,19 @@ async def test_steps_get_the_proxy_from_a_secret_and_share_one_bundle(tmp_path):
         async def count():
             return len((await client.list(PODS))["items"])
 
+        async def is_told():
+            return "ProxyLoginWithheld" in [event["reason"] for event in (await client.list(EVENTS))["items"]]
+
         await create(cluster, SERVICEACCOUNTS, "ci")
         for name, env in (("a", {}), ("b", {"HTTPS_PROXY": ""})):
             spec = {"taskSpec": TASK, "serviceAccountName": "ci", "podTemplate": {"env": as_pairs(env)}}
             await create(cluster, TASKRUNS, name, spec=spec)
         await becomes(count, 2)
+        await becomes(is_told, url != PROXY)
         plain, own = (pod["spec"] for pod in (await client.list(PODS))["items"])
         assert "sesame" not in str(plain)
         variables = await secret(plain["containers"][0]["envFrom"][0]["secretRef"]["name"])
-        assert (variables["HTTPS_PROXY"], variables["https_proxy"], variables["no_proxy"]) == (PROXY, PROXY, ".svc")
+        assert (variables["HTTPS_PROXY"], variables["https_proxy"], variables["no_proxy"]) == (url, url, ".svc")
         (bundle,) = {v["secret"]["secretName"] for pod in (plain, own) for v in pod["volumes"] if "secret" in v}
         assert await secret(bundle) == {"ca-bundle.pem": authority.cert.decode()}
         assert variables["GIT_SSL_CAINFO"] == "/tekton/ca/ca-bundle.pem"

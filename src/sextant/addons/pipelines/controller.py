@@ -76,6 +76,9 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     withhold_proxy: Annotated[
         bool, Meta(description="Do not give steps this process's proxy variables and CA certificates.")
     ] = False
+    share_proxy_login: Annotated[
+        bool, Meta(description="Give steps the proxy's login too. Whoever may run a task can then read it.")
+    ] = False
 
     def webhook_listener(self) -> TCPListener:
         if bool(self.tls_certificate) != bool(self.tls_key):
@@ -194,7 +197,7 @@ class Pipelines:
 
 def create(config: PipelinesConfig, requires: Deps) -> Pipelines:
     """Run Tekton's tasks, pipelines and triggers, and sign the provenance of the images that they build."""
-    outbound = None if config.withhold_proxy else StepOutbound.of(os.environ)
+    outbound = None if config.withhold_proxy else StepOutbound.of(os.environ, shares_login=config.share_proxy_login)
     return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config, outbound)
 
 

@@ -130,12 +130,15 @@ def exec_server(layout: Layout, member: Member) -> NoReturn:
 
 
 def _environment() -> dict[str, str]:
-    """Return the environment without etcd's variables, which would conflict with the flags or add to them."""
+    """Return the environment without etcd's variables, which would conflict with the flags or add to them.
+
+    It has no proxy either: etcd talks only to its peers, which ``NO_PROXY`` need not name.
+    """
     ours = ("ETCD_", "ETCDCTL_", "ETCDUTL_")
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(ours) or name == "ETCD_UNSUPPORTED_ARCH"
+        if not (name.startswith(ours) or name.upper().endswith("_PROXY")) or name == "ETCD_UNSUPPORTED_ARCH"
     }
 
 

@@ -172,12 +172,12 @@ class Dockerfile:
                         return source
         return ""
 
-    def for_buildah(self, image_ids: Mapping[str, str]) -> str:
+    def for_buildah(self, image_ids: Mapping[str, str], defaults: Mapping[str, str] | None = None) -> str:
         """Return an equivalent Dockerfile that names images by id and avoids syntax that older buildah rejects.
 
         ``image_ids`` maps each image name to its id. Stages that the target does not need are emptied, ``--link`` is
         dropped, and a ``RUN`` with here-documents becomes the shell command that BuildKit would run. Build arguments
-        that name a package index are declared in every stage.
+        that name a package index are declared in every stage, and so are those with ``defaults``.
         """
         lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
         for stage in self.stages[: self.stages.index(self._final) + 1]:
@@ -185,6 +185,7 @@ class Dockerfile:
             base = base.lower() if stage in needed else "scratch"
             lines.append(" ".join(["FROM", *stage.flags, base, *(["AS", stage.name] if stage.name else [])]))
             lines += [f"ARG {name}" for name in _INDEX_ARGUMENTS if name in self.build_args and stage in needed]
+            lines += [f"ARG {name}={value}" for name, value in (defaults or {}).items() if stage in needed]
             shell = ["/bin/sh", "-c"]
             for ancestor in self._ancestry(stage) if stage in needed else ():
                 for instruction in ancestor.instructions:

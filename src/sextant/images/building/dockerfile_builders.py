@@ -35,9 +35,12 @@ from sextant.images.oci.manifest import (
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
 from sextant.wire.http.proxies import PROXY_VARIABLES
+from sextant.wire.trust import BUNDLE_VARIABLES, bundle_file, names_roots
 
 BUILDERS = ("buildah", "podman", "docker")
 BUILDER_VARIABLE = "SEXTANT_BUILDER"
+_RUN_BUNDLE = "/dev/ca-bundle.pem"
+"""Where ``RUN`` finds this machine's CAs. ``/dev`` is in memory, so no mount point is left in a layer."""
 
 
 async def find_builder() -> str:
@@ -92,6 +95,7 @@ class _Buildah:
         (home / "tmp").mkdir(parents=True, exist_ok=True)
         self._command = buildah_command(cache.root)
         self._env = {"TMPDIR": str(home / "tmp")}  # RUN --mount=type=cache lives there
+        self._env["DOCKER_CONFIG"] = ""  # buildah pulls nothing, but fails if that folder has no config.json
 
     async def _run(self, *arguments: str) -> list[str]:
         return await run_step(f"buildah {arguments[0]}", [*self._command, *arguments], env=self._env)
@@ -112,11 +116,14 @@ class _Buildah:
     async def build(self, dockerfile: Dockerfile, context: Path, work: Path) -> LocalImage:
         await self._prefer_overlay()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
-        (work / "Dockerfile").write_text(dockerfile.for_buildah(image_ids), errors="surrogateescape")
+        bundle = bundle_file(os.environ) if names_roots(os.environ) else None
+        trust = dict.fromkeys(BUNDLE_VARIABLES, _RUN_BUNDLE) if bundle else {}  # as arguments: not for the image
+        (work / "Dockerfile").write_text(dockerfile.for_buildah(image_ids, trust), errors="surrogateescape")
         ignore_file = find_ignore_file(context, dockerfile.path)
         # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
         options = ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never"]
         options += [f"--ignorefile={ignore_file}"] if ignore_file else []
+        options += [f"--volume={bundle}:{_RUN_BUNDLE}:ro"] if bundle else []
         options += [f"--file={work}/Dockerfile", f"--iidfile={work}/id", *_build_arguments(dockerfile)]
 
         def show(line: str) -> None:

@@ -4,7 +4,6 @@ import os
 import platform
 import re
 import shutil
-import ssl
 import subprocess
 import sys
 import sysconfig
@@ -16,6 +15,7 @@ from sextant.images.building.python import bytecode_of, installed_tree
 from sextant.images.building.recipe import FromHost
 from sextant.images.building.steps import UNCONFINED, Launcher
 from sextant.images.errors import InvalidArgumentError
+from sextant.wire.trust import bundle_file
 
 _LIBRARIES = "/usr/lib"
 _PYTHON = "/usr/local/bin/python3"
@@ -77,9 +77,8 @@ def _portable_ldd() -> Entry:
 
 
 def ca_bundle() -> Path | None:
-    """Return the path of the CA bundle that this Python trusts, else of Debian's or Red Hat's system bundle."""
-    places = (ssl.get_default_verify_paths().cafile, CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt")
-    return next((Path(place) for place in places if place and Path(place).is_file()), None)
+    """Return a file with all the CAs that this machine trusts."""
+    return bundle_file(os.environ)
 
 
 def shared_libraries(tree: Tree, launcher: Launcher = UNCONFINED, work: Path = Path()) -> Tree:

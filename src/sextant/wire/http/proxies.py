@@ -4,10 +4,11 @@ import asyncio
 import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from typing import Self, TypeVar
-from urllib.parse import unquote, urlsplit
+from urllib.parse import SplitResult, unquote, urlsplit
 
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
@@ -25,9 +26,9 @@ P = TypeVar("P", bound=asyncio.Protocol)
 
 def is_loopback(host: str) -> bool:
     """Whether a host, with or without its port, is this machine itself."""
-    name = host.rpartition(":")[0] if host.count(":") == 1 else host
+    name = host.rpartition(":")[0] if host.count(":") == 1 or "]:" in host else host
     try:
-        return name == "localhost" or ip_address(name.strip("[]")).is_loopback
+        return name.lower() == "localhost" or ip_address(name.strip("[]")).is_loopback
     except ValueError:
         return False
 
@@ -50,6 +51,20 @@ def environment_proxy(url: str) -> str:
     return proxy_for(Origin.parse(url), os.environ)
 
 
+def split_proxy_url(url: str) -> SplitResult:
+    """Split a proxy's URL, whose scheme defaults to ``http``.
+
+    Raises:
+        ValueError: it is malformed. The message has no part of it, as that could be of the password.
+
+    """
+    with suppress(ValueError):
+        parts = urlsplit(url if "://" in url else f"http://{url}")
+        if parts.hostname and parts.port != 0 and "@" not in parts.path + parts.query + parts.fragment:
+            return parts
+    raise ValueError("the proxy's URL is not SCHEME://[USER:PASSWORD@]HOST[:PORT] with a percent-encoded password")
+
+
 def bypasses_proxy(origin: Origin, no_proxy: str) -> bool:
     """Whether an entry of a comma-separated ``NO_PROXY`` list matches the origin."""
     return any(_covers(entry.strip(), origin) for entry in no_proxy.split(","))
@@ -58,13 +73,13 @@ def bypasses_proxy(origin: Origin, no_proxy: str) -> bool:
 def _covers(exception: str, origin: Origin) -> bool:
     """Whether a NO_PROXY entry matches the origin.
 
-    The forms are ``example.com`` (with subdomains), ``.example.com`` (subdomains only), ``10.0.0.0/8``, ``1.2.3.4:80``
-    and ``*``.
+    The forms are ``example.com`` (with subdomains), ``.example.com`` (subdomains only), ``10.0.0.0/8``, ``1.2.3.4:80``,
+    ``[fd00::1]:80`` and ``*``.
     """
     host = origin.host.lower()
     name, colon, port = exception.lower().rpartition(":")
-    if colon and port.isdigit() and ":" not in name:
-        return int(port) == origin.port and _covers(name, origin)
+    if colon and port.isdecimal() and (":" not in name or name.endswith("]")):
+        return int(port) == origin.port and _covers(name.strip("[]"), origin)
     try:
         return ip_address(host) in ip_network(exception, strict=False)
     except ValueError:
@@ -99,7 +114,7 @@ class Route:
         ``fields`` are extra headers for an HTTP proxy. Raises ValueError if the URL is not that of an HTTP or SOCKS5
         proxy.
         """
-        parts = urlsplit(url if "://" in url else f"http://{url}")
+        parts = split_proxy_url(url)
         if parts.scheme in {"socks5", "socks5h"} and parts.hostname:
             login = (unquote(parts.username or ""), unquote(parts.password or ""))
             if any(len(text.encode()) > 255 for text in (*login, origin.host)):

@@ -1,20 +1,16 @@
 """Passes the controller's proxy and CA settings on to steps, in Secrets, since a proxy's URL may hold a password."""
 
 import hashlib
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Self
-from urllib.parse import urlsplit
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.proxies import PROXY_VARIABLES, is_loopback
-from sextant.wire.trust import DIRECTORIES_VARIABLE, FILE_VARIABLE, pem_bundle, system_roots
+from sextant.wire.trust import BUNDLE_VARIABLES, names_roots, pem_bundle, system_roots
 
 _VOLUME, _DIRECTORY, _KEY = "tekton-internal-ca", "/tekton/ca", "ca-bundle.pem"
-_BUNDLE_VARIABLES = (
-    *(FILE_VARIABLE, "GIT_SSL_CAINFO", "CURL_CA_BUNDLE"),
-    *("PIP_CERT", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"),
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,18 +20,19 @@ class StepOutbound:
     proxies: Mapping[str, str] = field(default_factory=dict, repr=False)
     no_proxy: str = ""
     bundle: str = field(default="", repr=False)
+    withholds_login: bool = False
 
     @classmethod
-    def of(cls, environment: Mapping[str, str]) -> Self:
+    def of(cls, environment: Mapping[str, str], *, shares_login: bool = False) -> Self:
         """Read the settings. A proxy alone brings the bundle too: its CA may be installed among the system's roots."""
 
         def value(name: str) -> str:
             return environment.get(name) or environment.get(name.lower()) or ""
 
-        proxies = {name: value(name) for name in PROXY_VARIABLES if value(name)}
-        has_bundle = proxies or environment.get(FILE_VARIABLE) or environment.get(DIRECTORIES_VARIABLE)
-        bundle = pem_bundle(tuple(system_roots(environment))) if has_bundle else b""
-        return cls(proxies, value("NO_PROXY"), bundle.decode())
+        given = {name: value(name) for name in PROXY_VARIABLES if value(name)}
+        proxies = given if shares_login else {name: _without_login(url) for name, url in given.items()}
+        bundle = pem_bundle(tuple(system_roots(environment))) if proxies or names_roots(environment) else b""
+        return cls(proxies, value("NO_PROXY"), bundle.decode(), withholds_login=proxies != given)
 
     @property
     def bundle_name(self) -> str:
@@ -51,11 +48,11 @@ class StepOutbound:
         variables = {
             name: url
             for name, url in self.proxies.items()
-            if pod_spec.get("hostNetwork") or not is_loopback(urlsplit(f"//{url.split('://')[-1]}").hostname or "")
+            if pod_spec.get("hostNetwork") or not is_loopback(_without_login(url).rpartition("://")[2].rstrip("/"))
         }
         variables |= {"NO_PROXY": self.no_proxy} if variables else {}
         variables |= {name.lower(): value for name, value in variables.items()}
-        return variables | (dict.fromkeys(_BUNDLE_VARIABLES, f"{_DIRECTORY}/{_KEY}") if self.bundle else {})
+        return variables | (dict.fromkeys(BUNDLE_VARIABLES, f"{_DIRECTORY}/{_KEY}") if self.bundle else {})
 
     def inject(self, pod_spec: JSONObject, variables_secret: str) -> None:
         """Give each container the bundle, and the Secret with ``variables``. What a step sets itself wins."""
@@ -72,3 +69,7 @@ class StepOutbound:
                 container["volumeMounts"].append({"name": _VOLUME, "mountPath": _DIRECTORY, "readOnly": True})
         if self.bundle:
             pod_spec["volumes"].append({"name": _VOLUME, "secret": {"secretName": self.bundle_name}})
+
+
+def _without_login(url: str) -> str:
+    return re.sub(r"(?s)^(\w+://)?.*@", r"\1", url)

@@ -131,6 +131,9 @@ class TaskRunReconciler:
         outbound, cluster, namespace = self._outbound, self._cluster, attempt.run["metadata"]["namespace"]
         if not (variables := outbound.variables(pod_spec)):
             return
+        if outbound.withholds_login and "NO_PROXY" in variables:
+            remedy = "if they need it, set 'share_proxy_login: true' in pipelines.yaml"
+            cluster.events.normal(attempt.run, "ProxyLoginWithheld", f"steps get the proxy without its login: {remedy}")
         metadata = child_metadata(attempt.run, f"{attempt.pod_name}-outbound")
         await cluster.create(SECRETS, {"metadata": metadata, "stringData": variables}, _NO_POD)
         if outbound.bundle and not await cluster.find(SECRETS, outbound.bundle_name, namespace):
