@@ -60,7 +60,9 @@ async def test_pip_in_the_sandbox(authority, tmp_path):
 
 
 @needs_peer("buildah", "busybox")
-async def test_a_dockerfiles_run_without_a_trace_in_the_image(authority, tmp_path, monkeypatch):
+@pytest.mark.parametrize("isolation", ["oci", "chroot"])  # pipelines use the second
+async def test_a_dockerfiles_run_but_not_its_image(authority, tmp_path, monkeypatch, isolation):
+    monkeypatch.setenv("BUILDAH_ISOLATION", isolation)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SEXTANT_BUILDER", "buildah")
     Path("image.yaml").write_text("host: {programs: [busybox]}")
@@ -76,4 +78,4 @@ async def test_a_dockerfiles_run_without_a_trace_in_the_image(authority, tmp_pat
     manifest = image.manifest(host_platform())
     assert "ca-bundle" not in str(json.loads(image.content.read(manifest.config.digest))["config"])
     with tarfile.open(image.content.path(manifest.layers[-1].digest)) as layer:
-        assert "ca-bundle" not in str(layer.getnames())
+        assert sum(member.size for member in layer if "ca-bundle" in member.name) == 0

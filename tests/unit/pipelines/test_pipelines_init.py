@@ -201,7 +201,7 @@ async def test_the_cluster_accepts_all_that_is_written_and_keeps_keys_and_edits(
         assert await install("a", {".tekton/pipeline.yaml": edited}) == await install("b", PYTHON)
         assert (await client.get(PIPELINES, "a", "default"))["spec"]["params"][0]["default"] == "edited"
         assert (len((await client.list(POLICIES))["items"]), "/default/b;" in " ".join(said)) == (6, True)
-        (report,) = (await client.get(PIPELINES, "b", "default"))["spec"]["finally"]
+        report, _ = (await client.get(PIPELINES, "b", "default"))["spec"]["finally"]
         assert values_of(report["params"]).items() >= {"state": "$(tasks.status)", "secret": "b-status"}.items()
         assert await client.get(TASKS, report["taskRef"]["name"], "default")
         (trigger,) = (await client.get(EVENTLISTENERS, "a", "default"))["spec"]["triggers"]

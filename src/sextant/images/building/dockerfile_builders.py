@@ -39,8 +39,8 @@ from sextant.wire.trust import BUNDLE_VARIABLES, bundle_file, names_roots
 
 BUILDERS = ("buildah", "podman", "docker")
 BUILDER_VARIABLE = "SEXTANT_BUILDER"
-_RUN_BUNDLE = "/dev/ca-bundle.pem"
-"""Where ``RUN`` finds this machine's CAs. ``/dev`` is in memory, so no mount point is left in a layer."""
+_RUN_BUNDLE = "/run/ca-bundle.pem"
+"""Where ``RUN`` finds this machine's CAs. The image gets at most the empty mount point."""
 
 
 async def find_builder() -> str:
