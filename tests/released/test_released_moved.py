@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from importlib import import_module, resources
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -119,3 +120,22 @@ def test_the_former_home_of_the_tables_is_importable():
 
     assert moved.MOVED["sextant.scrape"] == "sextant.prometheus"
     assert moved.RENAMED["sextant.wire.http.h2.frames:MOST_WINDOW"] == "MAX_WINDOW"
+
+
+def test_the_released_regex_parser_and_compiler_still_work():
+    from sextant.apimachinery.schema.regexprogram import assemble
+    from sextant.apimachinery.schema.regexsyntax import parse
+
+    from sextant.apimachinery.schema.regex import PatternError
+
+    program = assemble(parse("[a-c]{2}"))
+    assert [(chars.has("b"), chars.has("d")) for chars in program.sets.values()] == [(True, False)] * 2
+    with pytest.raises(PatternError, match="missing closing"):
+        parse("(a")
+
+
+def test_the_names_that_libraries_replaced_are_back():
+    from sextant.store.hashing import BLOCK_BYTES
+    from sextant.telemetry.ottl.functions.xpath import Place, Result
+
+    assert (BLOCK_BYTES, Place("node", 1, 2).size, Result) == (1 << 20, 2, Any)
