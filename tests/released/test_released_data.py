@@ -59,7 +59,7 @@ def test_the_data_directory_and_the_operator_of_each_release_go_on(each_release,
         finally:
             old.stop()
         try:
-            new.start("--only", "node")
+            new.start()  # every system, as some routes depend on them
             until(lambda: kubectl("exec diary-0 -- cat /data/page").out == "kept\n", 60)
             now = stored(kubectl)
             assert {uid: now.get(uid) for uid in objects} == objects
