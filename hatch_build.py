@@ -74,6 +74,8 @@ class NativeBuildHook(BuildHookInterface[Any]):
             return
         for name, path in compiled.items():
             build_data["force_include"][str(path.absolute())] = name
+        # Compiled modules call into librt, and refuse one that is older than their compiler's.
+        build_data["dependencies"].append(f"librt>={metadata.version('librt')}")
         build_data["pure_python"] = False
         build_data["infer_tag"] = True
 

@@ -143,6 +143,7 @@ def install_as_tool(installer: str, source: str, tooling: Installed, python: str
 def test_the_wheel_that_pip_builds_is_compiled_and_works_with_the_newest_dependencies(
     environment: Installed, tmp_path: Path
 ) -> None:
+    environment.pip(*(text for text in lowest() if text.startswith("librt")))  # pip keeps it unless the wheel objects
     environment.pip(str(built_wheel()), *tools())
     assert environment.doctor()["code"] == "ok compiled"
     works(environment, tmp_path / "data")
