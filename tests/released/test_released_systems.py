@@ -1,4 +1,4 @@
-"""A cluster with all optional systems, written by the last release and opened by today's code.
+"""A cluster with all optional systems, written by the second or the last release and opened by today's code.
 
 The same cluster shows that the systems are confined, that their roles suffice, and that the documented ports are the
 real ones.
@@ -27,7 +27,6 @@ from tests.support.wasmmodules import call, data
 pytestmark = [
     *needs_kubectl,
     *needs_node,
-    pytest.mark.ci,
     pytest.mark.timeout(600),
     pytest.mark.xdist_group("released-systems"),
 ]
@@ -118,7 +117,7 @@ def write_rule(cluster, name):
     until(lambda: query(cluster, name), 60, f"the rule {name}")
 
 
-def fill(old, kubectl):
+def fill(old, kubectl, models):
     root = old.root
     put(root / "policy.wat", POLICY.encode())
     put(root / "volume/m.onnx", times(3))
@@ -128,7 +127,7 @@ def fill(old, kubectl):
     push = ["image", "push", "--artifact-type", "application/onnx", str(put(root / "4.onnx", times(4)))]
     assert old.run([sys.executable, "-m", "sextant", *push, "localhost:5000/model:1"]).code == 0
     until(lambda: kubectl("apply -f -", stdin=OBJECTS.format(root=root)).code == 0)
-    for name, (uri, _) in MODELS.items():
+    for name, (uri, _) in models.items():
         predictor = {"model": {"modelFormat": {"name": "onnx"}, "storageUri": uri.format(root)}}
         kubectl.apply(manifest("serving.kserve.io/v1beta1", "InferenceService", name, predictor=predictor))
     span = {"traceId": TRACE, "spanId": "cd" * 8, "name": "kept-span", "startTimeUnixNano": "1", "endTimeUnixNano": "2"}
@@ -144,18 +143,23 @@ def stored(kubectl):
     return {item["metadata"]["uid"]: item["spec"] for item in kubectl.get(kinds)["items"]}
 
 
-@pytest.fixture(scope="module")
-def upgraded(last_release, tmp_path_factory):
+@pytest.fixture(
+    scope="module", params=[pytest.param("second", marks=pytest.mark.long), pytest.param("last", marks=pytest.mark.ci)]
+)
+def upgraded(request, tmp_path_factory):
     """Today's cluster on the release's data directory, and what the release had stored."""
-    root = tmp_path_factory.mktemp("upgraded")
+    release, root = request.getfixturevalue(f"{request.param}_release"), tmp_path_factory.mktemp("upgraded")
+    # After the second release, a file of the host needs an administrator's permission.
+    models = {name: model for name, model in MODELS.items() if name != "on-host" or request.param == "second"}
     put(root / "repository/local.onnx", times(2))
     put(root / "data/inference.yaml", f"model_repository: {root}/repository".encode())
     with network_namespace() as prefix:
-        old, new = Cluster(root, [*prefix, "env", f"PYTHONPATH={last_release / 'src'}"]), Cluster(root, prefix)
+        old, new = Cluster(root, [*prefix, "env", f"PYTHONPATH={release / 'src'}"]), Cluster(root, prefix)
         try:
             old.start("--node-name", "node-1", "--with", ",".join(OPTIONAL))
-            fill(old, Kubectl(new, "default"))
+            fill(old, Kubectl(new, "default"), models)
             before = {
+                "models": models,
                 "objects": stored(Kubectl(new, "default")),
                 "sample": query(old, "before")[0]["value"],
                 "root": (old.data_dir / "mesh/ca-cert.pem").read_text(),
@@ -182,7 +186,7 @@ def test_what_every_system_stored_is_served(upgraded):
     cluster, before = upgraded
     kubectl = Kubectl(cluster, "default")
     assert stored(kubectl) == before["objects"]
-    factors = {"local": 2} | {name: factor for name, (_, factor) in MODELS.items()}
+    factors = {"local": 2} | {name: factor for name, (_, factor) in before["models"].items()}
     until(lambda: {name: factor_of(cluster, name) for name in factors} == factors, 60, cluster.logs())
     until(lambda: "not today" in kubectl("create quota q --hard=pods=99").err, 60, "the policy")
     assert json.loads(fetch(cluster, "5000/v2/model/tags/list"))["tags"] == ["1"]
