@@ -212,11 +212,12 @@ def test_backups_are_taken_and_restored_without_a_quorum(machines: list[Cluster]
 def test_pods_outlive_the_conversion_and_every_server_reaches_them(machines: list[Cluster], tmp_path: Path) -> None:
     first, second, _ = machines
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
-    succeed(first, "up", "--detach", "--only", "node,mesh", "--node-name", "cp1")
+    ranges = ("--cluster-cidr", "10.32.0.0/14", "--service-cidr", "10.43.0.0/20")
+    succeed(first, "up", "--detach", "--only", "node,mesh", "--node-name", "cp1", *ranges)
     pod = run_pod(first, "cp1", tmp_path / "hello.tar")
     succeed(first, "up", *FIRST)
     succeed(second, "join", *join_words(first), "--node-name", "cp2")
-    assert run_pod(second, "cp2", tmp_path / "hello.tar")["status"]["podIP"].startswith("10.89.")
+    assert run_pod(second, "cp2", tmp_path / "hello.tar")["status"]["podIP"].startswith("10.34.")
     for machine in (first, second):
         for name in ("cp1", "cp2"):
             until(lambda: Kubectl(machine, "default")(f"exec {name} -- hostname").lines == [name])  # noqa: B023
