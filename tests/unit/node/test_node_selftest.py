@@ -10,6 +10,7 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.foundation.clock import VirtualClock
+from sextant.node.dns import message as dns
 from tests.support.hosts import (
     mock_program,
     needs_own_host,
@@ -80,6 +81,23 @@ async def test_an_overlapping_route_is_named(layout, monkeypatch):
     lose_patience(monkeypatch)
     async with node_network(layout) as (_, network):
         assert "the pod range 10.88.0.0/16 overlaps the route to 10.88.0.0/16 on podman0" in network.problem
+
+
+@on_own_host
+async def test_a_lost_route_to_the_pods_is_named(layout, monkeypatch):
+    async with node_network(layout):
+        sh("ip route delete 10.88.0.0/16")
+    lose_patience(monkeypatch)
+    monkeypatch.setattr("sextant.runtime.net.bridge.BridgeNetwork.start", AsyncMock())
+    async with node_network(layout) as (_, network):
+        assert "the host has no route to the pod range 10.88.0.0/16" in network.problem
+
+
+@on_own_host
+async def test_a_reply_without_the_record_is_a_failure(layout, monkeypatch):
+    monkeypatch.setattr("sextant.node.dns.zone.Zone.answer", lambda *_: dns.Answer(dns.SERVFAIL))
+    async with node_network(layout) as (_, network):
+        assert "cluster DNS at 10.96.0.10 does not answer the pod network (No data available)" in network.problem
 
 
 @on_own_host

@@ -28,15 +28,23 @@ class Cause(NamedTuple):
 
 async def find_cause(hook: str, bridge: str, pod_cidr: str) -> Cause:
     """Return the likeliest reason why packets of the pods on ``bridge`` that pass the netfilter ``hook`` are lost."""
+    try:
+        return await _examine(hook, bridge, pod_cidr)
+    except (ProgramError, OSError) as error:
+        return Cause(f"the host cannot be examined: {error}", "check that nft and ip work")
+
+
+async def _examine(hook: str, bridge: str, pod_cidr: str) -> Cause:
     if hook == "forward" and not sysctls.is_on(sysctls.IP_FORWARD):
         return Cause("IP forwarding is off", "sysctl -w net.ipv4.ip_forward=1", is_evident=True)
-    try:
-        if route := overlapping(await asyncio.to_thread(read_routes), pod_cidr, bridge):
-            remedy = "move that network, or start a new cluster with another --cluster-cidr"
-            return Cause(f"the pod range {pod_cidr} overlaps the route to {route}", remedy, is_evident=True)
-        closed, selective = await _refusing_chains(hook, bridge)
-    except ProgramError as error:
-        return Cause(f"the host cannot be examined: {error}", "check that nft and ip work")
+    routes = await asyncio.to_thread(read_routes)
+    if route := overlapping(routes, pod_cidr, bridge):
+        remedy = "move that network, or start a new cluster with another --cluster-cidr"
+        return Cause(f"the pod range {pod_cidr} overlaps the route to {route}", remedy, is_evident=True)
+    if not any((str(route.destination), route.link) == (pod_cidr, bridge) for route in routes):
+        remedy = f"ip link set {bridge} up; ip route append {pod_cidr} dev {bridge}"
+        return Cause(f"the host has no route to the pod range {pod_cidr}", remedy, is_evident=True)
+    closed, selective = await _refusing_chains(hook, bridge)
     if closed:
         return _firewall_cause(closed, "refuses", bridge)._replace(is_evident=True)
     if hook == "forward" and not is_loaded(BRIDGE_NETFILTER):

@@ -8,7 +8,7 @@ from ipaddress import IPv4Network
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.programs import ProgramError
 from sextant.node.net.causes import find_cause
-from sextant.node.net.routes import read_routes
+from sextant.node.net.routes import networks_of
 from sextant.node.net.selftest import SelfTest
 
 PASSED = "a packet from the pod network went through a Service, and cluster DNS answered"
@@ -71,8 +71,7 @@ class ServiceMonitor:
 
     async def _why_untestable(self) -> str:
         if not self._has_bridge:
-            own = (IPv4Network(self._pod_cidr), self._bridge)
-            self._has_bridge = any((one.destination, one.link) == own for one in await asyncio.to_thread(read_routes))
+            self._has_bridge = IPv4Network(self._pod_cidr) in await asyncio.to_thread(networks_of, self._bridge)
         if not self._has_bridge:
             return "a CNI plug-in or another runtime connects the pods"
         if taken := {*map(str, self.test.addresses)}.intersection(self._pod_addresses()):

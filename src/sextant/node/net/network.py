@@ -169,7 +169,7 @@ class NodeNetwork:
         config = self._config
         # pods that have replaced this node's DNS server are their owner's to check
         server = config.dns_address if self._is_dns_here else config.gateway
-        await monitor.check(server, f"kubernetes.default.svc.{config.domain}")
+        await monitor.check(server, f"dns-version.{config.domain}")
 
     async def _restore_host(self) -> None:
         """Set the sysctls and routes again: ``sysctl --system``, a VPN or a network manager may have changed them."""

@@ -73,6 +73,12 @@ def mtu_at(address: str) -> int | None:
     return min((link["mtu"] for link in _ip("address", "show", "to", address) if "mtu" in link), default=None)
 
 
+def networks_of(link: str) -> set[IPv4Network]:
+    """Return the networks in which ``link`` has an address, even if it is down or their routes are gone."""
+    entries = (entry for listed in _ip("-4", "address", "show", "dev", link) for entry in listed["addr_info"])
+    return {IPv4Network((entry["local"], entry["prefixlen"]), strict=False) for entry in entries}
+
+
 def run_ip(*arguments: str, stdin: bytes = b"") -> bytes:
     """Run ``ip`` in the network namespace of the calling thread, and return its output.
 

@@ -6,6 +6,7 @@ between them exists only in the proxy's rules. A test starts no process, and the
 
 import asyncio
 import contextlib
+import errno
 import os
 import socket
 import threading
@@ -83,7 +84,7 @@ class SelfTest:
         return ServicePort("", "self-test", "", (self._cluster_ip,), "TCP", PORT, (endpoint,))
 
     async def run(self, dns_address: str, name: str, timeouts: Sequence[float]) -> Failure | None:
-        """Call the Service, ask the DNS server at ``dns_address`` for ``name``, and return the first failure.
+        """Call the Service, ask ``dns_address`` for the TXT record ``name``, and return the first failure.
 
         ``timeouts`` are the seconds that each attempt at either waits.
 
@@ -123,11 +124,14 @@ class SelfTest:
             await asyncio.get_running_loop().sock_connect(client, (self._cluster_ip, PORT))
 
     async def _ask_dns(self, address: str, name: str) -> None:
-        query = dns.build_query(name, dns.A)
+        query = dns.build_query(name, dns.TXT)
         with self._probes[0].open(socket.SOCK_DGRAM) as client:
             client.connect((address, DNS_PORT))
             client.send(query)
-            await asyncio.get_running_loop().sock_recv(client, 512)
+            reply = await asyncio.get_running_loop().sock_recv(client, 512)
+        has_answers = any(reply[6:8])  # ANCOUNT
+        if reply[:2] != query[:2] or not has_answers:
+            raise OSError(errno.ENODATA, f"no record of {name}")
 
 
 async def _retried(attempt: Callable[[], Awaitable[None]], timeouts: Sequence[float]) -> str:
