@@ -117,6 +117,20 @@ def test_at_a_terminal_a_yes_is_needed_and_remembered_for_that_content(project):
         (obj("v1", "ConfigMap", "marker", "kube-system"), "is in the namespace kube-system"),
         (obj(f"{RBAC}/v1", "ClusterRole", "view", rules=[]), "exists outside this project"),
         (obj("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", "a"), "can change others' requests"),
+        (obj("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "a"), "receives others' requests"),
+        (obj("tekton.dev/v1", "Task", "a", spec={"sidecars": [{"ports": [{"hostPort": 22}]}]}), "hostPort"),
+        (
+            obj(
+                "tekton.dev/v1",
+                "TaskRun",
+                "a",
+                spec={
+                    "template": cron_job()["spec"]["jobTemplate"]["spec"]["template"],
+                    "podTemplate": {"hostNetwork": True},
+                },
+            ),
+            "hostNetwork=true",
+        ),
     ],
 )
 def test_what_needs_approval(project, manifest, reason):
@@ -139,16 +153,24 @@ def test_other_namespaces_and_cluster_wide_objects_are_only_named(project):
     )
 
 
-def test_the_operator_template_needs_no_approval_until_it_asks_for_more(project, tmp_path):
+def test_a_namespace_that_was_adopted_keeps_its_pod_security_level(project):
+    other, enforce = f"{project.name}-b", "pod-security.kubernetes.io/enforce"
+    namespace = obj("v1", "Namespace", other)
+    project.write(namespace | {"metadata": {"name": other, "labels": {enforce: "baseline"}}})
+    for _ in range(2):
+        assert project.dev("--once", "--strict").code == 0
+    project.write(namespace | {"metadata": {"name": other, "labels": {enforce: "privileged"}}})
+    assert f"approval of namespace/{other}:" in project.dev("--once", "--strict").err
+
+
+def test_the_operator_template_needs_no_approval_and_all_config_maps_do(project, tmp_path):
     create_operator_project(tmp_path / project.name)
     text = (tmp_path / project.name / "k8s/operator.yaml").read_text().rpartition("---")[0]  # without its Deployment
+    (tmp_path / "definition.yaml").write_text(text.partition("\n---")[0])
+    assert "customresourcedefinition" in project.kube("apply", "-f", tmp_path / "definition.yaml").out  # as `run` does
     (project.folder / "operator.yaml").write_text(text.replace("namespace: default", f"namespace: {project.name}"))
-    for _ in range(2):
-        done = project.dev("--once", "--strict")
-        assert (done.code, f"note: clusterrole/{project.name} is cluster-wide" in done.err) == (0, True), done.err
-    namesake = obj(f"{project.name}.example.com/v1", "ClusterRole", "cluster-admin")
-    project.write(namesake, binding(project.name) | {"metadata": {"name": "more"}})
-    assert "approval of clusterrolebinding/more:" in project.dev("--once", "--strict").err
-    (project.folder / "objects.json").unlink()
-    (project.folder / "operator.yaml").write_text(text.replace("- configmaps", "- secrets"))
-    assert f"approval of clusterrole/{project.name}, " in project.dev("--once", "--strict").err
+    done = project.dev("--once", "--strict")
+    assert done.code == 0, done.err
+    rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["patch"]}
+    project.write(obj(f"{RBAC}/v1", "ClusterRole", f"{project.name}-more", rules=[rule]))
+    assert f"approval of clusterrole/{project.name}-more:" in project.dev("--once", "--strict").err
