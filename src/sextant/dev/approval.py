@@ -38,7 +38,7 @@ class Approver:
     def __init__(
         self, trust: Trust, project: Path, destination: str, data_directory: Path | None, progress: Progress
     ) -> None:
-        self._trust, self._progress = trust, progress
+        self.trust, self._progress = trust, progress
         self._project, self._destination = project.resolve(), destination
         is_safe = data_directory and not data_directory.resolve().is_relative_to(self._project)
         self._directory = data_directory / "approvals/v1" if data_directory and is_safe else None
@@ -63,14 +63,14 @@ class Approver:
             if is_pending or (digest, concern.reason) not in self._told:
                 self._progress(f"{'warning' if is_pending else 'note'}: {concern}")
             self._told.add((digest, concern.reason))
-        if pending and not self._trust.approves_all:
+        if pending and not self.trust.approves_all:
             await self._ask(pending, refuses_unattended=refuses_unattended)
         self._approved |= pending.keys()
 
     async def _ask(self, pending: dict[str, str], *, refuses_unattended: bool) -> None:
-        names, confirm = ", ".join(dict.fromkeys(pending.values())), self._trust.confirm
-        if self._trust.is_strict or (refuses_unattended and not confirm):
-            remedy = "answer at a terminal without --strict" if self._trust.is_strict else "answer at a terminal"
+        names, confirm = ", ".join(dict.fromkeys(pending.values())), self.trust.confirm
+        if self.trust.is_strict or (refuses_unattended and not confirm):
+            remedy = "answer at a terminal without --strict" if self.trust.is_strict else "answer at a terminal"
             raise DevError(f"nothing is applied, for lack of an approval of {names}: {remedy}, or add --yes")
         if not confirm:
             self._progress(

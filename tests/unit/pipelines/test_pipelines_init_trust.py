@@ -33,8 +33,8 @@ class Repository:
             await initialize(given, namespace, None, self.said.append)
         await initialize(given, namespace, self.client, self.said.append)
 
-    def edit(self, old, new):
-        file = self.directory / ".tekton/triggers.yaml"
+    def edit(self, old, new, name="triggers"):
+        file = self.directory / f".tekton/{name}.yaml"
         assert old in file.read_text()
         file.write_text(file.read_text().replace(old, new) if old else f"{file.read_text()}---\n{new}\n")
 
@@ -111,6 +111,54 @@ async def test_more_rights_than_init_gives_need_approval(repository, old, new, r
     assert reason in repository.warnings()
     assert await repository.client.get(ROLES, "default.a-deployer", "staging") == before
     await repository.init(trust=Trust(approves_all=True))
+
+
+async def test_edits_that_reach_further_than_init_need_approval(repository):
+    edits = [
+        ("triggers", "serviceAccountName: a-deployer", "serviceAccountName: admin", "the service account admin"),
+        (
+            "triggers",
+            "pipelineTaskName: fetch",
+            "pipelineTaskName: test",
+            "service account a-trigger for the task test",
+        ),
+        ("triggers", "secretName: release-key", "secretName: others", "the Secret others"),
+        ("pipeline", "name: git-fetch", "name: python-run", "other steps in the task fetch"),
+        ("pipeline", "name: sbom\n    runAfter", "resolver: git\n    runAfter", "a definition from the resolver git"),
+        ("pipeline", "  name: a\n", "  name: others\n", "the name others"),
+    ]
+    await repository.init()
+    for name, old, new, reason in edits:
+        file = repository.directory / f".tekton/{name}.yaml"
+        written = file.read_text()
+        repository.edit(old, new, name)
+        with pytest.raises(DevError, match=r"nothing is applied.*--yes"):
+            await repository.init()
+        assert reason in repository.warnings()
+        file.write_text(written)
+
+
+async def test_a_commit_cannot_make_an_installed_pipeline_privileged(repository):
+    await repository.init()
+    (repository.directory / "Dockerfile").write_text("FROM scratch\n")
+    repository.edit("name: python-build", "name: build-dockerfile", "pipeline")
+    with pytest.raises(DevError, match="approval of task/build-dockerfile"):
+        await repository.init()
+    await repository.init(trust=Trust(approves_all=True))
+    await repository.init()
+
+
+async def test_staging_keeps_its_labels_if_the_runs_share_it(repository):
+    await repository.init("staging")
+    labels = (await repository.client.get(NAMESPACES, "staging"))["metadata"]["labels"]
+    assert labels.items() >= {ENFORCE: "baseline", "policy.sigstore.dev/include": "true"}.items()
+    assert "choose another --namespace" in repository.warnings()
+
+
+async def test_strict_creates_no_namespace_without_pod_security(repository):
+    with pytest.raises(DevError, match="approval of namespace/ci"):
+        await repository.init("ci", trust=Trust(is_strict=True))
+    assert await find(repository.client, NAMESPACES, "ci", "") is None
 
 
 @pytest.mark.slow

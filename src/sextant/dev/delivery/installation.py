@@ -10,7 +10,7 @@ from pathlib import Path
 from sextant.addons.imagepolicy import definition as image_policy
 from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.controller import PipelinesConfig
-from sextant.addons.pipelines.model.kinds import TASKS
+from sextant.addons.pipelines.model.kinds import PIPELINES, TASKS
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources
@@ -65,20 +65,16 @@ class Installation:
         ``image_of`` returns a tools image by its kind. Return the listener or poller, once it is ready.
         """
         documents, (*roles, definition) = own_documents(flow, directory, self._say), image_policy.manifests()
+        catalogue = yamlio.load_all(catalogue_text("tools"))
+        tasks = [task for task in catalogue if task["metadata"]["name"] in _tasks_of(documents)]
+        needs_host = any(map(host_access, (*documents, *tasks)))
         concerns = [Concern(obj, "is cluster-wide") for obj in (definition, *roles, *flow.policies("", ""))]
-        tasks = [
-            task
-            for task in yamlio.load_all(catalogue_text("tools"))
-            if task["metadata"]["name"] in _tasks_of(documents)
-        ]
-        planned = {task["taskRef"]["name"] for task in flow.stages.tasks}
-        for task in tasks:
-            concerns += host_concerns(task, host_access(task) if task["metadata"]["name"] in planned else ())
+        concerns += await self._host_concerns(flow, tasks, needs_host=needs_host)
         await self._approver.decide([*concerns, *concerns_of(flow, documents)], refuses_unattended=True)
         if await find(self._client, resources.CUSTOMRESOURCEDEFINITIONS, definition["metadata"]["name"], "") is None:
             await install_definitions(self._client, [definition], _APPLY_MANAGER)
         chains, _, signing_secret = PipelinesConfig().signing_secret.partition("/")
-        await self._ensure_namespaces(flow, chains, needs_host=any(map(host_access, (*documents, *tasks))))
+        await self._ensure_namespaces(flow, chains, needs_host=needs_host)
         keys = [await self._public_key(*place) for place in ((RELEASE_KEY, flow.namespace), (signing_secret, chains))]
         if flow.uses_cache:
             await self._ensure(
@@ -102,12 +98,29 @@ class Installation:
                 source = await self._ready(resource, applied["metadata"])
         return source
 
+    async def _host_concerns(self, flow: Flow, tasks: list[JSONObject], *, needs_host: bool) -> list[Concern]:
+        """Return the concerns about the catalogue's ``tasks``, and about a new namespace that leaves the host open.
+
+        The repository decides what is planned, so a Pipeline that is installed gains no privileged task unasked.
+        """
+        expected = {task["taskRef"]["name"] for task in flow.stages.tasks}
+        if installed := await find(self._client, PIPELINES, flow.name, flow.namespace):
+            expected = _tasks_of([installed])
+        concerns = []
+        for task in tasks:
+            concerns += host_concerns(task, host_access(task) if task["metadata"]["name"] in expected else ())
+        is_open = needs_host and flow.namespace != flow.staging
+        if is_open and not await find(self._client, resources.NAMESPACES, flow.namespace, ""):
+            namespace = manifest(resources.NAMESPACES, flow.namespace, "")
+            concerns.append(Concern(namespace, "is created without Pod Security", self._approver.trust.is_strict))
+        return concerns
+
     async def _ensure_namespaces(self, flow: Flow, chains: str, *, needs_host: bool) -> None:
         """Create the missing namespaces with Pod Security ``baseline``, but for that of runs that need the host."""
-        labels = {
+        labels = {  # of two with one name, the later counts
+            flow.namespace: {} if needs_host else _BASELINE,
             chains: _BASELINE,
             flow.staging: _BASELINE | {"policy.sigstore.dev/include": "true"},
-            flow.namespace: {} if needs_host else _BASELINE,
         }
         levels = {}
         for name, wanted in labels.items():

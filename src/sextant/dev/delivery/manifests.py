@@ -23,6 +23,8 @@ from sextant.wire.http.proxies import is_loopback
 POLL = "poll"
 PIPELINE, TRIGGERS, APPLICATION = ".tekton/pipeline.yaml", ".tekton/triggers.yaml", ".tekton/app/staging.yaml"
 RELEASE_KEY, BUILD_CACHE = "release-key", "build-cache"
+ACCOUNTS = {"fetch": "trigger", "verify": "deployer", "deploy": "deployer"}
+"""The tasks that run with a service account of the pipeline, each with that account's role."""
 _RBAC = "rbac.authorization.k8s.io"
 
 
@@ -138,9 +140,8 @@ class Flow:
             {"name": "key", "secret": {"secretName": RELEASE_KEY}},
             *[{"name": "cache", "persistentVolumeClaim": {"claimName": BUILD_CACHE}}] * self.uses_cache,
         ]
-        accounts = {"fetch": "trigger", "verify": "deployer", "deploy": "deployer"}
         overrides: list[JSONObject] = [
-            {"pipelineTaskName": task, "serviceAccountName": f"{self.name}-{role}"} for task, role in accounts.items()
+            {"pipelineTaskName": task, "serviceAccountName": f"{self.name}-{role}"} for task, role in ACCOUNTS.items()
         ]
         spec = {"pipelineRef": {"name": self.name}, "params": as_pairs({"revision": "$(tt.params.commit)"})}
         settings: JSONObject = {"workspaces": workspaces, "taskRunSpecs": overrides}

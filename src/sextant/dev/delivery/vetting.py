@@ -10,12 +10,12 @@ from sextant.client.resources import CLUSTERROLEBINDINGS, ROLEBINDINGS, ROLES
 from sextant.cluster.manifests import parse_manifests
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import BUILD_INPUTS
-from sextant.dev.delivery.manifests import APPLICATION, PIPELINE, TRIGGERS, Flow
+from sextant.dev.delivery.manifests import ACCOUNTS, APPLICATION, BUILD_CACHE, PIPELINE, TRIGGERS, Flow
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import RECIPE
 from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import text_of
-from sextant.dev.review import Concern, host_access, host_concerns, rights_of
+from sextant.dev.review import Concern, host_access, host_concerns, mappings_in, rights_of
 from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
@@ -62,6 +62,9 @@ def own_documents(flow: Flow, directory: Path, say: Progress) -> list[JSONObject
 def concerns_of(flow: Flow, documents: list[JSONObject]) -> list[Concern]:
     """Return what to tell of the repository's objects. Rights beyond those that ``init`` writes need approval."""
     written, concerns = list(_written(flow)), []
+    # The files may have been written with other flags than today's.
+    usual = {f"the Secret {flow.webhook_secret}", f"the Secret {flow.status_secret}", f"the claim {BUILD_CACHE}"}
+    usual = usual.union(*map(_references, written))
     for obj in documents:
         peers = [other for other in written if _slot(other) == _slot(obj)]
         if obj["kind"] == ROLES.kind and (added := _added_rights(obj, peers)):
@@ -71,8 +74,36 @@ def concerns_of(flow: Flow, documents: list[JSONObject]) -> list[Concern]:
             concerns.append(Concern(obj, reason, needs_approval=True))
         elif obj["kind"] == CLUSTERROLEBINDINGS.kind:
             concerns.append(Concern(obj, f"is cluster-wide, and grants {obj['roleRef']['name']}"))
+        elif unusual := ", ".join(sorted(set(_references(obj)) - usual)):
+            concerns.append(Concern(obj, f"has what init does not write: {unusual}", needs_approval=True))
         concerns += host_concerns(obj, [access for peer in peers for access in host_access(peer)])
     return concerns
+
+
+def _references(obj: JSONObject) -> Iterator[str]:
+    """Yield what gives an object's runs their rights: accounts, Secrets, claims, and definitions that are not reviewed.
+
+    Its own name is among them, since it replaces whatever has that name.
+    """
+    yield f"the name {obj['metadata']['name']}"
+    for mapping in mappings_in(obj):
+        name, task = mapping.get("name"), mapping.get("pipelineTaskName")
+        for key, value in mapping.items():
+            if key in ("serviceAccountName", "taskServiceAccountName"):
+                yield f"the service account {value}" + (f" for the task {task}" if task else "")
+            elif key == "secretName" or (key, name) == ("value", "secret"):  # a parameter of commit-status
+                yield f"the Secret {value}"
+            elif key in ("secret", "secretRef", "secretKeyRef") and isinstance(value, dict) and "name" in value:
+                yield f"the Secret {value['name']}"
+            elif key == "claimName":
+                yield f"the claim {value}"
+            elif key in ("resolver", "bundle"):
+                yield f"a definition from the {key} {value}"
+            elif key == "pipelineSpec":
+                yield "an embedded Pipeline"
+            elif key in ("taskRef", "taskSpec", "pipelineRef") and str(name) in ACCOUNTS:
+                steps = "embedded" if key == "taskSpec" else value
+                yield f"other steps in the task {name}, which has an account ({steps})"
 
 
 def _written(flow: Flow) -> Iterator[JSONObject]:
