@@ -1,5 +1,6 @@
 """Every way to claim a port or an address of the machine, against every row of the table of ports."""
 
+import asyncio
 import contextlib
 import re
 from dataclasses import replace
@@ -29,7 +30,7 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.images.registry.server import RegistryConfig
 from sextant.mesh.server.config import MeshConfig
 from sextant.node.dns.server import DNS_PORT
-from sextant.node.net import localports, tunnel
+from sextant.node.net import localports, portguard, tunnel
 from sextant.node.net.ownership import Ownership
 from sextant.node.net.portguard import PortGuard
 from sextant.node.services.model import service_ports
@@ -247,6 +248,76 @@ async def test_stored_claims_are_kept_with_a_warning_and_later_ones_are_not(clus
 async def test_a_node_reads_no_other_config_map(node):
     with pytest.raises(StatusError, match="forbidden"):
         await node.client.get(r.CONFIGMAPS, "extension-apiserver-authentication", "kube-system")
+
+
+async def test_the_guard_waits_for_a_policy_that_is_slow_to_come(cluster, table, monkeypatch, caplog):
+    monkeypatch.setattr(portguard, "LIST_SECONDS", 0.01)
+    node, may_answer = Node(cluster, table), asyncio.Event()
+    policy = {"metadata": {"name": "sextant-ports"}, "data": {"namespaces": "blue"}}
+    await node.admin.create(r.CONFIGMAPS, policy, "kube-system")
+    run_informers = node.guard._informers.run
+
+    async def run_late():
+        await may_answer.wait()
+        await run_informers()
+
+    node.guard._informers.run = run_late
+    async with StandaloneHost("node") as host:
+        starting = asyncio.create_task(node.guard.start(host))
+        await becomes(lambda: caplog.text.count("port policy") > 1 or starting.done())
+        assert not starting.done()
+        may_answer.set()
+        await starting
+        assert not (await node.host_port(FREE, "TCP"))[0]
+
+
+async def test_a_node_that_may_not_read_the_policy_keeps_to_the_table(cluster, table, monkeypatch, caplog):
+    """As under the control plane of an earlier release, which has no policy."""
+    monkeypatch.setattr(portguard, "LIST_SECONDS", 0.01)
+    guard = PortGuard(cluster.client("stranger", ("system:authenticated",)), "n", table)
+    async with StandaloneHost("node") as host:
+        await guard.start(host)
+    assert "not applied until this node may read it" in caplog.text
+    honoured = [
+        guard.ownership.judge(Claim("red", "hostPort", NODE_ADDRESS, port)).is_honoured for port in (FREE, 8089)
+    ]
+    assert honoured == [True, False]
+
+
+def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
+    """Finds listeners that open later too, if their port is a constant, a default or a flag."""
+    literal = re.compile(
+        r"(?i)(?:\b|_)port\b(?:: .*)? ?= ?(\d{4,5})\b(?!\)\])"
+        r"|(?:127\.0\.0\.1|localhost|0\.0\.0\.0|\{\w*\.?gateway\}):(\d{4,5})\b"
+        r"|TCPListener\([^,()]+, (\d{4,5})\b"
+    )
+    has_number = re.compile(r"[0-9]{4}").search
+    not_the_clusters = {
+        "addons/inference/config.py": "the defaults of `sextant run`, which `up` replaces",
+        "api/hostports.py": "the bound of a range",
+        "apiserver/objects/allocators.py": "the bounds of a range",
+        "mesh/generate": "ports in pods",
+        "mesh/inject": "ports in pods",
+        "compat": "old programs' defaults",
+        "client/controller": "operators' own ports",
+        "dev": "ports in containers",
+        "prometheus/discovery": "other programs' ports",
+        "telemetry/extensions": "off unless configured",
+        "telemetry/kafka": "a broker's port",
+        "telemetry/receivers": "off unless configured, but for OTLP",
+        "wire/grpc/__init__.py": "an example",
+    }
+    root, rows = CHECKOUT / "src/sextant", {port for listener in LISTENERS for port in listener.ports}
+    ports = {
+        (str(file.relative_to(root)), int("".join(groups)))
+        for file in root.rglob("*.py")
+        if not any(file.is_relative_to(root / name) for name in not_the_clusters)
+        for line in file.read_text().splitlines()
+        if has_number(line)
+        for groups in literal.findall(line)
+    }
+    assert {("node/net/tunnel.py", 8472), ("addons/pipelines/controller.py", 8089)} < ports
+    assert {(file, port) for file, port in ports if port not in rows} == set()
 
 
 def test_every_default_listener_has_a_row(layout):

@@ -3,10 +3,14 @@
 import subprocess
 import sys
 from ipaddress import IPv4Network
+from unittest.mock import Mock
 
 import pytest
 
 from sextant.node.net.boundary import boundary_chains
+from sextant.node.net.ownership import Ownership
+from sextant.node.net.portguard import PortGuard
+from sextant.node.net.tunnel import LINK
 from sextant.node.services.nftables_proxier import Table, transaction
 from tests.support.clusters import network_namespace, why_no_node
 
@@ -58,3 +62,22 @@ def test_pods_of_cni_plugins_reach_the_bridge_address_and_the_uplink_does_not():
         apply(node)
         assert reaches(pod, GATEWAY)
         assert not reaches(lan, GATEWAY)
+
+
+def test_a_node_is_no_way_to_another_nodes_pods_or_to_further_cluster_ips():
+    with network_namespace() as node, network_namespace() as lan, network_namespace() as other_node:
+        run(node, f"ip link add pods0 up type bridge; ip addr add {GATEWAY}/16 dev pods0")
+        cable(node, lan, "lan", "192.0.2")
+        cable(node, other_node, LINK, "172.22.0")
+        run(node, "echo 1 > /proc/sys/net/ipv4/ip_forward; ip route add default via 172.22.0.2")
+        run(other_node, "ip addr add 198.18.0.9 dev eth0")
+        targets = ("172.22.0.2", "198.18.0.9")
+        assert [reaches(lan, address) for address in targets] == [True, True]
+        guard = PortGuard(Mock(), "n", (), *map(str, RANGES))
+        guard.ownership = Ownership(networks={RANGES[0]: "pods", IPv4Network("172.22.0.0/24"): "pods"})
+        guard._routes = run(node, "cat /proc/net/route")
+        chains = guard.boundary("pods0", GATEWAY, [{"spec": {"clusterIP": "198.18.0.9"}}])
+        run(node, "nft -f -", transaction(None, Table(chains)))
+        assert [reaches(lan, address) for address in targets] == [False, False]
+        assert [reaches(node, address) for address in targets] == [True, True]
+        assert reaches(other_node, GATEWAY)

@@ -27,7 +27,8 @@ def boundary_chains(
     has_pods = any(link == bridge and IPv4Address(gateway) in network for link, network in table)
     uplinks = sorted({link for link, network in table if not network.prefixlen})
     outside = ["drop"] if has_pods else [f'iifname "{link}" drop' for link in uplinks]
-    foreign = [network for link, network in table if link != bridge and any(map(network.subnet_of, ranges))]
+    others = (network for link, network in table if link not in (bridge, LINK))
+    foreign = [network for network in others if any(map(network.subnet_of, ranges))]
     protected = f"ip daddr {_set(ranges)} fib daddr type != local"
     protected += f" ip daddr != {_set(foreign)}" if foreign and has_pods else ""
     return {

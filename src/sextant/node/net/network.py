@@ -236,7 +236,9 @@ class NodeNetwork:
         boundary = {}
         if self._port_guard is not None:
             ports = self._port_guard.screen(self._services.lister.list(), ports)
-            boundary = self._port_guard.boundary(self._config.bridge, self._config.gateway)
+            boundary = self._port_guard.boundary(
+                self._config.bridge, self._config.gateway, self._services.lister.list()
+            )
         self._is_dns_here = any(map(self._is_own_dns, ports))
         if self._monitor is not None:
             ports.append(self._monitor.test.service_port)

@@ -6,12 +6,14 @@ It joins the cluster's table of ports with the administrator's ConfigMaps and th
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from http import HTTPStatus
 from ipaddress import IPv4Network
 from pathlib import Path
 
 from sextant.api import hostports
 from sextant.api.hostports import Claim, PortPolicy, parse_network
 from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
 from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
 from sextant.client.cache.informer import EventHandler
 from sextant.client.events import EventRecorder
@@ -25,6 +27,7 @@ from sextant.node.net.ownership import Ownership, ReservedPort, Verdict
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.services.model import ServicePort, cluster_ip_owners
 from sextant.wire.egress import ALLOW_LIST_NAME, AllowList, is_localhost_name
+from sextant.wire.http.messages import TransportError
 
 REFUSED = "PortRefused"
 EXEMPTED = "PortExempted"
@@ -51,6 +54,7 @@ class PortGuard:
         pod_cidr: str = "",
         service_cidr: str = "",
     ) -> None:
+        self._client = client
         self._reserved = tuple(reserved)
         self._ranges = {
             IPv4Network(cidr): use for cidr, use in ((pod_cidr, "pods"), (service_cidr, "cluster IPs")) if cidr
@@ -76,12 +80,29 @@ class PortGuard:
         self._nodes.add_handler(EventHandler(self._refresh, self._node_updated, self._refresh))
         host.spawn(self._informers.run(), name="port policy")
         host.spawn(self._events.run(), name="port events")
-        try:
-            await self._informers.wait_synced(LIST_SECONDS)
-        except CacheSyncTimeoutError as error:
-            logger.warning("the port policy is not applied until this node may read it: %s", error)
+        await self._wait_for_policy()
         self._refresh()
         host.spawn(self._poll(host), name="machine addresses")
+
+    async def _wait_for_policy(self) -> None:
+        """Wait as long as it takes, unless the API server forbids reading it: then it is one that has no policy."""
+        while True:
+            try:
+                await self._informers.wait_synced(LIST_SECONDS)
+            except CacheSyncTimeoutError as error:
+                if await self._is_policy_forbidden():
+                    logger.warning("the port policy is not applied until this node may read it: %s", error)
+                    return
+                logger.warning("this node waits for the port policy: %s", error)
+            else:
+                return
+
+    async def _is_policy_forbidden(self) -> bool:
+        try:
+            await self._client.get(CONFIGMAPS, hostports.POLICY_NAME, hostports.POLICY_NAMESPACE)
+        except (StatusError, TransportError, TimeoutError) as error:
+            return isinstance(error, StatusError) and error.code == HTTPStatus.FORBIDDEN
+        return False
 
     async def stop(self) -> None:
         """Do nothing: the tasks end with the host."""
@@ -125,12 +146,19 @@ class PortGuard:
 
         return [screened(port) if refused else port for port in ports]
 
-    def boundary(self, bridge: str, gateway: str) -> dict[str, list[str]]:
-        """Return the nftables chains that keep other machines than the nodes out of this node's ranges."""
+    def boundary(self, bridge: str, gateway: str, services: Iterable[JSONObject] = ()) -> dict[str, list[str]]:
+        """Return the nftables chains that keep other machines than the nodes from all pods and cluster IPs.
+
+        Other nodes' pods count too, since those nodes accept whatever this one sends through the tunnel. A further
+        ServiceCIDR may overlap a network of the host, so only the addresses of its ``services`` count.
+        """
         ownership = self.ownership
         nodes = filter(None, map(parse_network, ownership.node_addresses))
-        pods = (network for network, use in ownership.networks.items() if use == "pods")
-        return boundary_chains(bridge, gateway, self._ranges, [*nodes, *pods, *ownership.policy.sources], self._routes)
+        pods = [network for network, use in ownership.networks.items() if use == "pods"]
+        cluster_ips = filter(None, (parse_network(service["spec"].get("clusterIP") or "") for service in services))
+        further = [address for address in cluster_ips if not any(map(address.subnet_of, self._ranges))]
+        ranges, peers = {*self._ranges, *pods, *further}, [*nodes, *pods, *ownership.policy.sources]
+        return boundary_chains(bridge, gateway, ranges, peers, self._routes)
 
     def _verdicts(self, services: Sequence[JSONObject]) -> Iterator[tuple[JSONObject, Claim, Verdict]]:
         """Decide about the Services' claims. Of two that have one external IP and port, the older keeps them."""
