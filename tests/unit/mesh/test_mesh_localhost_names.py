@@ -38,3 +38,12 @@ def test_a_short_name_goes_to_a_rule_that_names_it_or_to_the_oldest():
     shops = (ingress("red/shop"), ingress("blue/shop", year=2026))
     assert namespaces_behind("shop.localhost", *shops) == {"red"}
     assert namespaces_behind("shop.localhost", *shops, ingress("blue/other", "shop.localhost")) == {"blue"}
+
+
+@pytest.mark.parametrize(("author", "served"), [("red", {"blue"}), ("blue", {"red", "blue"})])
+def test_only_its_own_namespace_adds_to_a_qualified_name_by_a_virtual_service(author, served):
+    server = "{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}"
+    gateway = obj("Gateway", f"selector: {{istio: ingressgateway}}, servers: [{server}]", f"{author}/gate")
+    route = "{match: [{uri: {prefix: /pay}}], route: [{destination: {host: web.red.svc.cluster.local}}]}"
+    rules = obj("VirtualService", f"hosts: [shop.blue.localhost], gateways: [gate], http: [{route}]", f"{author}/pay")
+    assert namespaces_behind("shop.blue.localhost", gateway, rules, ingress("blue/shop")) == served

@@ -10,7 +10,7 @@ from sextant.mesh.gatewayapi.listeners import Listener, gateways_of, listeners_o
 from sextant.mesh.generate import tls
 from sextant.mesh.generate.envoy import BLACK_HOLE, TLS_INSPECTOR, address, extension, listener_filter, provenance
 from sextant.mesh.generate.filters import Forwarding, distinct, http_manager, tcp_chain
-from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, ranked_routes
+from sextant.mesh.generate.httproutes import forwarding, ingress_routes, localhost_routes, qualified_host, ranked_routes
 from sextant.mesh.generate.schema.core import Extension
 from sextant.mesh.generate.schema.listener import ConsistentHashing, FilterChain, UdpProxyConfig, UdpRoute
 from sextant.mesh.generate.schema.listener import Listener as EnvoyListener
@@ -47,6 +47,9 @@ class _Layout:
         self.world = world
         self.proxy = proxy
         self.datagram_listeners: list[EnvoyListener] = []
+        self.has_localhost_names = proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true"
+        ingresses = ingresses_of(world, proxy) if self.has_localhost_names else ()
+        self._host_owners = {qualified_host(ingress): ingress.namespace for ingress in ingresses}
         self._targets = target_ports(world, proxy)
         self._owners: dict[tuple[str, int], Protocol] = {}
         self._chains: dict[tuple[str, int], list[FilterChain]] = {}
@@ -60,6 +63,10 @@ class _Layout:
         """Reserve a socket for an Istio Gateway's server. Only HTTP servers, or only TLS servers, can share one."""
         is_free = socket not in self._owners
         return self._owners.setdefault(socket, protocol) is protocol and (is_free or protocol is not Protocol.TCP)
+
+    def hosts_open_to(self, namespace: str, hosts: Sequence[str]) -> list[str]:
+        """Return ``hosts`` without the qualified names of other namespaces' Ingresses."""
+        return [host for host in hosts if self._host_owners.get(host.lower(), namespace) == namespace]
 
     def add_http(self, socket: tuple[str, int], routes: str, fields: FilterChain, *, is_grpc_web: bool = False) -> None:
         self._hosts.setdefault(routes, {})
@@ -181,6 +188,7 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, socket: t
         (virtual_service, admitted_hosts(gateway, server, virtual_service.namespace, hosts_of(world, virtual_service)))
         for virtual_service in virtual_services(world, proxy, context.gateway)
     ]
+    bound = [(config, layout.hosts_open_to(config.namespace, hosts)) for config, hosts in bound]
     if is_http:
         name = (
             f"https.{port.number}.{port.name}.{gateway.name}.{gateway.namespace}" if terminates else f"http.{socket[1]}"
@@ -236,7 +244,7 @@ def _add_ingresses(layout: _Layout, ingresses: Sequence[Config]) -> None:
     for port, name in tables.items():
         context = RouteContext(world, proxy, port)
         by_host = ingress_routes(context, ingresses)
-        if proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true":
+        if layout.has_localhost_names:
             by_host |= localhost_routes(context, ingresses)
         for host, routes in by_host.items():
             _merge_routes(layout, name, port, [host], routes)

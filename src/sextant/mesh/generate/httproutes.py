@@ -102,10 +102,15 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
         routes = ingress_routes(context, [config]).get(next(iter(_ingress_hosts(config)), "*"), [])
         if (host := f"{config.name}.localhost") not in hosts:
             short.setdefault(host, routes)
-        if (host := f"{config.name}.{config.namespace}.localhost", config.namespace) in named:
+        if (host := qualified_host(config), config.namespace) in named:
             routes = ingress_routes(context, [own for own in ingresses if own.namespace == config.namespace])[host]
         qualified[host] = routes
     return short | qualified
+
+
+def qualified_host(ingress: Config) -> str:
+    """Return the name under ``.localhost`` that belongs to an Ingress's namespace."""
+    return f"{ingress.name}.{ingress.namespace}.localhost"
 
 
 def _ingress_hosts(config: Config) -> list[str]:
