@@ -66,7 +66,7 @@ def status(data_dir: Path, output: str | None) -> int:
     reason, untested = (reason, "") if reason else _readiness(layout)
     show(f"not ready: {reason}" if reason else f"ready: {settings.server_url}")
     for line in filter(None, (*missing_systems(layout.parts_file).values(), untested)):
-        click.echo(line)
+        show(line)
     for name in settings.displaced:
         click.echo(f"{name} is missing: another program had its port when the cluster started")
     _warn_of_backups(layout)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant.cli.commands.supply.registries import FILE, with_access
+from sextant.cli.output import show
 
 if TYPE_CHECKING:
     from sextant.images.policy.model import Policy
@@ -133,7 +134,7 @@ async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Acce
         image = repository.reference.with_digest((await repository.resolve()).digest)
         verdict = await verify_image(image, repository, policies, must_be_covered=True)
     for warning in verdict.warnings:
-        click.echo(f"Warning: {warning}", err=True)
+        show(f"Warning: {warning}", err=True)
     click.echo(msgspec.json.encode(verdict.statements) if output == "json" else image)
 
 
