@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.clusters import Kubectl, needs_kubectl, until
 
-pytestmark = [*needs_kubectl, pytest.mark.xdist_group("api-cluster")]
+pytestmark = [pytest.mark.long, *needs_kubectl, pytest.mark.xdist_group("api-cluster")]
 
 APPLICATION = """
 # three tiers, as a tutorial has them

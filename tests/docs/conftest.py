@@ -14,7 +14,12 @@ from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 LONG_PAGES = {
     "docs/how-to/back-up-and-restore.md",
     "docs/how-to/keep-data.md",
+    "docs/how-to/monitor-an-application.md",
+    "docs/how-to/run-an-application.md",
+    "docs/how-to/use-your-kubectl.md",
     "examples/01-hello/README.md",
+    "examples/02-operator/README.md",
+    "examples/03-extension-apiserver/README.md",
 }
 
 

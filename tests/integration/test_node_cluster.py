@@ -27,7 +27,7 @@ MISSING = [name for name in NEEDED if not shutil.which(name)]
 pytestmark = [
     pytest.mark.root,
     pytest.mark.kubectl,
-    pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.timeout(240),
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root for containers and a network namespace"),
     pytest.mark.skipif(bool(MISSING), reason=f"needs {', '.join(MISSING)}"),

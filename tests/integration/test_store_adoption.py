@@ -27,7 +27,7 @@ from tests.support.effort import scaled
 from tests.support.etcd_servers import Server, etcd_cluster, etcd_server, needs_etcd, sextant_server
 from tests.support.waits import until
 
-pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [needs_etcd, pytest.mark.long, pytest.mark.timeout(180)]
 OPTIONS = EtcdOptions(attempt_seconds=2.0, total_seconds=2.0)
 WRITERS = 20
 # the database is committed by snapshots and compactions alone, so a crash leaves much to the log

@@ -19,7 +19,7 @@ from tests.support.cables import cables, needs_namespaces
 from tests.support.etcd_servers import etcd_cluster, needs_etcd
 from tests.support.stalls import ignoring_stalls, with_long_turns
 
-pytestmark = [needs_etcd, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [needs_etcd, pytest.mark.long, pytest.mark.timeout(400)]
 CLOCK = SystemClock()
 OPTIONS = EtcdOptions(dial_seconds=0.5, attempt_seconds=2.0, total_seconds=20.0)
 WRITES_A_SECOND = 200

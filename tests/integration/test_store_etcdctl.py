@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.etcd_servers import ETCDCTL, etcd_cluster, etcd_server, needs_etcd, needs_etcdctl, sextant_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(180)]
 SEXTANT_STORE = [sys.executable, "-m", "sextant", "store"]
 
 

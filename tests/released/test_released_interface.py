@@ -21,6 +21,7 @@ def breaks(promised: set[str], present: set[str]) -> list[str]:
     return sorted(gone + demanded)
 
 
+@pytest.mark.uncompiled
 def test_every_promised_name_argument_and_flag_is_there_without_a_warning():
     script = HERE.parents[1] / "scripts/public_interface.py"
     printed = subprocess.check_output([sys.executable, "-W", "error::DeprecationWarning", script], text=True)
@@ -41,6 +42,7 @@ def test_what_counts_as_a_break(present, is_broken):
 
 
 @pytest.mark.slow
+@pytest.mark.uncompiled
 def test_every_module_and_name_of_each_release_is_there(first_release, second_release, last_release):
     sources = [release / "src" for release in (first_release, second_release, last_release)]
     done = subprocess.run(
